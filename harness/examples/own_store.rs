@@ -8,7 +8,7 @@
 //! cargo run --example own_store -- run cell --time 3s --lab-nodes 2 --faults none    # INVALID
 //! ```
 //!
-//! `--faults stall` selects its own fault. Checkers are added in the same way, with `with_checker`.
+//! `--faults stall` selects its own fault. A workload brings its own checkers.
 
 use deposed::checkers::{Checker, Guarantee, Guarantees, ModelOptions, checker};
 use deposed::core::generator::{from_iter, once, reserve};

@@ -16,7 +16,7 @@
 //! | client | [`workloads::client::driver::Driver`], or [`core::Endpoint`] | [`Registry::with_client`] |
 //! | workload | [`core::Workload`] | [`Registry::with_workload`] |
 //! | fault | [`nemeses::NodeFault`], or [`core::Nemesis`] | [`Registry::with_nemesis`] |
-//! | checker | [`checkers::Checker`] | [`Registry::with_checker`] |
+//! | checker | [`checkers::Checker`] | The workload that returns it from [`core::Workload::checkers`] |
 //!
 //! The clients of the bundled stores bring many dependencies. To do without them, turn the default
 //! features off, and add back any of `etcd`, `mysql`, `nats`, `postgres`, `redis` and `zookeeper`.
@@ -89,7 +89,7 @@ pub use deposed_nemeses as nemeses;
 pub use deposed_report as report;
 pub use deposed_workloads as workloads;
 pub use failure::Failure;
-pub use registry::{CheckerKind, RegisteredSystem, Registry};
+pub use registry::{RegisteredSystem, Registry};
 pub use {rand, serde_json};
 
 /// The version and commit of this build, such as `0.1.0 (d8a487712c3e)`, which every plan records.

@@ -1,10 +1,9 @@
-//! The registry of everything that a plan can name: systems, clients, workloads, faults, checkers.
+//! The registry of everything that a plan can name: systems, clients, workloads and faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::anyhow;
-use deposed_checkers::{Checker, Guarantees};
 use deposed_core::{ClientKind, System, SystemSource, Workload};
 use deposed_nemeses::{Nemeses, NemesisKind};
 use deposed_workloads::{LoadError, SystemSummary, describe_source, find_system};
@@ -18,7 +17,6 @@ pub struct Registry {
     pub(crate) clients: Vec<ClientKind>,
     pub(crate) workloads: BTreeMap<&'static str, Arc<dyn Workload>>,
     pub(crate) nemeses: Nemeses,
-    pub(crate) checkers: BTreeMap<&'static str, CheckerKind>,
 }
 
 /// The definition of a system.
@@ -28,17 +26,6 @@ pub enum RegisteredSystem {
     Described(SystemSource),
     /// An implementation in Rust. It has no options, and all guarantees apply unless overridden.
     Native(Arc<dyn System>),
-}
-
-/// A checker for `deposed run --checker NAME` and `deposed check --model NAME`.
-#[derive(Debug, Clone, Copy)]
-pub struct CheckerKind {
-    /// The name on the command line.
-    pub name: &'static str,
-    /// A one-line description.
-    pub about: &'static str,
-    /// Creates the checker.
-    pub make: fn(&Guarantees) -> Box<dyn Checker>,
 }
 
 impl Registry {
@@ -53,7 +40,6 @@ impl Registry {
             clients: deposed_workloads::client::KINDS.to_vec(),
             workloads: workloads.map(|workload| (workload.name(), workload.into())).collect(),
             nemeses: Nemeses::builtin(),
-            checkers: BTreeMap::new(),
         }
     }
 
@@ -210,12 +196,6 @@ impl Registry {
         self
     }
 
-    /// Adds a checker.
-    pub fn with_checker(mut self, kind: CheckerKind) -> Self {
-        self.checkers.insert(kind.name, kind);
-        self
-    }
-
     /// Finds a system by name, or reads it from the path of a `system.toml`.
     ///
     /// # Errors
@@ -241,14 +221,6 @@ impl Registry {
         }
         let parts = names.split(',').map(find).collect::<Result<_, _>>()?;
         Ok(Arc::new(deposed_core::MixedWorkload::new(parts).map_err(Failure::usage)?))
-    }
-
-    /// Finds an added checker by name.
-    ///
-    /// # Errors
-    /// If there is none. The message lists the available names.
-    pub fn checker(&self, name: &str) -> Result<CheckerKind, Failure> {
-        lookup("checker", &self.checkers, name)
     }
 }
 

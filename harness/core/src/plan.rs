@@ -49,8 +49,6 @@ pub struct Plan {
     pub load: Load,
     /// Time and memory limits.
     pub limits: Limits,
-    /// Registered checkers to run in addition to the workload's own.
-    pub extra_checkers: Vec<String>,
     /// Whether to check during the run and stop at the first violation.
     pub fail_fast: bool,
     /// Derived: software versions, added once the system is running.
@@ -316,8 +314,7 @@ impl Plan {
                 workload.name()
             ))
         };
-        // A further checker may test anything.
-        overrides.iter().filter(|_| self.extra_checkers.is_empty()).filter_map(refusal).collect()
+        overrides.iter().filter_map(refusal).collect()
     }
 
     /// The distinct fault specifications, also of a scenario or a schedule. Empty for `none`.

@@ -5,7 +5,6 @@ use deposed_analysis::{
     Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, Signature,
     Status as FindingStatus, checkers,
 };
-use deposed_checkers::Checker;
 use deposed_core::Span;
 use deposed_core::plan::Plan;
 use deposed_history::{History, ReadOptions};
@@ -100,16 +99,13 @@ pub fn analyze(
     }
     let crashes = Crashes::search(&plan, &record, &history, |log| logs::open(dir, log));
 
-    let (workload, guarantees) = (registry.workload(&plan.workload.name), &plan.system.guarantees);
-    let mut selected: Vec<Box<dyn Checker>> = Vec::new();
-    let extra =
-        plan.extra_checkers.iter().map(|name| Ok(vec![(registry.checker(name)?.make)(guarantees)]));
-    for made in [workload.map(|workload| workload.checkers(guarantees))].into_iter().chain(extra) {
-        match made {
-            Ok(made) => selected.extend(made),
-            Err(error) => record.missing.push(format!("this binary cannot check the run: {error}")),
+    let mut selected = match registry.workload(&plan.workload.name) {
+        Ok(workload) => workload.checkers(&plan.system.guarantees),
+        Err(error) => {
+            record.missing.push(format!("this binary cannot check the run: {error}"));
+            Vec::new()
         }
-    }
+    };
     if record.ended_before_load(&history) {
         selected.clear();
     }

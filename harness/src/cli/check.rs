@@ -150,7 +150,7 @@ impl Args {
     fn check_file(&self, path: &Path, plan: Plan, registry: &Registry) -> Result<u8, Failure> {
         let (plan, events) = (self.apply(plan)?, stderr_events());
         let guarantees = &plan.system.guarantees;
-        let model = |name: &String, keyed| self.model(name, keyed, guarantees, registry);
+        let model = |name: &String, keyed| self.model(name, keyed, guarantees);
         let mut checkers =
             Vec::from_iter(self.model.as_ref().map(|name| model(name, self.keyed)).transpose()?);
         let history =
@@ -174,7 +174,7 @@ impl Args {
                 return Err(Failure::usage(anyhow!(
                     "{} does not name its workload: pass --model, one of {}",
                     path.display(),
-                    model_names(registry)
+                    model_names()
                 )));
             }
         }
@@ -190,11 +190,7 @@ impl Args {
         name: &str,
         keyed: bool,
         guarantees: &Guarantees,
-        registry: &Registry,
     ) -> Result<Box<dyn Checker>, Failure> {
-        if let Ok(kind) = registry.checker(name) {
-            return Ok((kind.make)(guarantees));
-        }
         let options = ModelOptions {
             keyed,
             consistency: self.guarantees.consistency.clone(),
@@ -203,7 +199,7 @@ impl Args {
         let checker = checker(name, &options).map_err(|error| match error {
             ModelError::UnknownModel => Failure::nothing_selected(anyhow!(
                 "unknown model `{name}`; available: {}",
-                model_names(registry)
+                model_names()
             )),
             error => Failure::usage(anyhow!("--model {name}: {error}")),
         })?;
@@ -242,13 +238,8 @@ impl Args {
     }
 }
 
-fn model_names(registry: &Registry) -> String {
-    MODELS
-        .iter()
-        .map(|model| model.name)
-        .chain(registry.checkers.keys().copied())
-        .collect::<Vec<_>>()
-        .join(", ")
+fn model_names() -> String {
+    Vec::from_iter(MODELS.iter().map(|model| model.name)).join(", ")
 }
 
 /// Says why a history is plainly not what a model expects, which is no defect of the store.

@@ -37,7 +37,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             Topic::Systems => ("systems (deposed run SYSTEM)", systems(registry)?),
             Topic::Workloads => ("workloads (--workload NAME)", workloads(registry)),
             Topic::Faults => ("faults (--faults FAULT[:TARGET],…)", faults(registry)),
-            Topic::Models => ("models (deposed check FILE --model NAME)", models(registry)),
+            Topic::Models => ("models (deposed check FILE --model NAME)", models()),
         };
         if let Some(name) = &args.name {
             entries.retain(|entry| entry.0 == *name);
@@ -152,8 +152,6 @@ fn faults(registry: &Registry) -> Vec<Entry> {
     entries.collect()
 }
 
-fn models(registry: &Registry) -> Vec<Entry> {
-    let added = registry.checkers.values().map(|kind| (kind.name, kind.about));
-    let all = MODELS.iter().map(|model| (model.name, model.about)).chain(added);
-    all.map(|(name, about)| (name.into(), about.into(), Vec::new())).collect()
+fn models() -> Vec<Entry> {
+    MODELS.iter().map(|model| (model.name.into(), model.about.into(), Vec::new())).collect()
 }

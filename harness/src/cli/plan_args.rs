@@ -86,9 +86,6 @@ pub(super) struct PlanArgs {
     /// Failovers that `valid` requires [default: 1 for a failover workload under faults, else 0]
     #[arg(long, value_name = "N", hide_short_help = true)]
     min_failovers: Option<u64>,
-    /// Also run a checker that this binary has added to the registry
-    #[arg(long, value_name = "NAME", hide_short_help = true)]
-    checker: Vec<String>,
     /// Check during the run, and stop at the first violation
     #[arg(long)]
     fail_fast: bool,
@@ -148,7 +145,6 @@ impl PlanArgs {
         faults.overtime = overtime.filter(|_| self.time.is_none() && faults.scenario.is_none());
 
         required.failovers = self.min_failovers.or(required.failovers);
-        plan.extra_checkers.extend(self.checker);
         plan.fail_fast |= self.fail_fast;
         plan.seed = self.seed.unwrap_or(plan.seed);
         let is_fixed = plan.faults.schedule.is_some() || plan.faults.scenario.is_some();

@@ -51,7 +51,7 @@ pub struct Test {
     pub system: Arc<dyn System>,
     /// The workload.
     pub workload: Arc<dyn Workload>,
-    /// The registry that provides the faults and checkers.
+    /// The registry that provides the faults and workloads.
     pub registry: Registry,
     /// The matcher for the system's secrets.
     pub redactor: Redactor,
@@ -155,7 +155,7 @@ pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
 /// Resolves a plan without fetching the store, and so without any side effect.
 ///
 /// # Errors
-/// If the plan names an unknown system, workload or checker, or has mistakes in its options, faults
+/// If the plan names an unknown system or workload, or has mistakes in its options, faults
 /// or guarantees. The mistakes are reported together, with secrets redacted.
 ///
 /// # Examples
@@ -189,9 +189,6 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
         registry.workload(&plan.workload.name)?;
-    }
-    for name in &plan.extra_checkers {
-        registry.checker(name)?;
     }
 
     let mut errors = Vec::new();
@@ -281,8 +278,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo, fallback_workload: &str) {
 /// Reports the keys under `[claims]` and `[prevents]` that no finding could match.
 fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
     let system = &plan.system;
-    let mut checkers: BTreeSet<String> =
-        registry.checkers.keys().map(|&name| name.into()).collect();
+    let mut checkers = BTreeSet::new();
     for workload in registry.workloads.values() {
         checkers.extend(
             workload.checkers(&system.guarantees).iter().map(|checker| checker.name().to_owned()),
@@ -450,13 +446,11 @@ fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<St
 
 #[cfg(test)]
 mod tests {
-    use deposed_checkers::Stats;
     use deposed_core::ClientKind;
     use deposed_core::scenario::Scenario;
     use deposed_nemeses::NemesisKind;
 
     use super::*;
-    use crate::CheckerKind;
 
     #[test]
     fn a_stored_plan_resolves_to_itself() {
@@ -566,18 +560,13 @@ mod tests {
         let Ok(RegisteredSystem::Described(etcd)) = builtin.system("etcd") else { panic!() };
         let client = *builtin.clients.iter().find(|kind| kind.name == "etcd").unwrap();
         let fault = builtin.nemeses.kinds()[0].clone();
-        let mut plan = Plan { extra_checkers: vec!["mine".into()], ..Plan::new("mine", 7) };
+        let mut plan = Plan::new("mine", 7);
         plan.faults.faults = vec!["mine".into()];
         let resolves =
             |registry: &Registry| validate(plan.clone(), registry, Consent::default()).map(drop);
         let registry = builtin
             .with_system_toml("mine", &etcd.text.replace("kind = \"etcd\"", "kind = \"mine\""))
-            .with_nemesis(NemesisKind { name: "mine".into(), ..fault })
-            .with_checker(CheckerKind {
-                name: "mine",
-                about: "",
-                make: |_| Box::new(Stats::default()),
-            });
+            .with_nemesis(NemesisKind { name: "mine".into(), ..fault });
         assert!(resolves(&registry).is_err());
         resolves(&registry.with_client(ClientKind { name: "mine", ..client })).unwrap();
     }

@@ -199,10 +199,10 @@ impl SuiteFile {
         if !errors.is_empty() {
             return Err(errors.join("\n  ").replace('\n', "\n  "));
         }
-        let Plan { system, workload, limits, extra_checkers, .. } = plan?;
-        // Checkers that a user has added can report anomalies of any name.
-        let is_bundled = extra_checkers.is_empty()
-            && deposed_workloads::workloads().iter().any(|known| known.name() == workload.name);
+        let Plan { system, workload, limits, .. } = plan?;
+        // The checkers of a workload that a user has added can report anomalies of any name.
+        let is_bundled =
+            deposed_workloads::workloads().iter().any(|known| known.name() == workload.name);
         if is_bundled {
             entry.expect.check_names()?;
         }
