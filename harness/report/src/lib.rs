@@ -26,6 +26,5 @@ pub use document::issue::{Issue, NodeSetup};
 pub use render::OutputFile;
 pub use render::terminal::{Line, check_line};
 pub use summary::journal::{JournalEntry, JournalSource, journal_lines};
-pub use summary::key_history::KEY_HISTORY_FILE;
 pub use summary::{Report, ShrinkSummary};
 pub use text::{counted, wrap};

@@ -5,11 +5,9 @@ use deposed_analysis::{
     Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, Signature,
     Status as FindingStatus, checkers,
 };
-use deposed_core::Span;
 use deposed_core::plan::Plan;
 use deposed_history::{History, ReadOptions};
-use deposed_report::{KEY_HISTORY_FILE, Line, OutputFile, Report, ShrinkSummary};
-use regex::Regex;
+use deposed_report::{Line, Report, ShrinkSummary};
 
 use super::check::{load_history, run_checker};
 use super::logs::{self, Selection};
@@ -19,8 +17,6 @@ use crate::{Failure, Registry};
 
 /// The number of log lines that reports show, which all logs share.
 const EXCERPT_LINES_MAX: usize = 360;
-/// The number of lines that the history of a key shows from each log.
-const KEY_LINES_MAX: usize = 2_000;
 
 /// A checked run: all inputs of its reports.
 #[derive(Debug)]
@@ -181,26 +177,6 @@ impl Analyzed {
         self.excerpts(|_| true, &selection, &Events::new(drop))
     }
 
-    /// Renders all files of a `report` on this run, including the history of a violated key.
-    pub(crate) fn files(&self, report: &Report<'_>) -> Vec<OutputFile> {
-        let mut files = report.files();
-        if let Some(key) = report.violated_key() {
-            // A log is full of numbers that are not keys.
-            let is_name = key.contains(char::is_alphabetic);
-            let word =
-                Regex::new(&format!(r"\b{}\b", regex::escape(&key))).ok().filter(|_| is_name);
-            let logs = word.map(|word| {
-                let window = Span { from_ns: i64::MIN, to_ns: i64::MAX };
-                let filter = &|line: &str| word.is_match(line);
-                let selection = Selection { window, filter, fold: false, limit: KEY_LINES_MAX };
-                self.excerpts(|_| true, &selection, &Events::new(drop))
-            });
-            let text = report.key_history(&key, logs.as_deref());
-            files.push(OutputFile { name: KEY_HISTORY_FILE.into(), text });
-        }
-        files
-    }
-
     /// Builds the report, which has the verdict.
     pub fn report(&self) -> Report<'_> {
         let Self { plan, record, history, crashes, checks, logs, shrink, .. } = self;
@@ -243,7 +219,7 @@ impl Analyzed {
     /// If a file cannot be written. Each is replaced atomically, so earlier ones stay readable.
     pub fn write(&self) -> Result<Vec<Line>, Failure> {
         let (dir, report) = (&self.dir, self.report());
-        for file in self.files(&report) {
+        for file in report.files() {
             dir.write(&file.name, file.text.as_bytes())?;
         }
         dir.set_status(RunStatus::Analysed)?;

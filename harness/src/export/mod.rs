@@ -269,7 +269,7 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
     }
     archive.add_text("run/run.json", format!("{:#}\n", serde_json::json!(record)));
     archive.add_text("run/plan.json", format!("{:#}\n", serde_json::json!(analyzed.plan)));
-    for file in analyzed.files(&analyzed.report()) {
+    for file in analyzed.report().files() {
         archive.add_text(&format!("run/{}", file.name), file.text);
     }
     for file in ["evidence", SCHEDULE_FILE].into_iter().flat_map(|name| files_in(run, name)) {

@@ -40,8 +40,6 @@ fn stale_reads_stop_a_run_with_fail_fast() {
     let names: Vec<&str> = anomalies.flatten().map(|a| a["name"].as_str().unwrap()).collect();
     // A stale read may also show as a later write that contradicts it.
     assert!(names.contains(&"stale-read") || names.contains(&"not-linearizable"), "{names:?}");
-    let history = std::fs::read_to_string(sandbox.latest().join("key-history.txt")).unwrap();
-    assert!(history.contains("[T1] process"), "{history}");
 }
 
 /// Redis does not promise durability, so the loss is reported but permitted.

@@ -10,7 +10,6 @@ use deposed_history::Injection;
 use super::model::{Block, Style, Text};
 use crate::plot;
 use crate::summary::headline::phrase;
-use crate::summary::key_history::KEY_HISTORY_FILE;
 use crate::summary::witness::{Witness, abridge};
 use crate::summary::{Report, glossary};
 use crate::text::{self, sentence};
@@ -84,11 +83,6 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
             ]
         }
     };
-    if let Some(key) = report.violated_key().filter(|_| index == 0) {
-        blocks.push(Block::Note(format!(
-            "{KEY_HISTORY_FILE} has every operation on {key}, and the log lines that name it."
-        )));
-    }
     let mut seen = BTreeSet::from([&first.summary]);
     let others: Vec<_> = others.iter().filter(|other| seen.insert(&other.summary)).collect();
     let summaries =

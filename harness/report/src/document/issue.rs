@@ -368,7 +368,6 @@ fn contents(issue: &Issue) -> Block {
         ("system/", "system/", "How the harness installs, starts and talks to the store"),
         ("setup/", "setup/", "Each node's commands and configuration files"),
         ("run/report.html", "report.html", "Timelines and all operations, for a browser"),
-        ("run/key-history.txt", "key-history", "Every operation on the key, including failures"),
         ("run/history.jsonl", "history.jsonl", "Every request, reply and fault"),
         ("run/nodes/", "run/nodes/", "The complete logs"),
         ("run/evidence/*/*.tar.gz", ".tar.gz", "The data directories at the end of the run"),

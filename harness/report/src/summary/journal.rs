@@ -36,8 +36,6 @@ pub enum JournalSource {
     Death,
     /// An operation of the first witness.
     Witness,
-    /// Any operation of a client.
-    Client,
 }
 
 impl fmt::Display for JournalSource {
@@ -48,7 +46,6 @@ impl fmt::Display for JournalSource {
             Self::Leader => "LEADER",
             Self::Death => "DEATH",
             Self::Witness => "WITNESS",
-            Self::Client => "CLIENT",
         })
     }
 }

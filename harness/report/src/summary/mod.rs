@@ -6,7 +6,6 @@ pub(crate) mod glossary;
 pub(crate) mod guarantees;
 pub(crate) mod headline;
 pub(crate) mod journal;
-pub(crate) mod key_history;
 pub(crate) mod settings;
 mod upgrade;
 pub(crate) mod witness;

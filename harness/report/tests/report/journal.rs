@@ -43,16 +43,6 @@ fn a_fault_anywhere_in_the_span_of_a_witness_is_named_and_logs_cover_that_span()
 }
 
 #[test]
-fn the_history_of_a_key_has_its_operations_among_the_faults() {
-    let sample = stale_read_under_pause(1_500, 2_500);
-    let report = sample.report();
-    let history = report.key_history(&report.violated_key().unwrap(), None);
-    let events = ["process 0 on n1: write", "pause n1 begins", "[T2] process 1", "pause n1 ends"];
-    let positions = events.map(|event| history.find(event).expect(&history));
-    assert!(positions.is_sorted(), "{history}");
-}
-
-#[test]
 fn a_crash_shows_its_trace_its_time_and_its_fault() {
     let mut sample = failover(true, &[]);
     sample.crashes.found.push(Crash {
