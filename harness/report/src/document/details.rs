@@ -30,7 +30,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     );
     let undecided = Block::list(report.undecided().iter().map(|part| sentence(part)));
     vec![
-        section("Throughput, latency and availability", plots(report)),
+        section("Throughput and latency", plots(report)),
         section("Checks", vec![checks, collapsed("Undecided parts", vec![undecided])]),
         section("Limits of this report", vec![Block::list(LIMITS.map(Into::into))]),
         collapsed("Faults and their evidence", vec![faults(report)]),
@@ -58,7 +58,6 @@ fn plots(report: &Report<'_>) -> Vec<Block> {
     vec![
         Block::Figure("throughput".into(), performance.throughput()),
         Block::Figure("latency".into(), performance.latency()),
-        Block::Figure("availability".into(), performance.availability()),
         Block::Note("Shading marks the times at which a fault was active.".into()),
     ]
 }

@@ -1,12 +1,12 @@
-//! Throughput, latency and per-node availability over the time of a run.
+//! Throughput and latency over the time of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_analysis::{Interval, SECOND, Tally, is_served, percentile};
+use deposed_analysis::{Interval, SECOND, Tally, percentile};
 use deposed_history::{Call, Outcome};
 
 use super::canvas::{Canvas, point};
-use super::frame::{Frame, LEFT, TOP, round_step};
+use super::frame::{Frame, LEFT, round_step};
 use crate::summary::Report;
 use crate::text::{self, operation::outcome_name};
 
@@ -100,46 +100,6 @@ impl<'r> Performance<'r> {
         }
         frame.canvas.path("curve", &data);
         frame.canvas.legend(LEFT, OUTCOMES.into_iter().chain([("ink", "median latency")]));
-        frame.canvas
-    }
-
-    /// Draws a strip for each node that shows whether its clients were served.
-    pub(crate) fn availability(&self) -> Canvas {
-        let history = self.report.run.history;
-        // For each node and bucket: whether any operation was served, and whether any was not.
-        let mut nodes: BTreeMap<&str, BTreeMap<u64, (bool, bool)>> = BTreeMap::new();
-        for (op, time) in self.buckets.values().flatten() {
-            let cells =
-                nodes.entry(history.op(op.invocation()).node().unwrap_or("all")).or_default();
-            for waiting in time.from / self.width + 1..time.to / self.width {
-                cells.entry(waiting).or_default().1 = true;
-            }
-            let (served, unserved) = cells.entry(time.to / self.width).or_default();
-            *if is_served(history, op) { served } else { unserved } = true;
-        }
-        let mut frame =
-            Frame::new(self.report, "Availability by node", 17.0 * nodes.len().min(20) as f64);
-        for (row, (node, cells)) in (0..20).zip(nodes) {
-            let top = TOP + 17.0 * f64::from(row);
-            frame.row("soft", top + 7.0, node);
-            for same in Vec::from_iter(cells).chunk_by(|a, b| a.0 + 1 == b.0 && a.1 == b.1) {
-                let (first, state) = same[0];
-                let class = match state {
-                    (true, false) => "ok",
-                    (true, true) => "outage",
-                    (false, _) => "lost",
-                };
-                let time = Interval {
-                    to: (first + same.len() as u64) * self.width,
-                    ..self.interval(first)
-                };
-                frame.canvas.rect(class, frame.bar(time, top + 1.0, 12.0), "");
-            }
-        }
-        frame.canvas.legend(
-            LEFT,
-            [("ok", "all of the node's clients served"), ("outage", "some"), ("lost", "none")],
-        );
         frame.canvas
     }
 }
