@@ -67,7 +67,7 @@ fn list(results: &Path) -> Result<u8, Failure> {
 
 /// Delete old runs, but keep the first and latest evidence of every finding.
 ///
-/// The plan is shown first. Suites keep a summary of each deleted run, so trends are unaffected.
+/// The plan is shown first. Suites keep a summary of each deleted run, so the dashboard is unaffected.
 /// A file named .keep pins the runs in and below its directory.
 ///
 ///   deposed runs prune --older-than 30d --max-size 20G

@@ -34,16 +34,7 @@ struct Results {
     gaps: Vec<Gap>,
     checks: Vec<Check>,
     findings: Vec<FindingRecord>,
-    metrics: Metrics,
     upgrade: Option<UpgradeRecord>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Metrics {
-    availability: Option<f64>,
-    failover_ns: Vec<u64>,
-    lost_writes: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -112,7 +103,7 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         let card: Scorecard = serde_json::from_slice(&json).ok()?;
         return Some((card.verdict(), summarize_scorecard(&card)));
     }
-    let Results { run, verdict, reason, ending, gaps, checks, findings, metrics, upgrade } =
+    let Results { run, verdict, reason, ending, gaps, checks, findings, upgrade } =
         serde_json::from_slice(&read("results.json").ok()?).ok()?;
     let mut summary = RunSummary {
         seed: run.seed,
@@ -124,9 +115,6 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         reason,
         complete: ending == Ending::Normal
             || ending == Ending::Interrupted { by: FAIL_FAST.into() },
-        availability: metrics.availability,
-        failover_seconds: metrics.failover_ns.iter().max().map(|ns| *ns as f64 / 1e9),
-        lost_writes: metrics.lost_writes,
         ..RunSummary::default()
     };
     for Check { analysis: Analysis { verdict, undecided, figures } } in checks {

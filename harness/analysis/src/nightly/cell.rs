@@ -136,12 +136,6 @@ pub struct RunSummary {
     pub findings: Vec<FindingRecord>,
     /// The longest duration of each measure and anomaly, in seconds.
     pub longest: BTreeMap<String, f64>,
-    /// The fraction of the run in which the store served writes.
-    pub availability: Option<f64>,
-    /// The longest failover, in seconds.
-    pub failover_seconds: Option<f64>,
-    /// The number of lost writes, if the workload measures it.
-    pub lost_writes: Option<u64>,
 }
 
 impl RunSummary {

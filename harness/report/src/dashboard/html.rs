@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::Impact;
 use deposed_analysis::nightly::{
-    CellResult, CellStatus, FindingState, Night, RunSummary, Sighting, TrackedFinding, Triage,
+    CellResult, CellStatus, FindingState, Night, Sighting, TrackedFinding, Triage,
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -249,7 +249,6 @@ fn grid(suite: &Triage<'_>) -> Markup {
                 tr {
                     th { "Cell" }
                     @for night in nights { th.night title={ (wording::date(night)) " " (night.label.as_deref().unwrap_or_default()) " " (wording::stores(night).join(", ")) } { span { (night.started.format("%m-%d")) } } }
-                    th.trend { "Availability" } th.trend { "Longest failover" } th.trend { "Lost writes" }
                 }
                 @for row in rows.values() {
                     @if let Some(last) = row.iter().flatten().next_back() {
@@ -265,41 +264,10 @@ fn grid(suite: &Triage<'_>) -> Markup {
                                     a href=[href(cell)] title={ (wording::date(night)) " " (cell.status.as_str()) ": " (wording::result(cell)) } { (square(cell.status)) }
                                 } }
                             }
-                            (trend(row, |run| run.availability, |ratio| format!("{:.0}%", ratio * 100.0)))
-                            (trend(row, |run| run.failover_seconds, |seconds| format!("{seconds:.1} s")))
-                            (trend(row, |run| Some(run.lost_writes? as f64), |count| count.to_string()))
                         }
                     }
                 }
             }
         }
-    }
-}
-
-/// Draws a sparkline from zero to the row's maximum, followed by the latest night's value.
-fn trend(
-    row: &[Option<&CellResult>],
-    metric: fn(&RunSummary) -> Option<f64>,
-    label: fn(f64) -> String,
-) -> Markup {
-    let value = |cell: &CellResult| cell.runs.last().filter(|run| run.complete).and_then(metric);
-    let points: Vec<_> = row
-        .iter()
-        .enumerate()
-        .filter_map(|(column, &cell)| Some((column, cell?, value(cell?)?)))
-        .collect();
-    let max = points.iter().map(|point| point.2).fold(f64::MIN_POSITIVE, f64::max);
-    let x = |column: usize| 93 - 90 * (row.len() - 1 - column) / (row.len() - 1).max(1);
-    let y = |value: f64| (21.0 - 18.0 * value / max).round();
-    html! {
-        td.trend { @if let Some(&(last_column, _, last)) = points.last() {
-            svg width="96" height="24" {
-                polyline points={ @for &(column, _, value) in &points { (x(column)) "," (y(value)) " " } } {}
-                @for &(column, cell, value) in &points {
-                    a href=[href(cell)] tabindex="-1" { circle cx=(x(column)) cy=(y(value)) r="2" { title { (label(value)) } } }
-                }
-            }
-            @if last_column + 1 == row.len() { " " (label(last)) }
-        } }
     }
 }

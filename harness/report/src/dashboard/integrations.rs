@@ -1,6 +1,6 @@
 //! The latest night as JUnit XML, as OpenMetrics text and as a chat message.
 
-use deposed_analysis::nightly::{CellResult, CellStatus, FindingState, Night, RunSummary, Triage};
+use deposed_analysis::nightly::{CellResult, CellStatus, FindingState, Night, Triage};
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
 use super::wording;
@@ -72,20 +72,6 @@ pub fn metrics(triage: &Triage<'_>) -> String {
     gauge("cell_success", "Whether the cell is green.", Some("cell"), green.collect());
     let retries = night.cells.iter().map(|cell| (&*cell.name, cell.retries.len() as f64));
     gauge("cell_retries", "Attempts that had to be repeated.", Some("cell"), retries.collect());
-    let mut per_cell = |name, help, value: fn(&RunSummary) -> Option<f64>| {
-        let samples =
-            night.cells.iter().filter_map(|cell| Some((&*cell.name, value(cell.runs.last()?)?)));
-        gauge(name, help, Some("cell"), samples.collect());
-    };
-    per_cell(
-        "cell_availability_ratio",
-        "Fraction of the run in which writes were served.",
-        |run| run.availability,
-    );
-    per_cell("cell_failover_seconds", "Longest failover.", |run| run.failover_seconds);
-    per_cell("cell_lost_writes", "Acknowledged writes that were lost.", |run| {
-        Some(run.lost_writes? as f64)
-    });
     text + "# EOF\n"
 }
 

@@ -22,7 +22,6 @@ fn cell(name: &str, status: CellStatus, anomaly: Option<&str>) -> CellResult {
                 Severity::Violation,
             )
         })),
-        availability: Some(0.75),
         ..RunSummary::default()
     };
     CellResult {
@@ -69,7 +68,6 @@ fn the_dashboard_filters_links_to_reports_and_escapes_text() {
     assert_eq!(browser.eval("document.querySelector('.overdue').checkVisibility()"), true);
     assert_eq!(browser.text("#findings .badge"), "new");
     assert_eq!(browser.text(".grid .name"), HOSTILE);
-    assert_eq!(browser.text("td.trend").trim(), "75%");
     assert_eq!(browser.eval("document.querySelectorAll('img, [href^=javascript]').length"), 0);
 
     let visible = "[...document.querySelectorAll('.grid .name')].filter(e => e.checkVisibility()).map(e => e.innerText)";
