@@ -31,7 +31,6 @@ pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
     let mut problems: Vec<_> =
         cells().filter(|(night, cell)| !cell.status.is_green() && !is_due(night, cell)).collect();
     problems.sort_by_key(|(_, cell)| std::cmp::Reverse(cell.status));
-    let retried: Vec<_> = cells().filter(|(_, cell)| !cell.retries.is_empty()).collect();
     let title = title(suites, problems.len());
     let page = html! {
         (DOCTYPE)
@@ -69,20 +68,6 @@ pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
                                     td.state { span.badge.(cell.status.as_str()) { (cell.status.as_str()) } }
                                     td.name { a href=[href(cell)] { (cell.name) } " " small { (night.suite) } }
                                     td { (cell.detail) }
-                                }
-                            }
-                        }
-                    }
-                }
-                @if !retried.is_empty() {
-                    section #retries {
-                        h2 { "Retries" }
-                        table {
-                            @for (night, cell) in retried {
-                                tr data-search=(keywords(night, cell)) {
-                                    td.state { span.badge.(cell.status.as_str()) { (cell.status.as_str()) } }
-                                    td.name { a href=[href(cell)] { (cell.name) } " " small { (night.suite) } }
-                                    td { @for reason in &cell.retries { div { "retried after: " (reason) } } }
                                 }
                             }
                         }
