@@ -18,6 +18,8 @@ jobs:
       - run: deposed runs prune --max-size 1G --yes
       - run: deposed suite run nightly --budget 5h
         env: { DEPOSED_WEBHOOK: "${{ secrets.DEPOSED_WEBHOOK }}" }
+      - run: cat results/suites/nightly/latest/summary.md >>"$GITHUB_STEP_SUMMARY"
+        if: ${{ !cancelled() }}
       - uses: actions/cache/save@v4
         if: ${{ !cancelled() }}
         with: { path: results, key: "nights-${{ github.run_id }}-${{ github.run_attempt }}" }

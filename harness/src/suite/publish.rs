@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -66,22 +65,10 @@ pub(crate) fn write_dashboard(
 }
 
 /// Writes the summaries of the execution in `dir`, which is the latest night of `triage`.
-pub(crate) fn write_summaries(
-    dir: &SuiteDir,
-    triage: &Triage<'_>,
-    warn: &dyn Fn(&str),
-) -> Result<(), Failure> {
-    if let Some(path) = std::env::var_os("GITHUB_STEP_SUMMARY") {
-        let file = File::options().create(true).append(true).open(path);
-        if let Err(error) =
-            file.and_then(|mut file| file.write_all(markdown(triage, false).as_bytes()))
-        {
-            warn(&format!("append to GITHUB_STEP_SUMMARY: {error}"));
-        }
-    }
+pub(crate) fn write_summaries(dir: &SuiteDir, triage: &Triage<'_>) -> Result<(), Failure> {
     write(&dir.path.join("metrics.prom"), &metrics(triage))?;
     write_json(&dir.path.join("summary.json"), triage.latest)?;
-    write(&dir.path.join("summary.md"), &markdown(triage, true))?;
+    write(&dir.path.join("summary.md"), &markdown(triage))?;
     write(&dir.path.join("junit.xml"), &junit(triage))
 }
 

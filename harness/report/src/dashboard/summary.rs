@@ -67,8 +67,8 @@ pub fn terminal(triage: &Triage<'_>) -> String {
     )
 }
 
-/// Renders the same as Markdown, optionally with links relative to the night's directory.
-pub fn markdown(triage: &Triage<'_>, links: bool) -> String {
+/// Renders the same as Markdown, with links relative to the night's directory.
+pub fn markdown(triage: &Triage<'_>) -> String {
     let mut text = format!(
         "# {}\n\nStarted {} UTC.\n\n",
         escape(&wording::headline(triage.latest)),
@@ -93,7 +93,7 @@ pub fn markdown(triage: &Triage<'_>, links: bool) -> String {
     );
     for (cell, row) in rows {
         let mut row = escaped(&row);
-        if let Some(link) = wording::local_link(triage.latest, cell).filter(|_| links) {
+        if let Some(link) = wording::local_link(triage.latest, cell) {
             row[1] = format!("[{}]({link})", row[1]);
         }
         text += &format!("| {} | {} |\n", row.join(" | "), escape(&cell.about));

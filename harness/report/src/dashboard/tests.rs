@@ -35,7 +35,7 @@ fn a_night_that_cannot_start_is_red_in_every_format() {
     assert!(metrics(triage).contains("deposed_suite_success{suite=\"\"} 0"));
     let page = dashboard(std::slice::from_ref(triage), DateTime::UNIX_EPOCH);
     assert!(!page.contains("No new findings"));
-    for text in [page, junit(triage), markdown(triage, true), notification(triage, "").unwrap()] {
+    for text in [page, junit(triage), markdown(triage), notification(triage, "").unwrap()] {
         assert!(text.contains("no such option"), "{text}");
     }
 }

@@ -69,7 +69,7 @@ impl PublishArgs {
         let mut nights = Archive::load(results, &note).nights_until(dir);
         let last = nights.len() - 1;
         nights[last].problem = problem;
-        let summarized = write_summaries(dir, &triage(&nights), &note);
+        let summarized = write_summaries(dir, &triage(&nights));
         let dashboard = write_dashboard(results, &|_| {});
 
         let mut paths = String::new();

@@ -38,11 +38,7 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
         // A suspended holder can cause a permitted anomaly, whose evidence would be kept too.
         sandbox.write_suite(&format!(r#"cells = [{{ name = 'a"\<b>', workload = 'lock', workload-option.suspend-one-in = 0, time = '3s', set.mistake = '{mistake}' }}]"#));
         let mut suite = sandbox.deposed(&format!("suite run s.toml {flags}"));
-        suite.envs([
-            ("DEPOSED_WEBHOOK", &*url),
-            ("GITHUB_STEP_SUMMARY", "step.md"),
-            ("NO_PROXY", "127.0.0.1"),
-        ]);
+        suite.envs([("DEPOSED_WEBHOOK", &*url), ("NO_PROXY", "127.0.0.1")]);
         Finished::of(suite.output().unwrap())
     };
     let summary = || fs::read_to_string(sandbox.night("summary.md")).unwrap();
@@ -64,7 +60,7 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
         .prints(&["1 known", "BUG-7", "the webhook failed"]);
     night("shared-token", "--resume").exits(0);
     assert!(matches!(&received()[..], [text] if text.contains("is now known")));
-    assert!(fs::read_to_string(sandbox.dir.path().join("step.md")).unwrap().contains("BUG-7"));
+    assert!(summary().contains("BUG-7"));
 
     install(&[("promtool", "prometheus")]);
     let metrics = File::open(sandbox.night("metrics.prom")).unwrap();
