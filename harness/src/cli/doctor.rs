@@ -16,7 +16,7 @@ const LAB_NODES: usize = 3;
 ///
 /// Without arguments, starts a temporary lab as a run would, and examines that.
 ///
-/// Checks SSH access, privileges, addresses, clocks, disk space and leftovers on every node. Then
+/// Checks SSH access, privileges, addresses, disk space and leftovers on every node. Then
 /// it installs and starts the agent, and lists which faults are available and why the others are
 /// not.
 ///
@@ -29,8 +29,7 @@ pub(super) struct Args {
     #[command(flatten)]
     cluster: ClusterArgs,
 
-    /// Also check this system's preconditions, without starting it. Otherwise, faults and ports
-    /// are checked as for etcd
+    /// Check the faults and ports of this system, without starting it [default: etcd]
     #[arg(long = "for", value_name = "SYSTEM")]
     for_system: Option<String>,
 }
@@ -56,8 +55,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let mut findings = with_progress(|notice| {
         notice(&format!("examining {}", counted(nodes.len() as u64, "node")));
-        let preflight = args.for_system.is_some();
-        runtime.block_on(examine(&nodes, system, &registry.nemeses, preflight))
+        runtime.block_on(examine(&nodes, system, &registry.nemeses))
     });
     if lab.is_some() {
         // A lab's nodes are all alike, and only the faults that work there depend on this machine.

@@ -1,6 +1,6 @@
-//! Checks of a node's operating system: privileges, tools, addresses, cgroups, clock and disk.
+//! Checks of a node's operating system: privileges, tools, addresses, cgroups and disk.
 
-use deposed_core::{ClockReading, Command, Node, Remote};
+use deposed_core::{Command, Node, Remote};
 
 use super::diagnosis::Diagnosis;
 
@@ -14,7 +14,6 @@ for tool in setsid flock awk find ip ss; do command -v $tool >/dev/null || echo 
 command -v apt-get >/dev/null && echo "packages apt"
 ip -o addr | awk '{ sub("/.*", "", $4); print "address", $4 }'
 awk '$4 ~ /^rw/ && ($3 == "cgroup2" || $3 == "cgroup" && $4 ~ /pids/) { print "cgroups", $2 }' /proc/mounts
-cat /proc/[0-9]*/comm | sort -u | awk '/^(chronyd|ntpd|systemd-timesyn)$/ { print "timesync", $0 }'
 df -Pm / /var/lib /tmp | awk 'NR > 1 { print "free", $4 }'
 for record in /run/deposed/faults/*.json /var/lib/deposed-agent/faults/*.json; do
     [ -e "$record" ] && echo "fault $(basename "$record" .json)"
@@ -23,24 +22,20 @@ read -r run expiry </run/deposed/claim && [ "$(cut -d. -f1 /proc/uptime)" -lt "$
 true"#;
 
 pub(super) async fn check(remote: &dyn Remote) -> Vec<Diagnosis> {
-    let facts = remote.run(Command::new(SCRIPT).idempotent()).await;
-    match (facts, ClockReading::take(remote).await) {
-        (Ok(facts), Ok(clock)) => evaluate(remote.node(), &facts, clock),
+    match remote.run(Command::new(SCRIPT).idempotent()).await {
+        Ok(facts) => evaluate(remote.node(), &facts),
         // Whether another run is using the node is then unknown as well.
-        (Err(error), _) | (_, Err(error)) => {
+        Err(error) => {
             vec![Diagnosis::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
         }
     }
 }
 
-fn evaluate(node: &Node, facts: &str, clock: ClockReading) -> Vec<Diagnosis> {
+fn evaluate(node: &Node, facts: &str) -> Vec<Diagnosis> {
     let values =
         |key| facts.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
     let list = |key| values(key).collect::<Vec<_>>().join(", ");
     let diagnosis = |check, message: &str| Diagnosis::ok(node, check, message);
-    let (offset_ms, error_ms) = (clock.offset_ns as f64 / 1e6, clock.error.as_secs_f64() * 1e3);
-    let offset =
-        diagnosis("clock", &format!("{offset_ms:+.1} ± {error_ms:.1} ms from this machine's"));
     let free_mib: u64 = values("free").filter_map(|mib| mib.parse().ok()).min().unwrap_or(0);
     let disk = diagnosis("disk", &format!("at least {free_mib} MiB free in /, /var/lib and /tmp"));
     vec![
@@ -75,15 +70,6 @@ fn evaluate(node: &Node, facts: &str, clock: ClockReading) -> Vec<Diagnosis> {
                     .warn("mount cgroup2 at /sys/fs/cgroup")
             }
             mounts => diagnosis("cgroups", mounts),
-        },
-        match &*list("timesync") {
-            "" => diagnosis("time-sync", "no daemon, so log timestamps may drift")
-                .warn("install chrony"),
-            daemons => diagnosis("time-sync", &daemons.replace("timesyn", "timesyncd")),
-        },
-        match offset_ms.abs() - error_ms {
-            ..100.0 => offset,
-            _ => offset.warn("synchronize both clocks, so that logs line up with the history"),
         },
         match free_mib {
             ..100 => disk.fail("free some space"),

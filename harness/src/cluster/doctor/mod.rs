@@ -1,6 +1,6 @@
 //! `deposed doctor`: checks whether a cluster is ready for a run, and suggests fixes.
 //!
-//! The agent, the faults and the system are checked by the same code that a run calls, so the two
+//! The agent and the faults are checked by the same code that a run calls, so the two
 //! cannot disagree. The only change to a node is the installation of the agent.
 
 mod diagnosis;
@@ -23,12 +23,11 @@ use super::connect_node;
 use super::inventory::{ClockOwner, NodeSpec};
 
 /// Examines all nodes and returns the diagnoses, ordered by node. Faults and client ports are
-/// checked for `system`, and so are its own preconditions if `preflight` is set.
+/// checked for `system`.
 pub async fn examine(
     nodes: &[NodeSpec],
     system: Arc<dyn System>,
     nemeses: &Nemeses,
-    preflight: bool,
 ) -> Vec<Diagnosis> {
     let (mut diagnoses, mut remotes) = (Vec::new(), Vec::<Arc<dyn Remote>>::new());
     for (spec, remote) in nodes.iter().zip(join_all(nodes.iter().map(connect_node)).await) {
@@ -51,10 +50,6 @@ pub async fn examine(
 
     let clients = join_all(cx.cluster.nodes().map(|node| client_ports(node, &*cx.system)));
     diagnoses.extend(clients.await.into_iter().flatten());
-    if preflight {
-        diagnoses
-            .extend(join_all(cx.cluster.remotes().iter().map(|r| preconditions(&cx, &**r))).await);
-    }
     if is_idle && !cx.cluster.remotes().is_empty() {
         diagnoses.extend(faults::check(&cx, nemeses).await);
     }
@@ -89,15 +84,4 @@ async fn client_ports(node: &Node, system: &dyn System) -> Option<Diagnosis> {
             diagnosis("cannot reach").warn("run with --clients on-nodes, or set `client_addr`")
         }
     })
-}
-
-async fn preconditions(cx: &FaultContext, remote: &dyn Remote) -> Diagnosis {
-    let diagnosis = |message| Diagnosis::ok(remote.node(), "system", message);
-    match cx.system.preflight(&cx.cluster, remote).await {
-        Ok(warnings) if warnings.is_empty() => {
-            diagnosis(format!("{} can run here", cx.system.name()))
-        }
-        Ok(warnings) => diagnosis(warnings.join("; ")).warn(""),
-        Err(error) => diagnosis(error.to_string()).fail(""),
-    }
 }
