@@ -14,7 +14,6 @@ mod logs;
 mod new;
 mod output;
 mod plan_args;
-mod replay;
 mod run;
 mod run_log;
 mod runs;

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::output::{lines, stderr_events};
-use super::replay::ReplayArgs;
-use super::{duration, note, out};
+use super::values::parse;
+use super::{ResultsArgs, duration, note, out, run, signals, sudo};
 use crate::analysis::Analyzed;
+use crate::interrupt::Interrupt;
+use crate::run_dir::{RunDir, ensure_self_contained};
 use crate::shrink::{Options, ShrinkTrial, shrink};
 use crate::validate::dir::find_finding;
-use crate::{Failure, Registry, exit};
+use crate::{Failure, Registry, exit, runner};
 
 /// Find the fewest faults, workloads, settings and nodes that reproduce a finding.
 ///
@@ -31,27 +33,59 @@ pub(super) struct Args {
     /// Runs of the minimal plan that measure its reproduction rate
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
+    /// The finding that must recur, by its anomaly's name or its id [default: the run's first]
+    #[arg(long, value_name = "NAME|ID")]
+    finding: Option<String>,
     #[command(flatten)]
-    replay: ReplayArgs,
+    results: ResultsArgs,
+    /// Flags for each `deposed run`, such as --cluster, secrets and --allow-data-loss
+    #[arg(last = true, value_name = "RUN_FLAGS")]
+    run_args: Vec<String>,
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    if let Some((path, finding)) = find_finding(&args.replay.results.results, &args.run) {
-        let flags = &args.replay.run_args;
+    if let Some((path, finding)) = find_finding(&args.results.results, &args.run) {
+        let flags = &args.run_args;
         let key = crate::validate::trial::FindingKey::of(&finding);
         return super::validate::reduce(&path, key, args.budget, flags, registry);
     }
-    args.replay.with_run(&args.run, registry, |dir, run_args, cluster, interrupt| {
-        let (finding, runs) = (args.replay.finding.clone(), args.runs.into());
-        let options = Options { finding, budget: args.budget, runs, run_args, cluster };
-        let budget = humantime::format_duration(args.budget);
-        note(&format!("shrinking {} for up to {budget}", dir.path().display()));
-        let shrunk = shrink(dir, &options, interrupt, &print_trial)?;
-        let code = if shrunk.command.is_some() { exit::VALID } else { exit::UNKNOWN };
-        out(&lines([shrunk.summary].into_iter().chain(shrunk.command)))?;
-        Analyzed::load(dir, &stderr_events())?.write()?;
-        Ok(code)
-    })
+    let dir = &RunDir::find(&args.results.results, &args.run)?;
+    ensure_self_contained(dir.path())?;
+    // The hosts are named, and a plan from elsewhere is refused, before anything is written.
+    let words = [&[format!("--plan={}", args.run)], &args.run_args[..]].concat();
+    let repeat: run::Args = parse("run", &words)?;
+    let (plan, hosts) = repeat.prepare(Some(&dir.plan()?), registry)?;
+    let mut run_args = args.run_args.clone();
+    run_args.extend(hosts.and_then(|hosts| repeat.cluster_flag(&hosts)));
+
+    let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(dir.path()));
+    let interrupt = Interrupt::new();
+    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
+    runtime
+        .block_on(async { signals::listen(&interrupt, runner::heal_advice(&plan)) })
+        .map_err(Failure::infrastructure)?;
+    let (finding, runs) = (args.finding.clone(), args.runs.into());
+    let options = Options { finding, budget: args.budget, runs, run_args, cluster: plan.cluster };
+    let code = shrink_and_report(dir, &options, &interrupt);
+    match interrupt.by() {
+        Some("SIGINT") => Ok(exit::INTERRUPTED),
+        Some(_) => Ok(exit::TERMINATED),
+        None => code,
+    }
+}
+
+fn shrink_and_report(
+    dir: &RunDir,
+    options: &Options,
+    interrupt: &Interrupt,
+) -> Result<u8, Failure> {
+    let budget = humantime::format_duration(options.budget);
+    note(&format!("shrinking {} for up to {budget}", dir.path().display()));
+    let shrunk = shrink(dir, options, interrupt, &print_trial)?;
+    let code = if shrunk.command.is_some() { exit::VALID } else { exit::UNKNOWN };
+    out(&lines([shrunk.summary].into_iter().chain(shrunk.command)))?;
+    Analyzed::load(dir, &stderr_events())?.write()?;
+    Ok(code)
 }
 
 fn print_trial(ShrinkTrial { dir, recipe, proven, recurred, .. }: &ShrinkTrial) {

@@ -46,14 +46,6 @@ impl TryFrom<String> for SecretSource {
     type Error = LiteralSecretError;
 
     fn try_from(text: String) -> Result<Self, LiteralSecretError> {
-        text.parse()
-    }
-}
-
-impl std::str::FromStr for SecretSource {
-    type Err = LiteralSecretError;
-
-    fn from_str(text: &str) -> Result<Self, LiteralSecretError> {
         match text.split_once(':') {
             Some(("env", name)) if !name.is_empty() => Ok(Self::Env(name.to_owned())),
             Some(("file", path)) if !path.is_empty() => Ok(Self::File(path.into())),
@@ -104,10 +96,13 @@ mod tests {
 
     #[test]
     fn literal_secret_is_refused_without_being_echoed() {
-        let error = "hunter2".parse::<SecretSource>().unwrap_err().to_string();
+        let error = SecretSource::try_from("hunter2".to_owned()).unwrap_err().to_string();
         assert!(!error.contains("hunter2"));
-        assert_eq!("env:X".parse::<SecretSource>().unwrap(), SecretSource::Env("X".to_owned()));
-        assert!("env:".parse::<SecretSource>().is_err());
+        assert_eq!(
+            SecretSource::try_from("env:X".to_owned()).unwrap(),
+            SecretSource::Env("X".to_owned())
+        );
+        assert!(SecretSource::try_from("env:".to_owned()).is_err());
     }
 
     #[test]

@@ -259,14 +259,14 @@ impl Worker {
 
     /// Runs a command, retrying after a lost connection only if it is idempotent.
     fn serve(&mut self, command: &Command, deadline: Instant) -> Result<Output, RemoteError> {
-        let mut lost = None;
+        let mut loss = None;
         for attempt in 0..TRIES_MAX {
             if attempt > 0 {
                 back_off(attempt, deadline);
             }
             let shell = match self.connected(deadline) {
                 Ok(shell) => shell,
-                Err(refused) => return Err(self.refused(refused, command, lost)),
+                Err(refused) => return Err(self.refused(refused, command, loss)),
             };
             let result = shell.run(command, deadline);
             let dir = shell.dir().to_owned();
@@ -280,15 +280,17 @@ impl Worker {
                 self.orphan = Some(dir);
             }
             match error {
-                ShellError::Killed | ShellError::TimedOut => return Err(self.timed_out(command)),
+                ShellError::Killed | ShellError::TimedOut => {
+                    return Err(timed_out(&self.queue.spec, command));
+                }
                 ShellError::TooLarge(length) => return Err(self.too_large(command, length)),
-                ShellError::Lost(reason) => lost = Some(reason),
+                ShellError::Lost(reason) => loss = Some(reason),
             }
             if !command.idempotent {
                 break;
             }
         }
-        Err(self.lost(command, lost.unwrap_or_default()))
+        Err(lost(&self.queue.spec, command, loss.unwrap_or_default()))
     }
 
     /// Returns a live shell, reconnecting if necessary.
@@ -325,38 +327,26 @@ impl Worker {
         &self,
         refused: ConnectError,
         command: &Command,
-        lost: Option<String>,
+        loss: Option<String>,
     ) -> RemoteError {
-        match (lost, refused) {
+        match (loss, refused) {
             // The command was already sent once, so it may have run.
-            (Some(lost), ConnectError::Transient(reason) | ConnectError::Permanent(reason)) => {
-                self.lost(command, format!("{lost}; then {reason}"))
+            (Some(loss), ConnectError::Transient(reason) | ConnectError::Permanent(reason)) => {
+                lost(&self.queue.spec, command, format!("{loss}; then {reason}"))
             }
             (_, refused) => self.queue.refused(refused, command),
         }
     }
 
-    fn timed_out(&self, command: &Command) -> RemoteError {
-        timed_out(&self.queue.spec, command)
-    }
-
-    fn lost(&self, command: &Command, reason: String) -> RemoteError {
-        lost(&self.queue.spec, command, reason)
-    }
-
     fn too_large(&self, command: &Command, length: u64) -> RemoteError {
         RemoteError::Transfer {
-            node: self.node(),
+            node: self.queue.spec.node.name.to_string(),
             action: "read the output of",
             path: Command::label(&command.script),
             reason: format!(
                 "{length} bytes are more than {OUTPUT_BYTES_MAX}; redirect it to a file and download that"
             ),
         }
-    }
-
-    fn node(&self) -> String {
-        self.queue.spec.node.name.to_string()
     }
 }
 
