@@ -57,7 +57,7 @@ fn tiles(card: &Scorecard) -> Vec<Tile> {
         let noun = if found == 1 { "finding" } else { "findings" };
         Tile { alarm: (found > 0).then_some(impact), ..tile(label, count(found), noun.into()) }
     };
-    let faults = format!("by {}", counted(card.depth.injections, "fault"));
+    let faults = format!("among {}", counted(card.depth.injections, "fault"));
     vec![
         findings("Safety", Impact::Safety),
         findings("Availability", Impact::Availability),

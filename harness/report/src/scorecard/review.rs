@@ -33,13 +33,16 @@ impl Scorecard {
         answers.into_iter().filter_map(|(label, text)| Some((label, text?))).collect()
     }
 
-    /// Counts the challenges under which a guarantee of safety held. Overlapping faults are in two
+    /// Counts the faults under which some guarantee of safety held. Those that overlapped are in two
     /// columns, and count once.
     pub(crate) fn safety_challenges(&self) -> u64 {
         let families = self.judgement.guarantees.families.iter();
-        let cells =
-            families.filter(|it| *it != Column::Mixes.title()).flat_map(|it| self.safety_cells(it));
-        cells.map(Cell::challenges).sum()
+        families.filter(|it| *it != Column::Mixes.title()).map(|it| self.challenges_in(it)).sum()
+    }
+
+    /// One fault challenges many guarantees, so a sum over a column would count it many times.
+    fn challenges_in(&self, family: &str) -> u64 {
+        self.safety_cells(family).map(Cell::challenges).max().unwrap_or(0)
     }
 
     fn safety_cells<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a Cell> {
@@ -53,7 +56,7 @@ impl Scorecard {
         let mut survived = Vec::new();
         for family in &self.judgement.guarantees.families {
             let is_suspect = violations().any(|finding| finding.families.contains(family));
-            let challenges: u64 = self.safety_cells(family).map(Cell::challenges).sum();
+            let challenges = self.challenges_in(family);
             let has_bad_news = self.safety_cells(family).any(|cell| {
                 matches!(
                     cell,

@@ -1,6 +1,5 @@
 //! The pages in Chromium: layout, printing, and the explorer under mouse and keyboard input.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 
 use crate::chromium::Chromium;
@@ -90,9 +89,7 @@ fn pages_are_legible_and_short(browser: &mut Chromium) {
         browser.open(&run.file("report.html"));
         let title = browser.text("h1");
         assert_eq!(browser.eval(BAD_LABELS), json!([]), "{title}");
-        let pdf = browser.call("Page.printToPDF", json!({}));
-        let pdf = BASE64_STANDARD.decode(pdf["data"].as_str().unwrap()).unwrap();
-        let pages = String::from_utf8_lossy(&pdf).matches("/Type /Page\n").count();
+        let pages = browser.printed_pages();
         assert!((1..=5).contains(&pages), "{title}: {pages} pages");
     }
 }

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::Once;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
 const INSTALL: &str = r#"
@@ -129,6 +130,12 @@ impl Chromium {
         let mut reply = self.call("Runtime.evaluate", params);
         assert!(reply["exceptionDetails"].is_null(), "{reply}");
         reply["result"]["value"].take()
+    }
+
+    pub(crate) fn printed_pages(&mut self) -> usize {
+        let pdf = self.call("Page.printToPDF", json!({}));
+        let pdf = BASE64_STANDARD.decode(pdf["data"].as_str().unwrap()).unwrap();
+        String::from_utf8_lossy(&pdf).matches("/Type /Page\n").count()
     }
 
     /// Returns the text of an element, or nothing if it is hidden.

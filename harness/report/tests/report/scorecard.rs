@@ -146,6 +146,9 @@ fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
     assert!(!file(&complete.files(), "scorecard.html").contains(r#"class="invalid""#));
     assert_eq!(complete.verdict_for(FailOn::Any), Verdict::Invalid);
     assert_eq!(complete.verdict_for(FailOn::Availability), Verdict::Valid);
+    let fenced = columns.map(|column| (Fencing, column, held.clone()));
+    let wider = card(&[&cells[..], &fenced].concat(), std::slice::from_ref(&crash));
+    assert_eq!(wider.title(), complete.title(), "a fault counts once, whatever it challenges");
     cells.pop();
     assert_eq!(card(&cells, &[crash]).verdict_for(FailOn::Safety), Verdict::Unknown);
 }
@@ -168,4 +171,21 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
     assert!(page.contains("no lost data under power loss (4);"), "{page}");
     let row = "| Two clients hold one lock | perhaps: see the findings | perhaps: see the findings | not challenged |";
     assert!(page.contains(row), "{page}");
+}
+
+#[test]
+fn a_full_table_with_findings_prints_on_two_pages() {
+    use FaultFamily::{Clock, Crash, Damage, Membership, Operation, Packets, Pause};
+    let families = [Crash, Pause, Clock, Packets, Membership, Damage, Operation];
+    let others = [Column::NoFaults, PARTITIONS, POWER_LOSS, Column::CrashPoints, Column::Mixes];
+    let mut cells = Vec::new();
+    for column in families.map(Column::Family).into_iter().chain(others) {
+        cells.extend(Guarantee::ALL.map(|guarantee| (guarantee, column, held(12))));
+    }
+    let why = "the client does not support their operations".into();
+    let left_out = vec![Omission { what: "the workloads bank, counter, queue".into(), why }; 6];
+    let card = Scorecard { left_out, ..card(&cells, &[loss(), loss()]) };
+    let mut browser = Chromium::start();
+    browser.open(&file(&card.files(), "scorecard.html"));
+    assert_eq!(browser.printed_pages(), 2);
 }
