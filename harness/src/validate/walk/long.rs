@@ -19,7 +19,10 @@ pub(super) fn any(p: &mut Planner<'_>) {
 pub(super) fn one_of(p: &mut Planner<'_>, suits: impl Fn(&LongFault) -> bool) -> bool {
     let mut all = LongFault::all(p.layout);
     all.retain(|long| suits(long) && long.parts.iter().all(|it| !moves(p, *it, long).is_empty()));
-    let describe = |long: &LongFault| (long.name(), weight(long.target != Target::FOLLOWER));
+    let describe = |long: &LongFault| {
+        let takes_node_away = long.parts.iter().any(|part| part.0.is_disruptive());
+        (long.name(), weight(long.target != Target::FOLLOWER) * weight(takes_node_away))
+    };
     let Some(long) = p.deal(Topic::Variant, all, describe) else { return false };
     play(p, &long, true);
     true
