@@ -116,6 +116,9 @@ pub struct Analysis {
     /// The one guarantee that the checker decides. `None` means those of the workload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guarantee: Option<Guarantee>,
+    /// The workload whose operations it checked, if the history has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload: Option<String>,
     /// The verdict.
     pub verdict: Verdict,
     /// One line for the terminal and reports, such as `36,412 operations on 40 keys`.
@@ -143,6 +146,7 @@ impl Analysis {
         Self {
             checker: checker.into(),
             guarantee: None,
+            workload: None,
             verdict: Verdict::Valid,
             summary: summary.into(),
             anomalies: Vec::new(),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
 use deposed_analysis::validation::{Injected, verdict_of_trial};
-use deposed_analysis::{Ending, Excuse, Lapse};
+use deposed_analysis::{Check, Ending, Excuse, Lapse};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{ReadOptions, injections};
@@ -284,6 +284,10 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
     let family = |fault: &str| store.map(|store| store.family_of(fault)).unwrap_or_default();
     let ran_to_end = [Ending::Normal, Ending::Interrupted { by: FAIL_FAST.into() }];
     let counts = results.verdict == Verdict::Invalid || ran_to_end.contains(&results.ending);
+    let undecided = results.checks.into_iter().filter_map(|Check { analysis, .. }| {
+        let reason = analysis.undecided.into_iter().next()?.reason;
+        Some((analysis.workload.unwrap_or(analysis.checker), reason))
+    });
     Some(Outcome {
         end: match end {
             End::Unsupported { .. } => end.clone(),
@@ -300,6 +304,7 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         guarantees: results.guarantees,
         findings: results.findings,
         gaps: results.gaps,
+        undecided: undecided.collect(),
         lapses: results.recovery.excused_lapses().map(Lapse::describe).collect(),
         single_lapse_ms: (results.recovery.excused_lapses())
             .find(|lapse| lapse.excuse == Some(Excuse::Once))

@@ -40,6 +40,10 @@ impl Validation<'_> {
         let findings = Vec::from_iter(groups.iter().map(|finding| self.describe(finding)));
         let trials =
             Vec::from_iter(self.records.iter().filter_map(|it| result(it, &groups, &findings)));
+        let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
+        for (group, finding) in groups.iter().zip(&findings).filter(|(_, it)| !it.reduced) {
+            judgement.guarantees.suspect(&finding.id(), &group.suspects(), finding.first_trial);
+        }
         let outcomes = || self.checked().map(|(_, outcome)| outcome);
         Scorecard {
             schema: SCORECARD_SCHEMA,
@@ -55,7 +59,7 @@ impl Validation<'_> {
             budget_seconds: self.manifest.budget.as_secs(),
             elapsed_seconds: elapsed.as_secs(),
             trials: trials.len() as u64,
-            judgement: Judgement::new(&self.scope(), &trials, interrupted),
+            judgement,
             findings,
             declared: plan.system.guarantees.clone(),
             failovers: self.failovers(),
@@ -249,6 +253,17 @@ impl Validation<'_> {
             spoiled.entry(reason).or_default().insert(record.number.to_string());
         }
         spoiled.into_iter().for_each(|(reason, trials)| omit("trial", trials, &reason));
+        let mut undecided = BTreeMap::<&String, (Vec<String>, &String)>::new();
+        for record in self.records.iter().filter(|it| it.verdict() == Some(Verdict::Valid)) {
+            for (check, why) in record.outcome.iter().flat_map(|outcome| &outcome.undecided) {
+                undecided.entry(check).or_insert((vec![], why)).0.push(record.number.to_string());
+            }
+        }
+        for (check, (trials, why)) in undecided {
+            let trials =
+                Omission::of("trial", &trials, format!("not decided; the first says: {why}"));
+            omissions.push(Omission { what: format!("{check} in {}", trials.what), ..trials });
+        }
         if self.shows_no_crash_points() {
             let why = "the store showed none; writes through mmap or io_uring are invisible";
             omissions.push(Omission { what: "crash points".into(), why: why.into() });

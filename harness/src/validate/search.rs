@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_analysis::Standing;
 use deposed_analysis::validation::{Cell, Column, Scope};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Load, Step};
@@ -405,26 +404,19 @@ impl<'a> Search<'a> {
         let mut kept = Vec::new();
         for workload in self.store.workloads.iter().filter(|it| group.contains(&it.name)) {
             let spoils = avoided.workloads.contains(&workload.name)
-                || self.was_inconclusive(workload) && rng.random_ratio(4, 5);
+                || self.was_undecided(workload) && rng.random_ratio(4, 5);
             kept.extend((!spoils).then(|| workload.name.clone()));
         }
         if kept.is_empty() { group } else { kept }
     }
 
-    /// Whether the last trial with a workload lacked evidence for one of its guarantees alone.
-    fn was_inconclusive(&self, workload: &StoreWorkload) -> bool {
+    /// Whether the check of a workload was undecided in its last trial. That leaves its guarantees
+    /// untested for the other workloads too.
+    fn was_undecided(&self, workload: &StoreWorkload) -> bool {
         let with_it =
             self.records.iter().filter(|it| it.trial.recipe.workloads.contains(&workload.name));
-        let Some(outcome) = with_it.filter_map(|it| it.outcome.as_ref()).next_back() else {
-            return false;
-        };
-        let is_held =
-            |it: &deposed_analysis::GuaranteeResult| matches!(it.standing, Standing::Held { .. });
-        let mut lacking =
-            outcome.guarantees.iter().filter(|it| it.standing.verdict() == Verdict::Unknown);
-        outcome.end == (End::Checked { verdict: Verdict::Unknown })
-            && outcome.guarantees.iter().any(is_held)
-            && lacking.any(|it| workload.guarantees.contains(&it.guarantee))
+        let last = with_it.filter_map(|it| it.outcome.as_ref()).next_back();
+        last.is_some_and(|outcome| outcome.undecided.contains_key(&workload.name))
     }
 
     /// Draws a workload that has run alone in the fewest trials of one purpose, and a number of clients. On

@@ -218,6 +218,8 @@ pub(crate) struct Outcome {
     pub(crate) findings: Vec<FindingRecord>,
     /// The reasons why it is not `valid`.
     pub(crate) gaps: Vec<Gap>,
+    /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
+    pub(crate) undecided: BTreeMap<String, String>,
     /// Its lapses of progress that are no violations, each as a clause.
     pub(crate) lapses: Vec<String>,
     /// The start of a lapse whose only excuse is that it did not recur, in milliseconds.

@@ -79,28 +79,24 @@ fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
     }
     let mut checks: Vec<&Analysis> =
         assessment.analyses().filter(|check| check.guarantee == Some(guarantee)).collect();
-    if checks.is_empty() && assessment.run.plan.workload.guarantees.contains(&guarantee) {
-        checks.extend(assessment.analyses().filter(|check| check.guarantee.is_none()));
-    }
-    // In a mix, a check that has stopped says nothing about the guarantees of the other workloads.
-    let is_cut_short = |check: &Analysis| {
-        let mut own = assessment.findings.iter().filter(|it| std::ptr::eq(it.analysis, check));
+    if checks.is_empty() {
+        // In a mix, a check says nothing about the guarantees of the other workloads.
         let workloads = &assessment.run.plan.workload;
-        check.verdict == Verdict::Invalid
-            && check.figures.one_per_key
-            && own.any(|it| {
-                check.guarantee.is_some()
-                    || workloads.guarantees_of(it.workload).contains(&guarantee)
-            })
-    };
-    checks.into_iter().find_map(|check| match check.undecided.first() {
-        Some(part) => Some(Gap::new(format!("not decided by {}: {}", check.checker, part.reason))),
-        None => {
-            is_cut_short(check).then(|| Gap::new("the check of a key stops at its first violation"))
+        checks.extend(assessment.analyses().filter(|check| {
+            check.guarantee.is_none()
+                && workloads.guarantees_of(check.workload.as_deref()).contains(&guarantee)
+        }));
+    }
+    for check in checks {
+        if let Some(part) = check.undecided.first() {
+            return Some(Gap::new(format!("not decided by {}: {}", check.checker, part.reason)));
         }
-    })
+        if check.verdict == Verdict::Invalid && check.figures.one_per_key {
+            return Some(Gap::new("the check of a key stops at its first violation"));
+        }
+    }
+    None
 }
-
 #[cfg(test)]
 mod tests {
     use deposed_checkers::{Anomaly, Undecided};

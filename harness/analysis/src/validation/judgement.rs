@@ -37,7 +37,9 @@ impl Scope {
             // Many stores show neither their replicas' data nor their leader.
             let is_hidden = matches!(guarantee, Guarantee::Convergence | Guarantee::OneLeader)
                 && !self.guarantees.contains(&guarantee)
-                && !cells.iter().any(|cell| matches!(cell, Cell::Held { .. }));
+                && !cells
+                    .iter()
+                    .any(|cell| matches!(cell, Cell::Held { .. } | Cell::Violated { .. }));
             let is_waived = cells.contains(&Cell::Waived { anomalies: 0 });
             let why = cells.into_iter().find_map(|cell| match cell {
                 Cell::NotChallenged { why } => why,
@@ -104,11 +106,12 @@ pub struct Judgement {
 }
 
 /// Returns the verdict with which a run counts as a trial. One that is `unknown` only because it left
-/// particular guarantees untested is `valid` evidence for the others. Other trials must test those.
+/// particular guarantees untested or undecided is `valid` evidence for the others.
+/// Other trials must test those.
 pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap]) -> Verdict {
     let is_local = |gap: &Gap| gap.cause == GapCause::Test && gap.guarantee.is_some();
     match verdict {
-        Verdict::Unknown if !gaps.is_empty() && gaps.iter().all(is_local) => Verdict::Valid,
+        Verdict::Unknown if gaps.iter().all(is_local) => Verdict::Valid,
         _ => verdict,
     }
 }

@@ -146,6 +146,21 @@ impl GuaranteeTable {
         self.rows[row].cells[column].merge(outcome);
     }
 
+    /// Withdraws "held" from the guarantees that a finding breaks, in the columns of the faults that
+    /// it may need. Until it is reduced, any one of them may be enough.
+    pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
+        let has_it =
+            |cell: &Cell| matches!(cell, Cell::Violated { findings } if findings.contains(finding));
+        for row in self.rows.iter_mut().filter(|row| row.cells.iter().any(has_it)) {
+            for (title, cell) in self.families.iter().zip(&mut row.cells) {
+                let is_suspect = columns.iter().any(|column| column.title() == title);
+                if is_suspect && matches!(cell, Cell::Held { .. }) {
+                    *cell = Cell::InDoubt { trials: [trial].into() };
+                }
+            }
+        }
+    }
+
     /// Returns every cell with its guarantee and its column's heading, row by row.
     pub fn cells(&self) -> impl Iterator<Item = (Guarantee, &str, &Cell)> {
         self.rows.iter().flat_map(|row| {

@@ -228,8 +228,24 @@ fn only_a_gap_in_the_test_of_one_guarantee_leaves_a_trial_its_other_evidence() {
         (vec![local.clone()], Verdict::Valid),
         (vec![local.clone().by_store()], Verdict::Unknown),
         (vec![local, crate::Gap::new("a log is missing")], Verdict::Unknown),
-        (vec![], Verdict::Unknown),
+        // An undecided check leaves no gap, and its guarantees are not tested.
+        (vec![], Verdict::Valid),
     ] {
         assert_eq!(super::verdict_of_trial(Verdict::Unknown, &gaps), expected);
     }
+}
+
+#[test]
+fn nothing_has_held_under_a_fault_that_an_unreduced_finding_may_need() {
+    use deposed_checkers::Guarantee::{Durability, Fencing};
+    let [pauses, crashes] = [FaultFamily::Pause, FaultFamily::Crash].map(Column::Family);
+    let mut table = super::GuaranteeTable::new([pauses, crashes, Column::Mixes]);
+    for (guarantee, column) in [(Fencing, pauses), (Fencing, crashes), (Durability, pauses)] {
+        table.record(guarantee, column, Cell::Held { trials: 1, challenges: [].into() });
+    }
+    table.record(Fencing, Column::Mixes, Cell::Violated { findings: ["a1".into()].into() });
+    table.suspect("a1", &[pauses].into(), 7);
+    let label = |guarantee, column: Column| table.cell(guarantee, column.title()).unwrap().label();
+    assert_eq!(label(Fencing, pauses), "in doubt");
+    assert_eq!([label(Fencing, crashes), label(Durability, pauses)], ["held"; 2]);
 }

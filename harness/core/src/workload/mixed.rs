@@ -128,6 +128,6 @@ impl Checker for OnPart {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let mut analysis = self.checker.check(&history.part(self.workload), budget);
         analysis.summary.insert_str(0, &format!("{}: ", self.workload));
-        analysis
+        Analysis { workload: Some(self.workload.into()), ..analysis }
     }
 }

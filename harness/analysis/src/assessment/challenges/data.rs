@@ -9,7 +9,7 @@ use deposed_history::{History, Outcome, Position, ValueRef};
 
 use super::accesses::{Access, Accesses, Role};
 use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
-use crate::split;
+use crate::{Interval, split};
 
 /// Tells which writes a later read could have missed.
 pub(super) struct ReadBack<'a> {
@@ -111,13 +111,13 @@ pub(super) fn fresh_reads(accesses: &Accesses<'_>, situation: &Situation<'_>) ->
 
 pub(super) const NO_CHANGE: &str = "no write was acknowledged meanwhile";
 
-/// A node can return data that nobody wrote only if it answers a read.
+/// A node can return data that nobody wrote only if it answers a read. It may take long to rejoin, and
+/// what a fault has garbled is still there then.
 pub(super) fn integrity(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
-    let mut reads = accesses.pending_in(situation.and_after()).filter(|it| it.is_read());
-    let is_answered = |read: &Access<'_>| {
-        read.succeeded() && situation.hits(read.node) && read.time.to >= situation.back()
-    };
-    require(reads.any(is_answered), "no node that was hit answered a read")
+    let mut later = accesses.pending_in(Interval { from: situation.back(), to: u64::MAX });
+    let is_answered =
+        |read: &Access<'_>| read.is_read() && read.succeeded() && situation.hits(read.node);
+    require(later.any(is_answered), "no node that was hit answered a read")
 }
 
 /// A series of polls in which one client always asked for the events after the last that it had got.

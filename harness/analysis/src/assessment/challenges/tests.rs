@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use deposed_checkers::Guarantee::{self, *};
-use deposed_checkers::{Analysis, Challenges, Verdict};
+use deposed_checkers::{Analysis, Challenges, Undecided, Verdict};
 use deposed_core::Node;
 use deposed_core::plan::Plan;
 use deposed_history::fencing::LogEvent;
@@ -286,4 +286,24 @@ fn a_checker_can_supply_its_own_challenges() {
         missed: [("pause".into(), "no job ran".into())].into(),
     };
     assert_eq!(assess(Other, script, analysis).1, expected);
+}
+
+#[test]
+fn an_undecided_check_in_a_mix_concerns_the_guarantees_of_its_own_workload() {
+    let mut plan = Plan::default();
+    plan.workload.guarantees = vec![Durability, MutualExclusion];
+    plan.workload.parts =
+        [("queue".into(), vec![Durability]), ("lock".into(), vec![MutualExclusion])].into();
+    let history = &history("write:1 read:1 final: write:1 read:1");
+    let window = (history.last_position(), history.last_position());
+    let undecided = vec![Undecided { key: None, window, reason: "in doubt".into(), known: None }];
+    let analysis = Analysis::from_findings("total-queue", "", Vec::new(), undecided);
+    let analysis = Analysis { workload: Some("queue".into()), ..analysis };
+    let (record, checks) = (&RunRecord::default(), &[Check { analysis, elapsed_ms: 0 }]);
+    let mut assessment =
+        Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
+    assessment.gaps.clear();
+    let mut table = crate::assessment::guarantees::table(&assessment);
+    table.retain(|it| matches!(&it.standing, Standing::NotTested { reason, .. } if reason.contains("in doubt")));
+    assert_eq!(Vec::from_iter(table.iter().map(|it| it.guarantee)), [Durability]);
 }
