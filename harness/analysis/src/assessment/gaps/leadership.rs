@@ -71,7 +71,7 @@ fn missing_failover(assessment: &Assessment<'_>) -> Option<Gap> {
 }
 
 /// Reports a store that declares a failover time, and yet stood still for as long as its leader was
-/// out. That is no violation, because the others may have needed that very node.
+/// out. That is a violation only if it recurs.
 fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
     let (plan, timeline) = (assessment.run.plan, &assessment.timeline);
     let is_expected = plan.required.failovers != Some(0) && plan.system.guarantees.progress;
@@ -82,7 +82,7 @@ fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
     let (_, lapse) = assessment.recovery.lapses().find(|(_, lapse)| {
         let mut active = (assessment.faults.iter())
             .filter(|fault| Interval::of_fault(fault).distance(lapse.from_ns) == 0);
-        lapse.excuse == Some(Excuse::NeedsNodes)
+        matches!(lapse.excuse, Some(Excuse::Once | Excuse::NeedsNodes))
             && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
     })?;
     let gap = Gap::new(format!("the leader was never replaced: {}", lapse.summary));

@@ -53,7 +53,8 @@ pub struct Lapse {
 pub enum Excuse {
     /// It was the only one of its kind without another excuse.
     Once,
-    /// The store was never seen to serve without the nodes that were missing.
+    /// The store was never seen to serve without the nodes that were missing, and they were not
+    /// just its leader.
     NeedsNodes,
     /// It began with a fault whose effect may outlast its healing, such as a jump of a clock.
     Aftereffect,

@@ -2,7 +2,7 @@
 
 use deposed_checkers::introduction;
 use deposed_core::Function;
-use deposed_history::Call;
+use deposed_history::{Call, leadership};
 
 use super::periods::Period;
 use super::{Excuse, Lapse, Progress};
@@ -81,6 +81,7 @@ impl<'a> Progress<'a> {
             let lapses = self.periods.iter().filter_map(|period| {
                 let mut lapse = self.stall(period, gap, attempts)?;
                 let can_do_without = period.unhealthy.is_empty()
+                    || self.lacks_only_its_leader(period)
                     || serving.iter().any(|other| other.absent.is_superset(&period.unhealthy));
                 if !can_do_without {
                     lapse.excuse = Some(Excuse::NeedsNodes);
@@ -90,6 +91,15 @@ impl<'a> Progress<'a> {
             lapses.max_by_key(|lapse| (lapse.excuse.is_none(), lapse.lasted_ns))
         };
         gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_lapse).collect()
+    }
+
+    /// Returns whether the one node that is missing is the leader of the whole store. By declaring
+    /// a failover time, the store has promised to do without that one.
+    fn lacks_only_its_leader(&self, period: &Period<'_>) -> bool {
+        let polls = leadership(self.calls.history);
+        let last = polls.iter().rfind(|it| it.time <= period.time.from && !it.leaders.is_empty());
+        let Some([leader]) = last.map(|poll| &poll.leaders[..]) else { return false };
+        leader.group.is_none() && period.unhealthy.iter().eq([&&*leader.node])
     }
 
     /// Judges the part of a period that lies in such a gap.

@@ -292,6 +292,15 @@ fn a_leader_that_is_never_replaced_prevents_valid() {
 }
 
 #[test]
+fn a_store_with_a_failover_time_cannot_claim_to_need_its_leader() {
+    let mut story = Story::new();
+    let leaders = vec![deposed_history::Leader { node: "n1".into(), ..Default::default() }];
+    story.push(deposed_history::Leadership { leaders, ..Default::default() }.to_op());
+    let without_n1 = |story: Story| story.inject("crash", "n1").refuse(&NODES, 20).heal().serve();
+    assert_eq!(story.twice(without_n1).outcome(), "violated, 2 no-progress");
+}
+
+#[test]
 fn a_system_can_waive_progress() {
     let mut story = Story::new().twice(stuck_after_restart);
     story.plan.system.guarantees.apply("progress=false").unwrap();
