@@ -157,11 +157,11 @@ impl Daemon {
             | Request::VolumeRead { .. }
             | Request::Revoke { .. }
             | Request::Admit { .. } => match &self.volume {
-                Some(volume) => volume.handle(caller, request),
+                Some(volume) => Ok(volume.handle(caller, request)),
                 None => absent(),
             },
             Request::Perform { .. } => match &self.external {
-                Some(external) => external.handle(request),
+                Some(external) => Ok(external.handle(request)),
                 None => absent(),
             },
             request => match (&self.node, session) {

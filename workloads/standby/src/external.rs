@@ -45,16 +45,16 @@ impl Service {
         Ok(Self { config: config.clone(), calls: Mutex::new(CallLog { journal, seq, ids }) })
     }
 
-    pub(crate) fn handle(&self, request: Request) -> io::Result<Reply> {
+    pub(crate) fn handle(&self, request: Request) -> Reply {
         let Request::Perform { token, id, value } = request else {
-            return Ok(Reply::fail("not a request to the external service"));
+            return Reply::fail("not a request to the external service");
         };
         let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
         let new = calls.ids.insert(id.clone());
         let performed = new || self.config.external == External::Plain;
         calls.seq += 1;
         let (seq, wall_ns) = (calls.seq, wall_ns());
-        calls.journal.append(&[CallRecord { seq, wall_ns, token, id, value, performed }])?;
-        Ok(Reply::Ok { value: Value::Null, node: self.config.name.clone(), token: 0 })
+        calls.journal.append(&[CallRecord { seq, wall_ns, token, id, value, performed }]);
+        Reply::Ok { value: Value::Null, node: self.config.name.clone(), token: 0 }
     }
 }

@@ -1,4 +1,6 @@
-//! JSON files that survive a crash of the process.
+//! JSON files that survive a crash, a power loss and a full disk.
+//!
+//! A failed write ends the process, whose memory is then ahead of its files.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -18,24 +20,42 @@ impl Journal {
     /// Opens a journal and returns its entries, truncating a torn last line.
     pub(crate) fn open<T: DeserializeOwned>(path: PathBuf) -> io::Result<(Self, Vec<T>)> {
         let text = if path.exists() { std::fs::read_to_string(&path)? } else { String::new() };
+        // A file can grow before its data is written, which a power loss turns into zeros.
+        let text = text.split('\0').next().unwrap_or_default();
         let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
         let items = whole.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
         file.set_len(whole.len() as u64)?;
+        file.sync_all()?;
+        sync_directory_of(&path)?;
         Ok((Self { path, file }, items))
     }
 
-    /// Adds lines in one write.
-    pub(crate) fn append<T: Serialize>(&mut self, items: &[T]) -> io::Result<()> {
-        self.file.write_all(&lines(items)?)
+    /// Adds lines in one write, and syncs them.
+    pub(crate) fn append<T: Serialize>(&mut self, items: &[T]) {
+        or_exit(&self.path, || {
+            let length = self.file.metadata()?.len();
+            let written = self.file.write_all(&lines(items)?).and_then(|()| self.file.sync_data());
+            // deposed reads these files too, so no part of a line may stay behind.
+            written.or_else(|error| self.file.set_len(length).and(Err(error)))
+        });
     }
 
     /// Replaces all lines atomically.
-    pub(crate) fn replace<T: Serialize>(&mut self, items: &[T]) -> io::Result<()> {
-        write_atomically(&self.path, &lines(items)?)?;
-        self.file = OpenOptions::new().append(true).open(&self.path)?;
-        Ok(())
+    pub(crate) fn replace<T: Serialize>(&mut self, items: &[T]) {
+        self.file = or_exit(&self.path, || {
+            write_atomically(&self.path, &lines(items)?)?;
+            OpenOptions::new().append(true).open(&self.path)
+        });
     }
+}
+
+#[expect(clippy::print_stderr, reason = "the log of a service is its standard error")]
+fn or_exit<T>(path: &Path, write: impl FnOnce() -> io::Result<T>) -> T {
+    write().unwrap_or_else(|error| {
+        eprintln!("standbyd: write to {}: {error}", path.display());
+        std::process::exit(1)
+    })
 }
 
 fn lines<T: Serialize>(items: &[T]) -> io::Result<Vec<u8>> {
@@ -57,14 +77,21 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 }
 
 /// Writes one small value atomically.
-pub(crate) fn store<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
-    write_atomically(path, &serde_json::to_vec(value)?)
+pub(crate) fn store<T: Serialize>(path: &Path, value: &T) {
+    or_exit(path, || write_atomically(path, &serde_json::to_vec(value)?));
 }
 
 fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    std::fs::write(&temporary, bytes)?;
-    std::fs::rename(&temporary, path)
+    let mut file = File::create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(&temporary, path)?;
+    sync_directory_of(path)
+}
+
+fn sync_directory_of(file: &Path) -> io::Result<()> {
+    File::open(file.parent().unwrap_or(file))?.sync_all()
 }
 
 #[cfg(test)]
@@ -75,13 +102,13 @@ mod tests {
     fn a_torn_line_is_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log.jsonl");
-        std::fs::write(&path, "1\n2\n3").unwrap();
+        std::fs::write(&path, "1\n2\n3\0\0\n").unwrap();
         let (mut journal, items) = Journal::open::<u32>(path.clone()).unwrap();
         assert_eq!(items, [1, 2]);
-        journal.append(&[4]).unwrap();
+        journal.append(&[4]);
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "1\n2\n4\n");
-        journal.replace(&[7]).unwrap();
-        journal.append(&[8]).unwrap();
+        journal.replace(&[7]);
+        journal.append(&[8]);
         assert_eq!(Journal::open::<u32>(path).unwrap().1, [7, 8]);
     }
 }

@@ -7,8 +7,7 @@
 //! protection is an option of [`Config`], and each [`Mistake`] enables a common bug so that the
 //! checkers can be shown to find it.
 //!
-//! The store exists only to be tested. It keeps its whole log in memory and never calls fsync, so
-//! its data survives a process kill but not a power loss.
+//! The store exists only to be tested. It keeps its whole log in memory, and takes no snapshots.
 
 mod clock;
 mod config;

@@ -119,12 +119,12 @@ impl Observer {
         // Deliberate mistake: the token is reused.
         let token = if self.config.has(Mistake::SharedToken) { token.max(1) } else { token + 1 };
         // The token is consumed even if promotion fails. Renewals are rejected from here on.
-        self.persist(Record { token, leader: None }).map_err(|e| e.to_string())?;
+        self.persist(Record { token, leader: None });
         if let Some(old) = &old
             && let Err(why) = self.fence(old).await
         {
             // Remember the old leader, so that the next attempt fences it.
-            self.persist(Record { token, leader: Some(old.clone()) }).map_err(|e| e.to_string())?;
+            self.persist(Record { token, leader: Some(old.clone()) });
             return Err(why);
         }
         let (node, addr) = self.best_prepared(token).await?;
@@ -133,8 +133,8 @@ impl Observer {
             self.call(self.config.volume, Request::Admit { client }).await?;
         }
         let grant = Grant { wall_ns: wall_ns(), token, node: node.clone() };
-        self.state().grants.append(&[grant]).map_err(|e| e.to_string())?;
-        self.persist(Record { token, leader: Some(node.clone()) }).map_err(|e| e.to_string())?;
+        self.state().grants.append(&[grant]);
+        self.persist(Record { token, leader: Some(node.clone()) });
         match self.call(addr, Request::Promote { token }).await? {
             Reply::Status { .. } => {
                 report(format_args!("{node} is the leader with token {token}"));
@@ -145,13 +145,12 @@ impl Observer {
     }
 
     /// Persists the leader and token, and starts a new lease term.
-    fn persist(&self, record: Record) -> io::Result<()> {
+    fn persist(&self, record: Record) {
         let mut state = self.state();
-        journal::store(&self.record_path, &record)?;
+        journal::store(&self.record_path, &record);
         state.record = record;
         state.granted = Granted::now(&self.config);
         state.renewed = false;
-        Ok(())
     }
 
     /// Applies the configured fencing. After an error, the old leader may still be able to write.

@@ -78,7 +78,7 @@ impl Volume {
         self.revoked.subscribe()
     }
 
-    pub(crate) fn handle(&self, client: &str, request: Request) -> io::Result<Reply> {
+    pub(crate) fn handle(&self, client: &str, request: Request) -> Reply {
         match request {
             Request::VolumeWrite { token, id, value, grant } => {
                 self.write(client, token, id, value, grant)
@@ -86,11 +86,11 @@ impl Volume {
             Request::VolumeRead { grant } => {
                 let content = self.content();
                 let last = content.registers.get(&grant).and_then(|register| register.last.clone());
-                Ok(self.done(last.into()))
+                self.done(last.into())
             }
             Request::Revoke { client } => self.admit(client, false),
             Request::Admit { client } => self.admit(client, true),
-            _ => Ok(Reply::fail("not a request to a volume")),
+            _ => Reply::fail("not a request to a volume"),
         }
     }
 
@@ -102,22 +102,15 @@ impl Volume {
         Reply::Ok { value, node: self.config.name.clone(), token: 0 }
     }
 
-    fn write(
-        &self,
-        client: &str,
-        token: u64,
-        id: String,
-        value: Value,
-        grant: String,
-    ) -> io::Result<Reply> {
+    fn write(&self, client: &str, token: u64, id: String, value: Value, grant: String) -> Reply {
         let mut content = self.content();
         // The request may have been read just before the revocation.
         if self.revoked.borrow().contains(client) {
-            return Ok(Reply::fail("access revoked"));
+            return Reply::fail("access revoked");
         }
         let register = content.registers.entry(grant.clone()).or_default();
         if register.ids.contains(&id) {
-            return Ok(self.done(Value::Null));
+            return self.done(Value::Null);
         }
         let seen = register.token;
         let accepted = self.config.fencing != Fencing::Token || token >= seen;
@@ -130,21 +123,21 @@ impl Volume {
         let (seq, client) = (content.seq, client.to_owned());
         let attempt =
             Attempt { seq, wall_ns: wall_ns(), grant, token, id, value, client, accepted };
-        content.journal.append(&[attempt])?;
-        Ok(if accepted { self.done(Value::Null) } else { Reply::Stale { token: seen } })
+        content.journal.append(&[attempt]);
+        if accepted { self.done(Value::Null) } else { Reply::Stale { token: seen } }
     }
 
     /// Restores or revokes a client's access.
-    fn admit(&self, client: String, allowed: bool) -> io::Result<Reply> {
+    fn admit(&self, client: String, allowed: bool) -> Reply {
         // Holding the lock excludes concurrent writes.
         let _content = self.content();
         let mut revoked = self.revoked.borrow().clone();
         let changed = if allowed { revoked.remove(&client) } else { revoked.insert(client) };
         if changed {
-            crate::journal::store(&self.config.data.join("revoked.json"), &revoked)?;
+            crate::journal::store(&self.config.data.join("revoked.json"), &revoked);
             self.revoked.send_replace(revoked);
         }
-        Ok(self.done(Value::Null))
+        self.done(Value::Null)
     }
 }
 

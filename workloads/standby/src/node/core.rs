@@ -217,23 +217,16 @@ impl Core {
         let over_ns = u64::try_from(over.as_nanos()).unwrap_or(u64::MAX);
         let node = self.config.name.clone();
         let led = LeaderPeriod { node, token, from_wall_ns, wall_ns: wall_ns(), over_ns };
-        self.persist(|core| core.led.append(&[led]));
+        self.led.append(&[led]);
     }
 
     fn persist_term(&mut self, term: u64, voted_for: Option<String>) {
         let hard_state = HardState { term, voted_for };
-        self.persist(|core| journal::store(&core.hard_state_path, &hard_state));
+        journal::store(&self.hard_state_path, &hard_state);
         if term != self.hard_state.term {
             self.read_lease.end();
         }
         self.hard_state = hard_state;
-    }
-
-    /// Writes to disk, and panics on failure because continuing would be unsafe.
-    fn persist(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) {
-        if let Err(error) = write(self) {
-            panic!("write to {}: {error}", self.config.data.display());
-        }
     }
 
     // The log of a follower.
@@ -279,7 +272,7 @@ impl Core {
             return;
         }
         self.log.truncate(usize::try_from(index).expect("a position in memory"));
-        self.persist(|core| core.journal.replace(&core.log));
+        self.journal.replace(&self.log);
         // Committed entries are rolled back only with `--acks local`.
         if self.commit > index {
             self.state = State::default();
@@ -289,7 +282,7 @@ impl Core {
     }
 
     fn extend(&mut self, entries: &[Entry]) {
-        self.persist(|core| core.journal.append(entries));
+        self.journal.append(entries);
         self.log.extend_from_slice(entries);
     }
 
