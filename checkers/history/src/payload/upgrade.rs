@@ -1,7 +1,7 @@
 //! The parameters of the `upgrade` fault, and the evidence of a graceful stop.
 //!
 //! A rolling upgrade is a series of [`Injection`]s on one node each. The injection stops the node, and
-//! healing starts it on the other build. A last `hold` event then says whether it runs that build.
+//! healing starts it on the new build. A last `hold` event then says whether it runs that build.
 
 use serde::{Deserialize, Serialize};
 
@@ -43,11 +43,7 @@ impl std::fmt::Display for Build {
 /// The parameters of one injection of [`UPGRADE_FAULT`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStep {
-    /// The build that the injection's node moves to. The old one means a rollback.
-    pub build: Build,
-    /// The number of injections that the whole upgrade takes, including any rollback.
-    pub steps: usize,
-    /// The names of all nodes that run a build of the store.
+    /// The names of all nodes that run a build of the store. Each takes one step.
     pub members: Vec<String>,
 }
 
@@ -61,14 +57,9 @@ pub struct StopFigures {
 impl Injection {
     /// Returns the parameters of the injection, if it is a step of an upgrade.
     pub fn upgrade_step(&self) -> Option<UpgradeStep> {
-        let parameter = |name| self.choice.get(name).filter(|_| self.fault == UPGRADE_FAULT);
-        let build = parameter("build")?.as_str()?;
-        let members = parameter("members")?.as_list()?.iter().filter_map(Value::as_str);
-        Some(UpgradeStep {
-            build: [Build::Old, Build::New].into_iter().find(|one| one.to_string() == build)?,
-            steps: parameter("steps")?.as_int()?.try_into().ok()?,
-            members: members.map(Into::into).collect(),
-        })
+        let members = self.choice.get("members").filter(|_| self.fault == UPGRADE_FAULT)?;
+        let members = members.as_list()?.iter().filter_map(Value::as_str);
+        Some(UpgradeStep { members: members.map(Into::into).collect() })
     }
 
     /// Returns the nodes on which a graceful stop had to fall back to SIGKILL.

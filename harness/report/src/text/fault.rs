@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use deposed_analysis::acts_as;
 use deposed_core::FaultFamily;
-use deposed_history::{Build, Evidence, Injection};
+use deposed_history::{Evidence, Injection};
 
 use super::{cut, list};
 
@@ -19,12 +19,7 @@ pub(crate) fn nodes(injection: &Injection) -> String {
 
 /// Returns the fault and its nodes: `pause n4`.
 pub(crate) fn name(injection: &Injection) -> String {
-    let fault = if is_rollback(injection) { "rollback" } else { &injection.fault };
-    cut(format!("{fault} {}", nodes(injection)).trim(), 80)
-}
-
-fn is_rollback(injection: &Injection) -> bool {
-    injection.upgrade_step().is_some_and(|step| step.build == Build::Old)
+    cut(format!("{} {}", injection.fault, nodes(injection)).trim(), 80)
 }
 
 /// Describes the evidence of an injection or a heal: `proven: 1,204 packets dropped`.
@@ -57,8 +52,7 @@ fn under_faults(injections: &[&Injection], active: bool) -> String {
         "partition" => "partitioned",
         "kill" => "killed",
         "stop" => "stopped",
-        "upgrade" if injections.iter().all(|injection| is_rollback(injection)) => "rolled back",
-        "upgrade" if !injections.iter().any(|injection| is_rollback(injection)) => "upgraded",
+        "upgrade" => "upgraded",
         "pause" => "paused",
         "power-off" => "powered off",
         "supervisor" => "left without a supervisor",
