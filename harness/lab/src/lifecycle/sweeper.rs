@@ -1,7 +1,7 @@
 //! A helper process that removes a lab's cgroups after the lab has exited or crashed.
 //!
 //! The kernel releases everything else, but empty cgroups persist. The sweeper removes each node's
-//! cgroup v2 subtree, and the v1 groups that services name after the node's PID namespace.
+//! cgroup v2 subtree, which includes the groups of its services.
 
 use std::fs;
 use std::io::{self, BufRead, Write};
@@ -109,7 +109,8 @@ pub(crate) fn main() -> ! {
     while Instant::now() < end {
         // Check processes first: once they are gone, no new cgroup can appear.
         let gone = namespaces.iter().all(|namespace| namespace.processes().is_empty());
-        if sweep(&groups, &namespaces) && gone {
+        let left = groups.iter().filter(|dir| cgroup::remove_tree(dir).is_err()).count();
+        if gone && left == 0 {
             std::process::exit(0);
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -137,20 +138,4 @@ fn remove_abandoned(parent: &Path) {
             let _ = cgroup::remove_tree(&entry.path());
         }
     }
-}
-
-/// Removes the lab's empty cgroups and returns whether none remains.
-fn sweep(groups: &[PathBuf], namespaces: &[PidNamespace]) -> bool {
-    let names: Vec<String> =
-        namespaces.iter().map(|namespace| format!("deposed-{}-", namespace.number())).collect();
-    let is_ours = |dir: &PathBuf| {
-        let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        names.iter().any(|prefix| name.starts_with(prefix))
-    };
-    let hierarchies = cgroup::hierarchies().into_iter();
-    let all = hierarchies
-        .flat_map(|hierarchy| fs::read_dir(hierarchy.current).into_iter().flatten().flatten());
-    let made = all.map(|entry| entry.path()).filter(is_ours);
-    let left = made.chain(groups.iter().cloned()).filter(|dir| cgroup::remove_tree(dir).is_err());
-    left.count() == 0
 }

@@ -64,31 +64,17 @@ pub(crate) fn mount_in_node() -> Result<(), LabError> {
     join(&leaf.path, 1)
 }
 
-/// A writable cgroup hierarchy of the host.
-pub(crate) struct Hierarchy {
-    v2: bool,
-    /// The directory of the cgroup that this process belongs to.
-    pub(crate) current: PathBuf,
-}
-
-pub(crate) fn hierarchies() -> Vec<Hierarchy> {
-    let mounts = fs::read_to_string("/proc/thread-self/mounts").unwrap_or_default();
+/// Returns the directory of this process's cgroup, if the host has a writable cgroup v2.
+fn current() -> Option<PathBuf> {
+    let mounts = fs::read_to_string("/proc/thread-self/mounts").ok()?;
+    let root = mounts.lines().find_map(|line| match Vec::from_iter(line.split(' '))[..] {
+        [_, root, "cgroup2", options, ..] if options.starts_with("rw") => Some(Path::new(root)),
+        _ => None,
+    })?;
     let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let parse = |line: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let [_, root, kind @ ("cgroup" | "cgroup2"), options, ..] = words[..] else { return None };
-        let has = |option: &str| options.split(',').any(|found| found == option);
-        let v2 = kind == "cgroup2";
-        let current = memberships.lines().find_map(|line| {
-            let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
-            let matches = if v2 { controllers.is_empty() } else { controllers.split(',').all(has) };
-            matches.then(|| Path::new(root).join(path))
-        });
-        // A container may have only its own cgroup mounted.
-        let current = current.filter(|path| path.is_dir()).unwrap_or_else(|| root.into());
-        has("rw").then_some(Hierarchy { v2, current })
-    };
-    mounts.lines().filter_map(parse).collect()
+    let own = memberships.lines().find_map(|line| Some(root.join(line.strip_prefix("0::/")?)));
+    // A container may have only its own cgroup mounted.
+    Some(own.filter(|path| path.is_dir()).unwrap_or_else(|| root.into()))
 }
 
 /// Chooses the path of a node's cgroup, mounting cgroup v2 privately if the host has not.
@@ -97,12 +83,10 @@ pub(crate) fn hierarchies() -> Vec<Hierarchy> {
 /// container or batch job.
 pub(crate) fn choose_path(name: &str) -> Result<PathBuf, LabError> {
     let private = Path::new(PRIVATE_DIRECTORY).join("cgroup");
-    let find = || hierarchies().into_iter().find(|hierarchy| hierarchy.v2);
-    if find().is_none() {
+    if current().is_none() {
         mount_v2(&private)?;
     }
-    let current = find().map_or(private, |hierarchy| hierarchy.current);
-    Ok(current.join(name))
+    Ok(current().unwrap_or(private).join(name))
 }
 
 fn mount_v2(path: &Path) -> Result<(), LabError> {

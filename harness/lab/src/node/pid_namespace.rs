@@ -22,11 +22,6 @@ impl PidNamespace {
         Ok(PidNamespace { _namespace: namespace, number })
     }
 
-    /// Returns the inode number of `/proc/self/ns/pid` inside the namespace.
-    pub(crate) const fn number(&self) -> u64 {
-        self.number
-    }
-
     /// Returns the host pids of the live processes.
     pub(crate) fn processes(&self) -> Vec<u32> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();

@@ -101,13 +101,12 @@ fn sigkill_leaves_no_processes_links_or_disks() {
     controller.wait().unwrap();
 }
 
-/// Returns the host's directory for a process's cgroup. The controller `""` selects version 2.
-fn cgroup_of(pid: i32, controller: &str) -> Option<PathBuf> {
+/// Returns the host's directory for a process's cgroup v2.
+fn cgroup_of(pid: i32) -> Option<PathBuf> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
-    let (_, path) = groups.lines().find_map(|line| line.split_once(&format!(":{controller}:/")))?;
+    let path = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
-    let kind = if controller.is_empty() { " cgroup2 " } else { " cgroup " };
-    let mount = mounts.lines().find(|line| line.contains(kind) && line.contains(controller))?;
+    let mount = mounts.lines().find(|line| line.contains(" cgroup2 "))?;
     Some(PathBuf::from(mount.split(' ').nth(1)?).join(path))
 }
 
@@ -116,10 +115,9 @@ fn sigkill_during_an_outage_removes_only_the_labs_cgroups() {
     let mut controller = controller(2);
     let inits = inits(controller.id());
     let disks: BTreeMap<String, String> = inits.iter().flat_map(|pid| loop_devices(*pid)).collect();
-    let number = fs::metadata(format!("/proc/{}/ns/pid", inits[0])).unwrap().ino();
     let sshd = children(inits[0] as u32)[0];
     let own: Vec<PathBuf> =
-        inits.iter().map(|pid| cgroup_of(*pid, "").unwrap().parent().unwrap().into()).collect();
+        inits.iter().map(|pid| cgroup_of(*pid).unwrap().parent().unwrap().into()).collect();
     // A cgroup created on a node is nested in the node's own.
     fs::create_dir_all(format!("/proc/{sshd}/root/sys/fs/cgroup/service/child")).unwrap();
     assert!(own[0].join("service/child").exists());
@@ -132,18 +130,6 @@ fn sigkill_during_an_outage_removes_only_the_labs_cgroups() {
     let abandoned = left_in(fs::metadata("/proc/self/ns/pid").unwrap().ino());
     // Whether a sweeper in another PID namespace is alive cannot be seen from this one.
     let elsewhere = left_in(u32::MAX.into());
-    let hierarchies = Vec::from_iter(cgroup_of(sshd, "memory"));
-    let made: Vec<PathBuf> =
-        hierarchies.iter().map(|place| place.join(format!("deposed-{number}-7-7"))).collect();
-    // No PID namespace has an inode number this low.
-    let foreign_name = format!("deposed-1-{}-7", std::process::id());
-    let foreign: Vec<PathBuf> = hierarchies.iter().map(|place| place.join(&foreign_name)).collect();
-    for dir in made.iter().chain(&foreign) {
-        fs::create_dir(dir).unwrap();
-    }
-    for dir in &made {
-        fs::write(dir.join("cgroup.procs"), sshd.to_string()).unwrap();
-    }
     // The socket is in the controller's private mount namespace.
     let socket = format!("/proc/{}/root/run/deposed/private/control", controller.id());
     let line = |node: &str| ControlClient::new(&socket, node);
@@ -154,15 +140,12 @@ fn sigkill_during_an_outage_removes_only_the_labs_cgroups() {
     let killed = Instant::now();
     kill_9(controller.id() as i32);
     eventually("processes are gone", || !processes.iter().any(|pid| runs(*pid as i32)));
-    eventually("control groups are gone", || !made.iter().any(|dir| dir.exists()));
     eventually("the nodes' own groups are gone", || !own.iter().any(|group| group.exists()));
     eventually("the abandoned group is gone", || !abandoned.exists());
     eventually("disks are detached", || {
         disks.iter().all(|(number, before)| !attached(number) || sequence(number) != *before)
     });
     println!("all gone {:?} after SIGKILL", killed.elapsed());
-    for dir in foreign.into_iter().chain([elsewhere]) {
-        fs::remove_dir(dir).unwrap();
-    }
+    fs::remove_dir(elsewhere).unwrap();
     controller.wait().unwrap();
 }
