@@ -73,8 +73,8 @@ pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
 pub use remote_clock::ClockReading;
 pub use schedule::{FaultPlan, SCHEDULE_FILE, ScheduledInjection};
 pub use service::{
-    Exit, ExitStatus, NodeState, Package, Process, ProcessSet, Readiness, Service, ServicePort,
-    ServiceStatus, SystemError, Termination, preflight_services, run_step,
+    Exit, ExitStatus, NodeState, Package, Process, Readiness, Service, ServicePort, ServiceStatus,
+    SystemError, Termination, preflight_services, run_step,
 };
 pub use service::{ImageMount, ServiceImage};
 pub use shell::quote;

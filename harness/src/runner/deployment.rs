@@ -101,7 +101,7 @@ impl Deployment {
             self.system.ready(remote).await?;
             // A readiness check can pass without the service, for example through a proxy.
             for service in self.system.services(remote.node()) {
-                if service.processes(remote).await?.processes.is_empty() {
+                if service.processes(remote).await?.is_empty() {
                     let node = remote.node().name.to_string();
                     return Err(SystemError::NotReady {
                         service: service.name,

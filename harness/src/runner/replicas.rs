@@ -84,7 +84,7 @@ pub(super) async fn sample(
 /// Returns whether a service of a node has no process.
 async fn is_dead(system: &dyn System, remote: &dyn Remote) -> bool {
     for service in system.services(remote.node()) {
-        if service.processes(remote).await.is_ok_and(|found| found.processes.is_empty()) {
+        if service.processes(remote).await.is_ok_and(|found| found.is_empty()) {
             return true;
         }
     }

@@ -277,7 +277,7 @@ impl Change {
 
     async fn is_running(&self) -> Result<bool> {
         for service in services(&self.cx, &self.node)? {
-            if service.processes(&**self.cx.remote(&self.node)?).await?.processes.is_empty() {
+            if service.processes(&**self.cx.remote(&self.node)?).await?.is_empty() {
                 return Ok(false);
             }
         }

@@ -114,7 +114,7 @@ impl Topology {
         let listening = on_nodes(&nodes, |node| async move {
             let (remote, mut pids) = (&**cx.remote(node)?, Vec::new());
             for service in cx.system.services(remote.node()) {
-                pids.extend(service.processes(remote).await?.processes.iter().map(|p| p.pid));
+                pids.extend(service.processes(remote).await?.iter().map(|p| p.pid));
             }
             let mut listeners = sockets::listeners(remote).await?;
             listeners.retain(|listener| listener.pids.iter().any(|pid| pids.contains(pid)));

@@ -25,13 +25,9 @@ pub struct TargetService {
 
 impl TargetService {
     pub(super) async fn inspect(service: Service, remote: &dyn Remote) -> Result<Self> {
-        let set = service.processes(remote).await?;
-        let processes = set
-            .processes
-            .iter()
-            .map(|p| Process { pid: p.pid, start_ticks: p.start_ticks })
-            .collect();
-        Ok(Self { service, processes })
+        let found = service.processes(remote).await?;
+        let processes = found.iter().map(|p| Process { pid: p.pid, start_ticks: p.start_ticks });
+        Ok(Self { service, processes: processes.collect() })
     }
 
     /// Returns a start script that always succeeds. A store that does not start is a finding for

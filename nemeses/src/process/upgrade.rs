@@ -161,7 +161,7 @@ impl RollingUpgrade {
             ensure!(old.is_empty(), "pids {old:?} use the old build; {advice}");
             let mut pids = Vec::new();
             for service in &self.services[node] {
-                let processes = service.processes(remote).await?.processes;
+                let processes = service.processes(remote).await?;
                 ensure!(!processes.is_empty(), "{} is not running", service.name);
                 pids.push(processes[0].pid);
             }

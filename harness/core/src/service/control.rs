@@ -90,15 +90,6 @@ pub enum Readiness {
     Client,
 }
 
-/// The live processes of a service.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ProcessSet {
-    /// The processes. The main process comes first if it is alive.
-    pub processes: Vec<Process>,
-    /// The directory of the service's cgroup on the node, if the node has cgroups.
-    pub cgroup: Option<String>,
-}
-
 impl Service {
     /// Describes a service of `system` that runs `start` as root in `/var/lib/deposed/SYSTEM` and
     /// is ready as soon as it has a process.
@@ -178,21 +169,18 @@ impl Service {
         self.run_directory().filter(|_| is_repeatable).map(|directory| directory + "/first")
     }
 
-    /// Lists the live processes.
+    /// Lists the live processes. The main process comes first if it is alive.
     ///
     /// # Errors
     /// [`SystemError::Remote`] if the node is unreachable. A service that is not running is no
     /// error.
-    pub async fn processes(&self, remote: &dyn Remote) -> Result<ProcessSet, SystemError> {
-        let output = self.run(remote, "inspect").await?;
+    pub async fn processes(&self, remote: &dyn Remote) -> Result<Vec<Process>, SystemError> {
+        let output = self.run(remote, "list").await?;
         let parse = |line: &str| {
             let (pid, ticks) = line.split_once(' ')?;
             Some(Process { pid: pid.parse().ok()?, start_ticks: ticks.parse().ok()? })
         };
-        Ok(ProcessSet {
-            processes: output.lines().filter_map(parse).collect(),
-            cgroup: output.lines().find(|line| line.starts_with('/')).map(str::to_owned),
-        })
+        Ok(output.lines().filter_map(parse).collect())
     }
 
     /// Returns the real path of the data directory after setup, if faults may destroy its contents.
@@ -422,7 +410,7 @@ impl Service {
                 || looked_at.elapsed() > EXIT_POLL_INTERVAL
                 || Instant::now() > deadline
             {
-                running = !self.processes(remote).await?.processes.is_empty();
+                running = !self.processes(remote).await?.is_empty();
                 looked_at = Instant::now();
             }
             match result.and(running.then_some(()).ok_or_else(|| ProbeError::failed("no process")))

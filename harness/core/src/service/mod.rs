@@ -13,7 +13,7 @@ mod port;
 mod status;
 mod termination;
 
-pub use control::{ProcessSet, Readiness, Service};
+pub use control::{Readiness, Service};
 pub use error::{SystemError, run_step};
 pub use image::{ImageMount, ServiceImage};
 pub use lifecycle::preflight_services;

@@ -436,7 +436,7 @@ impl<'a> Director<'a> {
         for node in self.damaged() {
             let remote = &**cx.cluster.remote(&node)?;
             for service in cx.system.services(remote.node()) {
-                if service.processes(remote).await.is_ok_and(|set| set.processes.is_empty()) {
+                if service.processes(remote).await.is_ok_and(|set| set.is_empty()) {
                     return Some(node);
                 }
             }

@@ -422,7 +422,7 @@ async fn until_started(cx: &FaultContext, nodes: &[String]) {
     for node in nodes {
         let Some(remote) = cx.cluster.remote(node) else { continue };
         for service in cx.system.services(remote.node()) {
-            while !service.processes(&**remote).await.is_ok_and(|set| !set.processes.is_empty()) {
+            while !service.processes(&**remote).await.is_ok_and(|set| !set.is_empty()) {
                 sleep(TRIGGER_POLL_INTERVAL).await;
             }
         }

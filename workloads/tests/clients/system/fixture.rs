@@ -81,7 +81,7 @@ impl Fixture {
     }
 
     pub(super) async fn processes(&self, service: &Service) -> Vec<Process> {
-        service.processes(self.remote()).await.unwrap().processes
+        service.processes(self.remote()).await.unwrap()
     }
 
     pub(super) async fn teardown(&self) {

@@ -17,20 +17,21 @@ async fn track(mounts: &str, children: &str) -> Option<String> {
         .start(&(running(&format!("{children}; exec sleep 600")) + "bootstrap = 'exec sleep 600'"))
         .await;
     let start = quote(&format!("{mounts}; {}", service.start_script()));
+    let cgroup = format!("cut -d ' ' -f 3 {}/main", service.run_directory().unwrap());
     // The restart cannot remove a cgroup that the new mount table hides.
-    let old = service.processes(f.remote()).await.unwrap().cgroup.unwrap();
+    let old = f.sh(&cgroup).await;
     f.sh(&format!("{}; rmdir {old}; unshare -m sh -c {start}", service.stop_script())).await;
     f.await_output("wc -l <data/pids", "2").await;
     f.await_output(&format!("{} | wc -l", service.list_script()), "3").await;
-    let set = service.processes(f.remote()).await.unwrap();
-    let children = f.sh(&format!("kill -9 {}; sort data/pids", set.processes[0].pid)).await;
+    let (main, new) = (f.processes(&service).await[0], f.sh(&cgroup).await);
+    let children = f.sh(&format!("kill -9 {}; sort data/pids", main.pid)).await;
     f.await_output(&format!("{} | cut -d ' ' -f 1 | sort", service.list_script()), &children).await;
     f.teardown().await;
     for pid in children.lines() {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
         assert!(!status.is_ok_and(|status| !status.contains("State:\tZ")), "{pid} is alive");
     }
-    set.cgroup
+    Some(new).filter(|cgroup| !cgroup.is_empty())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,8 +46,6 @@ list() {
         }'
 }
 
-inspect() { list && printf '%s\n' "$cgroup"; }
-
 # Prints "listens SOCKET /proc/PID/fd" for those of the pids $@ that listen on a port of the service.
 servers() {
     sockets=$(for port in $ports; do listeners "$port"; done)
