@@ -3,7 +3,7 @@
 use deposed_history::{Call, History, Outcome, Position};
 use serde::{Deserialize, Serialize};
 
-use crate::{Anomaly, Budget, Exhausted, Figures, Guarantee};
+use crate::{Anomaly, Budget, Figures, Guarantee};
 
 /// A verdict. The variants are ordered so that the worst of several is their maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -180,12 +180,6 @@ impl Analysis {
     #[must_use]
     pub fn about(self, guarantee: Guarantee) -> Self {
         Self { guarantee: Some(guarantee), ..self }
-    }
-
-    /// Creates the analysis for a budget that ran out before anything was decided.
-    pub(crate) fn exhausted(checker: &str, history: &History, why: Exhausted) -> Self {
-        let undecided = vec![Undecided::whole(history, why.to_string())];
-        Self::from_findings(checker, "not decided", Vec::new(), undecided)
     }
 
     /// Keeps only the anomalies that an independent verifier confirms within the budget. If there

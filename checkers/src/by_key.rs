@@ -4,20 +4,14 @@ use std::cmp::Reverse;
 
 use deposed_history::fencing::final_phase;
 use deposed_history::{History, Outcome, Position};
-use serde_json::{Map, json};
 
 use crate::analysis::counted;
-use crate::budget::Reservation;
 use crate::linearizable::{CallId, Object, Objects, split, without_key};
-use crate::parallel::in_parallel;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided, Verdict};
+use crate::{Analysis, Anomaly, Budget, Checker, Figures, Undecided, Verdict};
 
 /// The number of keys whose findings are listed, worst first. All are counted.
 const OBJECTS_MAX: usize = 32;
-
-/// The number of keys checked between budget checks, which also bounds the results held in memory.
-const OBJECTS_AT_ONCE: usize = 1 << 10;
 
 /// Checks each key of a keyed history independently, and any other history as a whole.
 pub(crate) struct ByKey<C> {
@@ -47,11 +41,7 @@ impl<C: Checker> Checker for ByKey<C> {
 
 impl<C: Checker> ByKey<C> {
     fn analyze_keys(&self, history: &History, budget: &Budget) -> Analysis {
-        let mut memory = Reservation::new(budget);
-        let Objects { mut objects, keyless } = match split(history, true, budget, &mut memory) {
-            Ok(objects) => objects,
-            Err(exhausted) => return Analysis::exhausted(self.checker.name(), history, exhausted),
-        };
+        let Objects { mut objects, keyless } = split(history, true);
         let has_succeeded = |id: &CallId| id.call(history).outcome() == Outcome::Ok;
         objects.retain(|object| object.calls.iter().any(has_succeeded));
         if objects.is_empty() {
@@ -63,20 +53,9 @@ impl<C: Checker> ByKey<C> {
                 vec![vacuous],
             );
         }
-        let mut each = budget.clone();
-        each.threads = 1;
         let (mut found, final_phase) = (Totals::default(), final_phase(history));
-        let mut objects = objects.into_iter();
-        while objects.len() > 0 {
-            if let Err(exhausted) = budget.check() {
-                found.leave_out(history, objects, &exhausted);
-                break;
-            }
-            let some = objects.by_ref().take(OBJECTS_AT_ONCE).collect();
-            let result = in_parallel(budget.threads, some, |object| {
-                analyze(&self.checker, history, &object, final_phase, &each)
-            });
-            result.into_iter().for_each(|(key, analysis)| found.add(key, analysis));
+        for object in &objects {
+            found.add(analyze(&self.checker, history, object, final_phase, budget));
         }
         found.finish(self.checker.name(), without_key(history, &keyless))
     }
@@ -89,7 +68,7 @@ fn analyze(
     object: &Object,
     final_phase: Option<Position>,
     budget: &Budget,
-) -> (String, Analysis) {
+) -> Analysis {
     let key = object.key.as_ref().map(ToString::to_string).unwrap_or_default();
     let calls = object.calls.iter().map(|id| id.call(history));
     let mut positions: Vec<Position> =
@@ -116,7 +95,7 @@ fn analyze(
         place(&mut window.0);
         place(&mut window.1);
     }
-    (key, analysis)
+    analysis
 }
 
 /// The combined results of all keys.
@@ -128,13 +107,11 @@ struct Totals {
     anomaly_count: u64,
     figures: Figures,
     /// The worst keys, in order of first use.
-    listed: Vec<(String, Analysis)>,
-    /// The keys left unchecked when the budget ran out.
-    left_out: Option<Undecided>,
+    listed: Vec<Analysis>,
 }
 
 impl Totals {
-    fn add(&mut self, key: String, mut analysis: Analysis) {
+    fn add(&mut self, mut analysis: Analysis) {
         let (total, figures) = (&mut self.figures, std::mem::take(&mut analysis.figures));
         total.acknowledged_writes += figures.acknowledged_writes;
         total.lost_writes.extend(figures.lost_writes);
@@ -150,7 +127,7 @@ impl Totals {
         self.unknown += usize::from(analysis.verdict == Verdict::Unknown);
         self.anomaly_count += analysis.anomaly_count;
         if self.listed.len() == OBJECTS_MAX {
-            let verdicts = self.listed.iter().map(|(_, other)| other.verdict);
+            let verdicts = self.listed.iter().map(|other| other.verdict);
             // Evict the last of the keys with the best verdict.
             let least = verdicts.enumerate().min_by_key(|&(at, verdict)| (verdict, Reverse(at)));
             let Some((at, _)) = least.filter(|(_, verdict)| *verdict < analysis.verdict) else {
@@ -158,24 +135,7 @@ impl Totals {
             };
             self.listed.remove(at);
         }
-        self.listed.push((key, analysis));
-    }
-
-    /// Records the keys for which the budget ran out.
-    fn leave_out(
-        &mut self,
-        history: &History,
-        objects: impl ExactSizeIterator<Item = Object>,
-        exhausted: &Exhausted,
-    ) {
-        let reason = format!("{exhausted}: {} not checked", counted(objects.len(), "key"));
-        let valid = self.keys - self.invalid - self.unknown;
-        let known =
-            (valid > 0).then(|| format!("before that, {} had no violation", counted(valid, "key")));
-        (self.keys, self.unknown) = (self.keys + objects.len(), self.unknown + objects.len());
-        let mut first = objects.filter_map(|object| object.calls.first().copied());
-        let since = first.next().map_or(Position::FIRST, |id| id.call(history).invocation());
-        self.left_out = Some(Undecided { known, ..Undecided::since(history, since, reason) });
+        self.listed.push(analysis);
     }
 
     fn finish(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
@@ -188,12 +148,10 @@ impl Totals {
                 format!("{of}, {invalid} with violations, {unknown} not decided")
             }
         };
-        let mut details = Map::new();
         let mut anomalies = Vec::new();
-        let mut undecided: Vec<Undecided> = keyless.into_iter().chain(self.left_out).collect();
-        self.listed.sort_by_key(|(_, analysis)| Reverse(analysis.verdict));
-        for (key, analysis) in self.listed {
-            details.insert(key, json!({ "found": analysis.summary, "details": analysis.details }));
+        let mut undecided = Vec::from_iter(keyless);
+        self.listed.sort_by_key(|analysis| Reverse(analysis.verdict));
+        for analysis in self.listed {
             anomalies.extend(analysis.anomalies);
             undecided.extend(analysis.undecided);
         }
@@ -201,7 +159,6 @@ impl Totals {
         Analysis {
             figures: self.figures,
             anomaly_count: self.anomaly_count,
-            details: details.into(),
             ..Analysis::from_findings(checker, summary, anomalies, undecided)
         }
     }

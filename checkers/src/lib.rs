@@ -30,10 +30,8 @@ mod distribution;
 pub mod fencing;
 mod figures;
 mod graph;
-mod groups;
 mod guarantees;
 mod id;
-mod interner;
 mod invariants;
 pub mod linearizable;
 mod metrics;
@@ -70,7 +68,6 @@ pub trait Checker: Send + Sync {
     /// Returns the name used in `results.json` and reports, such as `linearizable`.
     fn name(&self) -> &str;
 
-    /// Checks a history. Must not panic on malformed input, nor exceed the time budget by more than
-    /// a tenth.
+    /// Checks a history. Must not panic on malformed input, nor search beyond the budget.
     fn check(&self, history: &History, budget: &Budget) -> Analysis;
 }

@@ -10,7 +10,7 @@ use std::iter::successors;
 
 use deposed_history::{History, Outcome, Position};
 
-use crate::{Analysis, Budget, Exhausted, Undecided, Verdict};
+use crate::{Analysis, Budget, Undecided, Verdict};
 
 /// The share of the remaining time given to each prefix until one is found valid.
 const SHARE_OF_SHORTER: f64 = 0.5;
@@ -47,16 +47,13 @@ impl Checked {
         checker: &str,
         functions: &[&str],
         history: &History,
-        result: Result<Analysis, Exhausted>,
+        mut analysis: Analysis,
     ) -> Self {
-        let mut analysis = result.unwrap_or_else(|why| Analysis::exhausted(checker, history, why));
         if analysis.verdict == Verdict::Unknown {
             return analysis.into();
         }
-        let known: Vec<_> = functions.iter().filter_map(|name| history.symbol(name)).collect();
         let mut happened = history.calls().iter().filter(|call| call.outcome() != Outcome::Fail);
-        let unknown =
-            happened.find(|call| !known.contains(&history.op(call.invocation()).f_symbol()));
+        let unknown = happened.find(|call| !functions.contains(&history.op(call.invocation()).f()));
         let Some(op) = unknown.map(|call| history.op(call.invocation())) else {
             return analysis.into();
         };

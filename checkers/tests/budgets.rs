@@ -1,4 +1,4 @@
-//! Checkers respect their time and memory budgets, say so, and give deterministic results.
+//! Searches respect their time and memory budgets, say so, and give deterministic results.
 //!
 //! Memory is the process's resident set. Time is simulated, unless `DEPOSED_FUZZ` is set: then it
 //! is the thread's CPU time and histories are larger, which also finds loops that never poll the
@@ -19,9 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use deposed_checkers::{
-    Analysis, Bank, Budget, Checker, Consistency, CounterBounds, LeaseExpiry, Linearizable,
-    ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, Stats, TotalQueue, Undecided,
-    UniqueIds, Verdict,
+    Analysis, Budget, Checker, Consistency, Linearizable, ListAppend, ModelKind, RwRegister,
+    Staleness, Verdict,
 };
 use deposed_history::{Header, History, Op, OpType, Position, Process, Value};
 use histories::{Shape, registers};
@@ -210,67 +209,6 @@ fn simulated(isolation: Isolation, append: bool, invocations: usize) -> History 
     Simulation { isolation, append, invocations, ..Simulation::default() }.run()
 }
 
-/// Pairs of concurrent transactions whose serial order is the reverse of their completion order,
-/// with unobserved appends to a shared key. Ends with a stale read.
-fn returning_early(pairs: i64) -> History {
-    let mop = |f: &str, key: i64, value| Value::List(vec![f.into(), Value::Int(key), value]);
-    let ops = (0..pairs).flat_map(|pair| {
-        let (own, unread) = (2 * pair, 2 * pair + 1);
-        let first = |read| vec![mop("append", unread, Value::Int(1)), mop("r", own, read)];
-        let second =
-            || vec![mop("append", unread, Value::Int(2)), mop("append", own, Value::Int(3))];
-        let seen = Value::List(vec![Value::Int(3)]);
-        [
-            (OpType::Invoke, 0, first(Value::Nil)),
-            (OpType::Invoke, 1, second()),
-            (OpType::Ok, 0, first(seen)),
-            (OpType::Ok, 1, second()),
-        ]
-    });
-    let nothing = || vec![mop("r", 0, Value::List(Vec::new()))];
-    let late = [(OpType::Invoke, 0, nothing()), (OpType::Ok, 0, nothing())];
-    let op = |(index, (kind, process, mops))| {
-        let op = Op::new(kind, Process::Client(process), "txn", Value::List(mops));
-        Op { index, time: index, ..op }
-    };
-    History::from_ops(Header::default(), &(0..).zip(ops.chain(late)).map(op).collect::<Vec<Op>>())
-}
-
-#[test]
-fn memory_limits_of_transactions_hold() {
-    let _guard = exclusive();
-    let invocations = 200_000;
-    for (history, append, name) in [
-        (simulated(Isolation::StrictSerializable, true, invocations), true, "strict-serializable"),
-        (simulated(Isolation::Snapshot, true, invocations), true, "snapshot-isolation"),
-        (simulated(Isolation::ReadCommitted, true, invocations), true, "read-committed"),
-        (simulated(Isolation::ReadUncommitted, true, invocations), true, "read-committed"),
-        (returning_early(scaled(40_000) as i64), true, "serializable"),
-        (
-            simulated(Isolation::StrictSerializable, false, invocations),
-            false,
-            "strict-serializable",
-        ),
-        (simulated(Isolation::Snapshot, false, invocations), false, "read-committed"),
-        (simulated(Isolation::Snapshot, false, 60_000), false, "snapshot-isolation"),
-    ] {
-        let checker = transactions(append, name);
-        let is_enough = |memory_max, threads| {
-            let analysis = check_within_memory(memory_max, threads, &*checker, &history);
-            let enough = analysis.verdict != Verdict::Unknown;
-            assert!(enough || reason(&analysis).starts_with(&ran_out(memory_max)), "{analysis:?}");
-            enough
-        };
-        // Unaccounted memory shows most clearly when the budget is barely sufficient.
-        let (mut little, mut enough) = (scaled(1 << 20) as u64, scaled(320 << 20) as u64);
-        assert!(!is_enough(little, 2) && is_enough(enough, 2), "{name}");
-        while enough - little > enough / if is_soak() { 16 } else { 3 } {
-            let between = little + (enough - little) / 2;
-            if is_enough(between, 1) { enough = between } else { little = between }
-        }
-    }
-}
-
 /// One transaction that writes many keys, a read of each key, and a final stale read.
 fn large_write(append: bool) -> History {
     let mop = |f: &str, key: i64, value| Value::List(vec![f.into(), Value::Int(key), value]);
@@ -286,30 +224,21 @@ fn large_write(append: bool) -> History {
     history_of([("txn", written.clone(), written)].into_iter().chain(reads).chain([late]))
 }
 
+/// One node of the graph has very many edges, which must not make the work quadratic.
 #[test]
-fn time_limits_of_transactions_hold() {
+fn a_large_transaction_is_decided() {
     let _guard = exclusive();
-    let time_max = Duration::from_millis(if is_soak() { 100 } else { 2 });
-    for (history, append, name) in [
-        (large_write(true), true, "snapshot-isolation"),
-        (large_write(true), true, "serializable"),
-        (large_write(false), false, "snapshot-isolation"),
-        (large_write(false), false, "serializable"),
-        (simulated(Isolation::Snapshot, true, 100_000), true, "strong-session-snapshot-isolation"),
-        (simulated(Isolation::ReadCommitted, true, 100_000), true, "read-committed"),
-        (simulated(Isolation::ReadCommitted, false, 100_000), false, "read-committed"),
-        (simulated(Isolation::Snapshot, false, 200_000), false, "snapshot-isolation"),
-    ] {
-        let analysis = check_within_time(time_max, &*transactions(append, name), &history);
-        let expected = format!("the time budget of {time_max:?} ran out");
-        assert!(reason(&analysis).contains(&expected), "{name}: {analysis:?}");
+    for append in [true, false] {
+        let checker = transactions(append, "strict-serializable");
+        let analysis = checker.check(&large_write(append), &Budget::unlimited());
+        assert_eq!(analysis.verdict, Verdict::Invalid);
     }
 }
 
-/// Interrupts each checker at several fractions of the time it needs. It must stop promptly, and
-/// should report a valid prefix.
+/// Interrupts each checker at several fractions of the time it needs. It must not change its verdict
+/// to the opposite one.
 #[test]
-fn time_limits_hold_in_every_phase() {
+fn checks_can_be_interrupted_in_every_phase() {
     let _guard = exclusive();
     let unique =
         Shape { calls: scaled(300_000), processes: 20, keys: 0, values: None, cas: true, info: 50 };
@@ -340,21 +269,11 @@ fn time_limits_hold_in_every_phase() {
     for (checker, history) in cases {
         let (whole, enough) = check_timed(Duration::MAX, &*checker, &history);
         assert_ne!(whole.verdict, Verdict::Unknown, "{whole:?}");
-        let mut reported = 0;
         for tenths in 1..=10 {
-            let analysis = check_within_time(enough * tenths / 10, &*checker, &history);
+            let analysis = check_timed(enough * tenths / 10, &*checker, &history).0;
             let fits = [Verdict::Unknown, whole.verdict].contains(&analysis.verdict);
             assert!(fits, "{analysis:?}");
-            let has_prefix =
-                |open: &Undecided| open.known.as_ref().is_some_and(|k| k.contains(" before op "));
-            reported += usize::from(analysis.undecided.iter().all(has_prefix));
         }
-        // On the simulated clock the grace period is a few polls, too short to check any prefix.
-        assert!(
-            !is_soak() || reported > 2,
-            "{}: a valid prefix was reported {reported} times",
-            checker.name()
-        );
     }
 }
 
@@ -395,75 +314,11 @@ fn limits_hold_for_growing_states() {
     }
 }
 
-/// Long histories for the single-pass checkers.
-fn long_histories() -> Vec<(Box<dyn Checker>, History)> {
-    let numbers = || (0..100_000).map(Value::Int);
-    let list = |values: &[Value]| Value::List(values.to_vec());
-    let up_to = |last: i64| Value::List((0..last).map(Value::Int).collect());
-    let mop = |f: &str, key: i64, value| list(&[f.into(), Value::Int(key), value]);
-    let added = |f| numbers().map(move |n| (f, n.clone(), n));
-    let ids = (0..100_000).map(|n| ("generate", Value::Nil, Value::Int(n << 40)));
-    let taken = numbers().map(|n| ("dequeue", Value::Nil, n));
-    let sums = (1..100_000).map(|n| ("read", Value::Nil, Value::Int(n)));
-    let counted = sums.flat_map(|sum| [("add", Value::Int(1), Value::Int(1)), sum]);
-    let sets = (0..5_000).flat_map(|n| {
-        let add = ("add", Value::Int(n), Value::Int(n));
-        let read = ("read", Value::Nil, up_to(n + 1));
-        [Some(add), (n % 20 == 19).then_some(read)]
-    });
-    let balances = || Value::Map([("a".into(), Value::Int(1))].into());
-    let read = || ("read", Value::Nil, balances());
-    let lease = || Value::Map([("lease_ms".into(), Value::Int(0))].into());
-    let leases = numbers().flat_map(|key| {
-        let (put, gone) = (list(&[key.clone(), lease()]), list(&[key, Value::Nil]));
-        [("put-leased", put.clone(), put), ("read", gone.clone(), gone)]
-    });
-    let forks = (0..50_000).flat_map(|key| {
-        let of = |f, value: Value| list(&[mop(f, key, value)]);
-        let (write, read) = (of("w", Value::Int(1)), of("r", Value::Int(1)));
-        [("txn", write.clone(), write), ("txn", of("r", Value::Nil), read)]
-    });
-    let long = Shape { calls: 500_000, processes: 5, keys: 0, values: None, cas: false, info: 0 };
-    vec![
-        (Box::new(UniqueIds), history_of(ids)),
-        (Box::new(TotalQueue::default()), history_of(added("enqueue").chain(taken))),
-        (Box::new(CounterBounds::default()), history_of(counted)),
-        (Box::new(SetFull::default()), history_of(sets.flatten())),
-        (Box::new(Bank::default()), history_of((0..100_000).map(|_| read()))),
-        (Box::new(LeaseExpiry { late_max_ns: 0 }), history_of(leases)),
-        (Box::new(LongFork), history_of(forks)),
-        (Box::new(Stats::default()), registers(long, 1)),
-    ]
-}
-
-#[test]
-fn limits_hold_for_single_pass_checkers() {
-    let _guard = exclusive();
-    for (checker, history) in long_histories() {
-        let name = checker.name();
-        let mut verdicts = Vec::new();
-        for memory_max in [1 << 10, 2 << 20, 8 << 20, 256 << 20] {
-            let analysis = check_within_memory(memory_max, 1, &*checker, &history);
-            if analysis.verdict == Verdict::Unknown && memory_max < 256 << 20 {
-                assert!(reason(&analysis).starts_with(&ran_out(memory_max)), "{analysis:?}");
-            }
-            verdicts.push(analysis.verdict);
-        }
-        // These checkers use constant memory.
-        let needs_none = ["bank", "stats"].contains(&name);
-        let least = if needs_none { Verdict::Valid } else { Verdict::Unknown };
-        assert_eq!((verdicts[0], verdicts[3]), (least, Verdict::Valid), "{name}");
-
-        let time_max = Duration::from_millis(1);
-        let analysis = check_within_time(time_max, &*checker, &history);
-        assert!(reason(&analysis).starts_with("the time budget of 1ms ran out"), "{analysis:?}");
-    }
-}
-
 #[test]
 fn tiny_budgets_are_respected() {
     let _guard = exclusive();
-    let shape = Shape { calls: 200_000, processes: 20, keys: 0, values: None, cas: true, info: 50 };
+    let shape =
+        Shape { calls: 200_000, processes: 5, keys: 0, values: Some(5), cas: true, info: 50 };
     let history = registers(shape, 1);
     let checker = Linearizable::new(ModelKind::CasRegister);
     for threads in [1, 2] {

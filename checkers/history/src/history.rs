@@ -6,11 +6,8 @@ use rustc_hash::FxHashMap;
 
 use crate::storage::arena::Arena;
 use crate::storage::columns::{Columns, Event};
-use crate::storage::word::tag;
-use crate::{
-    Call, ClientId, Header, Op, OpType, Outcome, Position, Process, Symbol, Value, ValueRef, Word,
-    Words,
-};
+use crate::storage::word::Word;
+use crate::{Call, ClientId, Header, Op, OpType, Outcome, Position, Process, Value, ValueRef};
 
 /// All events of a run, in order.
 ///
@@ -250,41 +247,9 @@ impl History {
         found.ok().map(|at| self.calls[at])
     }
 
-    /// The text of an interned string.
-    pub fn text(&self, symbol: Symbol) -> &str {
-        self.arena.strings.get(symbol)
-    }
-
-    /// The symbol of `text`, if the history contains it. Comparing symbols is faster than comparing
-    /// strings.
-    pub fn symbol(&self, text: &str) -> Option<Symbol> {
-        self.arena.strings.find(text)
-    }
-
     /// Whether any event came with a time. If none did, all times are 0.
     pub fn is_timed(&self) -> bool {
         self.columns.timed
-    }
-
-    /// Decodes a word of this history.
-    #[inline]
-    pub fn view(&self, word: Word) -> ValueRef<'_> {
-        self.arena.view(word)
-    }
-
-    /// The undecoded elements of a list or set.
-    #[inline]
-    pub fn word_list(&self, word: Word) -> Option<Words<'_>> {
-        matches!(word.tag(), tag::LIST | tag::SET).then(|| Words(self.arena.elements(word)))
-    }
-
-    /// The undecoded elements of a two-element list.
-    #[inline]
-    pub fn word_pair(&self, word: Word) -> Option<(Word, Word)> {
-        match *self.word_list(word)?.0 {
-            [first, second] if word.tag() == tag::LIST => Some((first, second)),
-            _ => None,
-        }
     }
 
     pub(crate) fn columns(&self) -> &Columns {
@@ -348,19 +313,13 @@ impl<'h> OpRef<'h> {
 
     /// The function name.
     pub fn f(self) -> &'h str {
-        self.history.text(self.f_symbol())
-    }
-
-    /// The function name as a symbol.
-    #[inline]
-    pub fn f_symbol(self) -> Symbol {
-        self.history.columns.f[self.at()]
+        self.history.arena.strings.get(self.history.columns.f[self.at()])
     }
 
     /// The argument or result.
     #[inline]
     pub fn value(self) -> ValueRef<'h> {
-        self.history.arena.view(self.word())
+        self.history.arena.view(self.history.columns.value[self.at()])
     }
 
     /// The two elements of its value, if that is a list of two: `[key, value]` in a keyed history,
@@ -370,12 +329,6 @@ impl<'h> OpRef<'h> {
         self.value().as_pair()
     }
 
-    /// The undecoded value.
-    #[inline]
-    pub fn word(self) -> Word {
-        self.history.columns.value[self.at()]
-    }
-
     /// The reason for a `fail` or `info`, or nil.
     pub fn error(self) -> ValueRef<'h> {
         self.history.arena.view(self.history.columns.error.get(self.at()).unwrap_or(Word::NIL))
@@ -383,7 +336,7 @@ impl<'h> OpRef<'h> {
 
     /// The node the client was talking to.
     pub fn node(self) -> Option<&'h str> {
-        self.history.columns.node.get(self.at()).map(|node| self.history.text(node))
+        self.history.columns.node.get(self.at()).map(|node| self.history.arena.strings.get(node))
     }
 
     /// The undecoded [`Server`](crate::Server) that the reply names, or nil.
@@ -439,8 +392,7 @@ mod tests {
                 Call::open(Position::new(3)),
             ]
         );
-        assert_eq!(history.symbol("write"), Some(history.op(Position::new(0)).f_symbol()));
-        assert_eq!(history.symbol("read"), None);
+        assert_eq!(history.op(Position::new(0)).f(), "write");
         assert_eq!(history.op(Position::new(0)).location(), None);
     }
 

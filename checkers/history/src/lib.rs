@@ -52,8 +52,6 @@ pub use payload::leadership::{
 pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples};
 pub use payload::stall::{Stall, StallCause, stalls};
 pub use payload::upgrade::{Build, StopFigures, UPGRADE_FAULT, UpgradeStep};
-pub use storage::strings::Symbol;
 pub use storage::view::{ListRef, MapRef, ValueRef};
-pub use storage::word::{Word, Words};
 pub use validate::{Rules, validate};
 pub use value::Value;

@@ -111,7 +111,7 @@ impl Validator<'_> {
                     }
                     continue;
                 }
-                (_, Some(invoke)) if op.f_symbol() == invoke.f_symbol() => continue,
+                (_, Some(invoke)) if op.f() == invoke.f() => continue,
                 (_, Some(invoke)) => function_mismatch(op, invoke, client),
                 (_, None) => unmatched_completion(op, client),
             };
@@ -221,26 +221,20 @@ impl Validator<'_> {
         };
         for call in history.calls() {
             let invoke = history.op(call.invocation());
-            let Some((key, argument)) = history.word_pair(invoke.word()) else {
+            let Some((key, argument)) = invoke.pair() else {
                 self.errors.push(unkeyed(invoke));
                 continue;
             };
             // The value of a `fail` or `info` may be an error instead of a pair.
             let completion = call.completion().map(|at| history.op(at));
             let Some(complete) = completion.filter(|op| op.kind() == OpType::Ok) else { continue };
-            let result = complete.word();
             let is_gapless = self.is_gapless(Some(invoke.position()), complete.position());
-            if result == invoke.word() || result.is_nil() || !is_gapless {
+            if complete.value().is_nil() || !is_gapless {
                 continue;
             }
-            match history.word_pair(result) {
+            match complete.pair() {
                 Some((other, _)) if other == key => {}
-                Some((other, _)) => {
-                    let (key, other) = (history.view(key), history.view(other));
-                    if other != key {
-                        self.errors.push(key_mismatch(complete, other, invoke, key));
-                    }
-                }
+                Some((other, _)) => self.errors.push(key_mismatch(complete, other, invoke, key)),
                 // Only the result of a read has to repeat the key.
                 None if argument.is_nil() => self.errors.push(unkeyed(complete)),
                 None => {}

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 mod reservation;
 
-pub(crate) use reservation::{Reservation, ReservedVec};
+pub(crate) use reservation::Reservation;
 
 /// The limits of one check, shared by all its threads.
 ///
-/// Checkers are pure, so the caller supplies the clock. A checker polls it in every loop that can
-/// run long, and reserves memory for large structures before allocating them.
+/// A budget limits the searches, whose cost can grow exponentially, and the verification of
+/// witnesses. Passes over the history are not limited: like reading it, they take time and memory
+/// in proportion to its size. Checkers are pure, so the caller supplies the clock.
 #[derive(Clone)]
 pub struct Budget {
     shared: Arc<Shared>,
@@ -34,7 +35,7 @@ struct Shared {
 const GRACE: f64 = 0.05;
 
 /// Loop iterations between two polls of the clock.
-pub(crate) const STEPS_PER_POLL: usize = 4096;
+const STEPS_PER_POLL: usize = 4096;
 
 /// The limit that a check reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -13,11 +13,11 @@ use super::facts::{Facts, Granted, Resource, ResourceId, Span};
 use super::findings::SweepResults;
 use super::lookup::{Acquires, MaxBelow, MultiMap, last_before};
 use crate::AnomalyKind::{LostNotification, OverclaimedLease};
-use crate::{EdgeKind, Exhausted};
+use crate::EdgeKind;
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     let mut beliefs: FxHashMap<ResourceId, Vec<Belief>> = FxHashMap::default();
-    for (id, resource) in facts.resources.entries() {
+    for (id, resource) in facts.resources.iter_enumerated() {
         for &Granted { span, grant, .. } in resource.grants() {
             let Some(at_ns) = grant.valid_until_ns else { continue };
             let (operation, since, token) = (span.invocation, span.completion, grant.token);
@@ -30,14 +30,12 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
             beliefs.entry(lock).or_default().push(belief);
         }
     }
-    for (id, lock) in facts.resources.entries() {
-        facts.budget.check()?;
+    for (id, lock) in facts.resources.iter_enumerated() {
         if let Some(beliefs) = beliefs.get(&id) {
             check_beliefs(facts, lock, beliefs, findings);
         }
         check_renewals(facts, lock, findings);
     }
-    Ok(())
 }
 
 /// A client's claim that its lease is valid at some time.

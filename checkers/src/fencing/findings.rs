@@ -26,7 +26,7 @@ pub(super) struct Tally {
     pub(super) examples: Vec<Anomaly>,
 }
 
-/// The findings and measurements of one or more sweeps.
+/// The findings and measurements of the sweeps.
 #[derive(Default)]
 pub(super) struct SweepResults {
     /// Anomalies that break a guarantee.
@@ -92,20 +92,6 @@ impl SweepResults {
                 self.violations.insert(kind, tally);
             }
         }
-    }
-
-    /// Merges the findings of another sweep. No two sweeps look for the same anomaly.
-    pub(super) fn merge(&mut self, other: Self) {
-        self.violations.extend(other.violations);
-        self.permitted.extend(other.permitted);
-        for (name, values) in other.measures_ns {
-            self.measures_ns.entry(name).or_default().extend(values);
-        }
-        other.counts.into_iter().for_each(|(name, more)| self.count(name, more));
-        self.undecided.extend(other.undecided);
-        self.lost_writes.extend(other.lost_writes);
-        self.unconfirmed_writes.extend(other.unconfirmed_writes);
-        self.windows.extend(other.windows);
     }
 }
 

@@ -12,13 +12,13 @@ use super::facts::{Facts, Granted, Resource};
 use super::findings::SweepResults;
 use super::lookup::{MaxBelow, MultiMap};
 use crate::AnomalyKind::{DuplicateToken, TokenGrantOrder};
-use crate::{EdgeKind, Exhausted};
+use crate::EdgeKind;
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
-    facts.for_each_resource(|lock| {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
+    for lock in &facts.resources {
         check_unique(facts, lock, findings);
         check_increasing(facts, lock, findings);
-    })
+    }
 }
 
 /// Reports tokens granted twice. A holder may reenter its lock and get the same token, even as a

@@ -20,7 +20,7 @@ use super::facts::{Facts, Granted, Resource, ServiceEntry, TokenOp};
 use super::findings::SweepResults;
 use super::lookup::{Acquires, MultiMap, last_before};
 use crate::AnomalyKind::{LeaseOverlap, MutualExclusion};
-use crate::{EdgeKind, Exhausted};
+use crate::EdgeKind;
 
 /// The number of earlier releases of one token searched for concurrent or indeterminate ones.
 const RELEASES_MAX: usize = 64;
@@ -42,7 +42,7 @@ struct Hold<'f> {
     release: Option<Position>,
 }
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     let mut grants = facts.resources.iter().flat_map(Resource::grants);
     if !facts.history.is_timed()
         && facts.guarantees.checks_leases()
@@ -51,7 +51,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
         let reason = "events have no timestamps, so leases cannot be checked";
         findings.undecided.push((leased.span.invocation, reason.into()));
     }
-    facts.for_each_resource(|lock| {
+    for lock in &facts.resources {
         let endings = Endings::new(facts, lock);
         let mut holds = Vec::from_iter(lock.grants().map(|granted| endings.hold(granted)));
         holds.sort_by_key(|hold| hold.granted.span.completion);
@@ -60,7 +60,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
         if facts.history.is_timed() {
             measure_handovers(&holds, findings);
         }
-    })
+    }
 }
 
 /// The events that may end the grants of one lock.

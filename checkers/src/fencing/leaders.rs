@@ -19,7 +19,7 @@ use super::facts::{Facts, NodeId, Resource, Span};
 use super::findings::SweepResults;
 use super::lookup::{BestOfOthers, MinAbove};
 use crate::AnomalyKind::{DualLeader, DualLeaderEffect};
-use crate::{DualLeaderWindow, EdgeKind, Exhausted};
+use crate::{DualLeaderWindow, EdgeKind};
 
 /// A node's leadership in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,10 +46,10 @@ struct Window<'f> {
     to_ns: u64,
 }
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     let (mut epochs, mut shared_epochs) = (FxHashSet::default(), FxHashSet::default());
     let mut windows = BTreeMap::new();
-    facts.for_each_resource(|resource| {
+    for resource in &facts.resources {
         let ops = served_ops(resource);
         findings.count("proofs_of_service", ops.len() as u64);
         let mut first_of_epoch = FxHashMap::default();
@@ -63,14 +63,13 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
         epochs.extend(first_of_epoch.into_keys());
         check_deposed(facts, &ops, &mut windows, findings);
         measure_takeovers(facts, resource, findings);
-    })?;
+    }
     windows.values().for_each(|window| report_window(facts, window, findings));
     findings.count("epochs_served", epochs.len() as u64);
     check_logged_periods(facts, findings);
     if facts.guarantees.checks_leases() {
         measure_handovers(facts, findings);
     }
-    Ok(())
 }
 
 /// Returns the operations on a resource that leaders served, in order of invocation.

@@ -49,10 +49,9 @@ use crate::AnomalyKind::{
     UseAfterRelease,
 };
 use crate::analysis::{CHECKER_BUG, counted};
-use crate::parallel::in_parallel;
 use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Exhausted, Figures, Guarantees,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Figures, Guarantees,
     Occurrences, Undecided,
 };
 use facts::Facts;
@@ -80,9 +79,6 @@ pub static FENCING_ANOMALIES: [AnomalyKind; 17] = [
     StaleTokenAfterNewerGrant,
 ];
 
-/// The estimated memory per event, for the sweeps and again for the verifier.
-const EVENT_BYTES: u64 = 200;
-
 /// The number of malformed events that are listed.
 const MALFORMED_MAX: usize = 8;
 
@@ -99,12 +95,8 @@ impl Checker for Fencing {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let analyze = |history: &History, budget: &Budget| {
-            let analysis = budget
-                .hold(history.len() as u64 * EVENT_BYTES)
-                .and_then(|_memory| self.conclude(history, self.find(history, budget)?, budget));
-            analysis.unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
-        };
+        let analyze =
+            |history: &History, budget: &Budget| self.conclude(history, self.find(history), budget);
         with_prefix(history, "break no guarantee", PrefixViolation::Provisional, budget, analyze)
     }
 }
@@ -123,25 +115,15 @@ impl Fencing {
     }
 
     /// Runs the sweeps, and notes what the history leaves undecided.
-    fn find(&self, history: &History, budget: &Budget) -> Result<SweepResults, Exhausted> {
-        type Sweep = fn(&Facts<'_>, &mut SweepResults) -> Result<(), Exhausted>;
-        let facts = Facts::new(history, &self.guarantees, budget)?;
-        let sweeps: Vec<Sweep> = vec![
-            tokens::check,
-            grants::check,
-            holds::check,
-            expired_leases::check,
-            writes::check,
-            leaders::check,
-        ];
-        let run = |sweep: Sweep| {
-            let mut findings = SweepResults::default();
-            sweep(&facts, &mut findings).map(|()| findings)
-        };
+    fn find(&self, history: &History) -> SweepResults {
+        let facts = Facts::new(history, &self.guarantees);
         let mut findings = SweepResults::default();
-        for more in in_parallel(budget.threads, sweeps, run) {
-            findings.merge(more?);
-        }
+        tokens::check(&facts, &mut findings);
+        grants::check(&facts, &mut findings);
+        holds::check(&facts, &mut findings);
+        expired_leases::check(&facts, &mut findings);
+        writes::check(&facts, &mut findings);
+        leaders::check(&facts, &mut findings);
         if facts.is_empty() {
             let missing = "no lock was acquired and no write was acknowledged";
             findings
@@ -175,7 +157,7 @@ impl Fencing {
             }
             findings.withhold(history, first);
         }
-        Ok(findings)
+        findings
     }
 
     /// Returns the waived guarantee that permits an anomaly; `None` if it is permitted by default.
@@ -193,22 +175,16 @@ impl Fencing {
     }
 
     /// Verifies the examples, and turns the findings into an analysis.
-    fn conclude(
-        &self,
-        history: &History,
-        mut findings: SweepResults,
-        budget: &Budget,
-    ) -> Result<Analysis, Exhausted> {
-        let verifier = LazyCell::new(|| Verifier::new(history, &self.guarantees, budget));
-        let mut verified = |Tally { count, sizes_ns, examples }| -> Result<_, Exhausted> {
-            let verifier = verifier.as_ref().map_err(|exhausted| *exhausted)?;
-            let examples = confirm(verifier, examples, budget, &mut findings.undecided);
-            Ok(Occurrences { count, examples, sizes: Distribution::of(&sizes_ns), waived: None })
+    fn conclude(&self, history: &History, mut findings: SweepResults, budget: &Budget) -> Analysis {
+        let verifier = LazyCell::new(|| Verifier::new(history, &self.guarantees));
+        let mut verified = |Tally { count, sizes_ns, examples }| {
+            let examples = confirm(&verifier, examples, budget, &mut findings.undecided);
+            Occurrences { count, examples, sizes: Distribution::of(&sizes_ns), waived: None }
         };
         let (mut anomalies, mut figures) = (Vec::new(), Figures::default());
         for kind in &FENCING_ANOMALIES {
             let Some(tally) = findings.violations.remove(kind) else { continue };
-            let mut occurrences = verified(tally)?;
+            let mut occurrences = verified(tally);
             if occurrences.examples.is_empty() {
                 continue;
             }
@@ -220,7 +196,7 @@ impl Fencing {
         }
         for (kind, tally) in findings.permitted {
             let waived = self.waiver(&kind).map(String::from);
-            figures.permitted.insert(kind, Occurrences { waived, ..verified(tally)? });
+            figures.permitted.insert(kind, Occurrences { waived, ..verified(tally) });
         }
         for (name, values) in findings.measures_ns {
             figures.measures.insert(name.into(), Distribution::of(&values));
@@ -238,7 +214,7 @@ impl Fencing {
         let analysis =
             Analysis::from_findings(self.name(), summary(&figures), anomalies, undecided);
         let anomaly_count = figures.violations.values().map(|occurrences| occurrences.count).sum();
-        Ok(Analysis { anomaly_count, figures, ..analysis })
+        Analysis { anomaly_count, figures, ..analysis }
     }
 }
 

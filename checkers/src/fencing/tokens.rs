@@ -16,10 +16,10 @@ use super::findings::SweepResults;
 use super::lookup::MaxBelow;
 use super::token_validity::{self, Accepted};
 use crate::AnomalyKind::{StaleTokenAccepted, TokenRegression};
-use crate::{EdgeKind, Exhausted};
+use crate::EdgeKind;
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
-    facts.for_each_resource(|resource| {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
+    for resource in &facts.resources {
         let accepted = if resource.has_log() {
             accepted_in_log(facts, resource, findings)
         } else {
@@ -29,7 +29,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
         report_out_of_order(facts, resource, &accepted, findings);
         check_listed_order(facts, resource, &accepted, findings);
         token_validity::check(facts, resource, &accepted, findings);
-    })
+    }
 }
 
 /// Returns the accepted writes according to the resource's log, in its order.

@@ -10,6 +10,7 @@
 use std::cmp::Reverse;
 
 use deposed_history::Position;
+use index_vec::{IndexVec, index_vec};
 use rustc_hash::FxHashSet;
 
 use super::explain::duration;
@@ -17,14 +18,13 @@ use super::facts::{Attempt, Facts, LineId, NodeId, Observed, Read, Resource, Wri
 use super::findings::SweepResults;
 use super::lookup::{MaxBelow, MinAbove};
 use crate::AnomalyKind::{DuplicateApply, LostAckedWrite, StaleRead, StaleReadUnderLease};
-use crate::id::IdVec;
-use crate::{EdgeKind, Exhausted};
+use crate::EdgeKind;
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     // The source and time of the acknowledgement of each lost write, and of those among them that
     // the resource rejected.
     let (mut lost_acks, mut rejected_acks) = (Vec::new(), Vec::new());
-    facts.for_each_resource(|resource| {
+    for resource in &facts.resources {
         let acknowledged = resource.writes.iter().filter_map(|write| write.first_acknowledged);
         let acknowledged = acknowledged.map(|attempt| &resource.attempts[attempt]).collect();
         let sweep = Sweep { facts, resource, acknowledged };
@@ -42,7 +42,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
         sweep.check_reads(&lost, findings);
         findings.count("acknowledged_writes", sweep.acknowledged.len() as u64);
         findings.count("reads", resource.reads.len() as u64);
-    })?;
+    }
     findings.count("acknowledged_then_refused", rejected_acks.len() as u64);
     for (name, mut acks) in [
         ("lost_acknowledgements_window", lost_acks),
@@ -53,7 +53,6 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<()
             findings.measure(name, same_source[same_source.len() - 1].1 - same_source[0].1);
         }
     }
-    Ok(())
 }
 
 /// The source of an acknowledgement: an epoch and node if known, else a resource and token.
@@ -97,8 +96,8 @@ impl<'a> Sweep<'a> {
     }
 
     /// Returns a table with `value` for each write.
-    fn per_write<T: Clone>(&self, value: T) -> IdVec<WriteId, T> {
-        IdVec::filled(value, self.resource.writes.len())
+    fn per_write<T: Clone>(&self, value: T) -> IndexVec<WriteId, T> {
+        index_vec![value; self.resource.writes.len()]
     }
 
     /// Returns the acknowledged writes that every one of the observations certainly lacks.
@@ -122,7 +121,7 @@ impl<'a> Sweep<'a> {
 
     /// Reports lost writes, and returns whether each write is lost. Snapshots decide alone; without
     /// them, the resource's log, the final reads and reads in later epochs can each show a loss.
-    fn check_survival(&self, findings: &mut SweepResults) -> IdVec<WriteId, bool> {
+    fn check_survival(&self, findings: &mut SweepResults) -> IndexVec<WriteId, bool> {
         let Resource { snapshots, log, writes, .. } = self.resource;
         let mut lost = self.per_write(false);
         let mut report = |attempt: &Attempt, evidence| {
@@ -168,7 +167,7 @@ impl<'a> Sweep<'a> {
 
     /// Records the writes that were not shown to be lost, but that no final read confirms either. In
     /// a history without a final phase, the last read confirms the writes that it reflects.
-    fn note_unconfirmed(&self, lost: &IdVec<WriteId, bool>, findings: &mut SweepResults) {
+    fn note_unconfirmed(&self, lost: &IndexVec<WriteId, bool>, findings: &mut SweepResults) {
         let final_phase = self.facts.final_phase;
         let last =
             self.resource.reads.last().filter(|read| Some(read.span.invocation) > final_phase);
@@ -268,7 +267,7 @@ impl<'a> Sweep<'a> {
                 proof.say("Each write id must take effect at most once.".into())
             });
         };
-        for (id, write) in resource.writes.entries() {
+        for (id, write) in resource.writes.iter_enumerated() {
             if let Some((first, last)) = write.accepted.filter(|(first, last)| first != last) {
                 report(id, &[first, last].map(|line| resource.log[line].position));
             }
@@ -288,7 +287,7 @@ impl<'a> Sweep<'a> {
 
     /// Reports reads that miss a surviving write acknowledged before they began. Of the writes that
     /// a read misses, only the one acknowledged first needs to be examined.
-    fn check_reads(&self, lost: &IdVec<WriteId, bool>, findings: &mut SweepResults) {
+    fn check_reads(&self, lost: &IndexVec<WriteId, bool>, findings: &mut SweepResults) {
         let mut survivors = self.acknowledged.clone();
         survivors.retain(|attempt| !lost[attempt.write]);
         survivors.sort_by_key(|attempt| attempt.span.completion);

@@ -13,17 +13,11 @@
 //! One pass in reverse topological order computes these sets for 512 targets, so all queries
 //! together take O((nodes + edges) · targets / 512) steps.
 
-use super::scc::ComponentId;
-use super::{Graph, Node, Relations};
-use crate::Exhausted;
-use crate::budget::ReservedVec;
-use crate::groups::Groups;
-use crate::id::{Id, ReservedIdVec, id_type};
+use index_vec::{IndexVec, index_vec};
 
-id_type! {
-    /// The place of a query in the caller's list.
-    struct QueryId;
-}
+use super::scc::{ComponentId, Components};
+use super::{Graph, Node, Relations};
+use crate::{Budget, Exhausted};
 
 /// The size of each component's bit set, in words.
 const WORDS: usize = 8;
@@ -38,53 +32,44 @@ impl Graph {
         queries: &[Query],
         ends: impl Fn(Query) -> (Node, Node),
         enough: usize,
-    ) -> Result<ReservedVec<Query>, Exhausted> {
-        let budget = &self.budget;
+        budget: &Budget,
+    ) -> Result<Vec<Query>, Exhausted> {
         if queries.is_empty() {
-            return Ok(ReservedVec::new(budget));
+            return Ok(Vec::new());
         }
-        let components = self.components(relations)?;
-        let (members, count) = (components.members(budget)?, components.count());
-        let targets = queries.iter().map(|&query| components.containing(ends(query).1));
-        let by_target = Groups::<ComponentId, QueryId>::new(count, targets, budget)?;
-        let targets = ComponentId::range(count).filter(|&id| !by_target.get(id).is_empty());
-        let targets = ReservedVec::of(targets, budget)?;
+        let Components { members, containing } = self.components(relations);
+        let target = |query: usize| containing[ends(queries[query]).1];
+        let mut by_target = Vec::from_iter(0..queries.len());
+        by_target.sort_by_key(|&query| target(query));
+        let by_target = Vec::from_iter(by_target.chunk_by(|&a, &b| target(a) == target(b)));
 
-        let mut reached = ReservedIdVec::filled_within([0u64; WORDS], count, budget)?;
-        let mut found: ReservedVec<QueryId> = ReservedVec::new(budget);
-        let mut steps = budget.steps();
-        for targets in targets.chunks(TARGETS_PER_PASS) {
-            reached.raw.fill([0; WORDS]);
-            for (bit, &target) in targets.iter().enumerate() {
-                reached[target][bit / 64] |= 1 << (bit % 64);
+        let mut found = Vec::new();
+        for pass in by_target.chunks(TARGETS_PER_PASS) {
+            budget.check()?;
+            let mut reached: IndexVec<ComponentId, _> = index_vec![[0u64; WORDS]; members.len()];
+            for (bit, same_target) in pass.iter().enumerate() {
+                reached[target(same_target[0])][bit / 64] |= 1 << (bit % 64);
             }
             // Edges lead to lower components, so the sets of the successors are complete.
-            for component in ComponentId::range(count) {
-                let mut set = reached[component];
-                for &node in members.get(component) {
-                    steps.step()?;
-                    for edge in self.edges_from(node, relations) {
-                        let successor = reached[components.containing(edge.to)];
-                        set.iter_mut().zip(successor).for_each(|(word, more)| *word |= more);
-                    }
+            for (component, nodes) in members.iter_enumerated() {
+                for edge in nodes.iter().flat_map(|&node| self.edges_from(node, relations)) {
+                    let successor = reached[containing[edge.to]];
+                    let words = reached[component].iter_mut();
+                    words.zip(successor).for_each(|(word, more)| *word |= more);
                 }
-                reached[component] = set;
             }
-            for (bit, &target) in targets.iter().enumerate() {
-                for &query in by_target.get(target) {
-                    steps.step()?;
-                    let (from, _) = ends(queries[query.index()]);
-                    if reached[components.containing(from)][bit / 64] & 1 << (bit % 64) != 0 {
-                        found.push(query)?;
-                    }
-                }
+            for (bit, same_target) in pass.iter().enumerate() {
+                found.extend(same_target.iter().copied().filter(|&query| {
+                    let (from, _) = ends(queries[query]);
+                    reached[containing[from]][bit / 64] & 1 << (bit % 64) != 0
+                }));
             }
             if found.len() >= enough {
                 break;
             }
         }
-        found.sort_by(Ord::cmp)?;
-        ReservedVec::of(found.iter().map(|query| queries[query.index()]), budget)
+        found.sort_unstable();
+        Ok(found.into_iter().map(|query| queries[query]).collect())
     }
 }
 
@@ -93,12 +78,11 @@ mod tests {
     use petgraph::algo::has_path_connecting;
 
     use super::*;
-    use crate::Budget;
-    use crate::graph::{Relation, Stop};
+    use crate::graph::Relation;
 
     /// The graph has cycles, and more targets than fit in one pass.
     #[test]
-    fn reachability_matches_petgraph() -> Result<(), Stop> {
+    fn reachability_matches_petgraph() -> Result<(), Exhausted> {
         const NODES: usize = 1500;
         let mut source = crate::random::Random::new(1);
         let mut random = |below: usize| source.below(below as u64) as usize;
@@ -106,13 +90,20 @@ mod tests {
             let relation = if random(5) == 0 { Relation::Rw } else { Relation::Ww };
             (random(NODES), random(NODES), relation)
         });
-        let graph = Graph::from_triples(NODES, edges, &Budget::unlimited())?;
+        let graph = Graph::from_triples(NODES, edges);
         let mut pairs: Vec<(Node, Node)> =
             (0..3000).map(|_| (Node::new(random(NODES)), Node::new(random(NODES)))).collect();
-        let found = graph.filter_reachable(Relations::WW, &pairs, |pair| pair, usize::MAX)?;
-        pairs.retain(|&(from, to)| has_path_connecting(graph.view(Relations::WW), from, to, None));
+        let found = graph.filter_reachable(
+            Relations::WW,
+            &pairs,
+            |pair| pair,
+            usize::MAX,
+            &Budget::unlimited(),
+        )?;
+        let view = graph.view(Relations::WW);
+        pairs.retain(|&(from, to)| has_path_connecting(&view, from.into(), to.into(), None));
         assert!(pairs.len() > 100 && pairs.len() < 2900);
-        assert_eq!(*found, pairs);
+        assert_eq!(found, pairs);
         Ok(())
     }
 }

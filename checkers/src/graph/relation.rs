@@ -1,7 +1,7 @@
 //! Edge labels of a dependency graph, and sets of them.
 
 /// The reason why an edge's source precedes its target.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Relation {
     /// Write dependency: the target overwrote the source's version.
     Ww,
@@ -13,14 +13,8 @@ pub(crate) enum Relation {
     Order,
     /// An edge out of an auxiliary node, which continues the dependency that entered it.
     Aux,
-    /// A guessed write dependency between two unobserved writes.
+    /// A dependency that is guessed rather than observed.
     Guess,
-}
-
-impl Relation {
-    /// All relations, in the order of their declaration.
-    pub(super) const ALL: [Self; 6] =
-        [Self::Ww, Self::Wr, Self::Rw, Self::Order, Self::Aux, Self::Guess];
 }
 
 /// A set of relations.

@@ -6,11 +6,10 @@ use deposed_history::{Call, History, Outcome, Position};
 use petgraph::algo::{kosaraju_scc, toposort};
 use petgraph::graph::DiGraph;
 
-use crate::id::Id;
 use crate::{Anomaly, Edge, EdgeKind};
 
 /// Builds a graph whose node weights are the given ids. Edge indices follow the input order.
-fn digraph<N: Id, W>(edges: impl IntoIterator<Item = (N, N, W)>) -> DiGraph<N, W> {
+fn digraph<N: Copy + Ord, W>(edges: impl IntoIterator<Item = (N, N, W)>) -> DiGraph<N, W> {
     let mut graph = DiGraph::new();
     let mut nodes = BTreeMap::new();
     for (from, to, weight) in edges {
@@ -22,7 +21,7 @@ fn digraph<N: Id, W>(edges: impl IntoIterator<Item = (N, N, W)>) -> DiGraph<N, W
 }
 
 /// Whether `(before, after)` constraints contain a cycle, so that no total order satisfies them.
-pub(crate) fn has_cycle<N: Id>(edges: impl IntoIterator<Item = (N, N)>) -> bool {
+pub(crate) fn has_cycle<N: Copy + Ord>(edges: impl IntoIterator<Item = (N, N)>) -> bool {
     let edges = edges.into_iter().map(|(from, to)| (from, to, ()));
     // Unlike `is_cyclic_directed`, `toposort` does not recurse, and witnesses can be long.
     toposort(&digraph(edges), None).is_err()

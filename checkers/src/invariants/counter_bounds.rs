@@ -12,11 +12,8 @@ use deposed_history::{History, Outcome, Position, ValueRef};
 
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
-use crate::budget::ReservedVec;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided,
-};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantees, Occurrences, Undecided};
 
 /// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -76,11 +73,11 @@ impl CounterBounds {
         waiver.filter(|_| (0..read.lower).contains(&read.value))
     }
 
-    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         let Collected { mut steps, mut reads, mut malformed_reads, malformed_add, inexact_read } =
-            collect(history, budget)?;
-        steps.sort_by(|(one, _), (other, _)| one.cmp(other))?;
-        sweep(&steps, &mut reads, budget)?;
+            collect(history);
+        steps.sort_unstable_by_key(|&(position, _)| position);
+        sweep(&steps, &mut reads);
         // The sum is unknown after a malformed add.
         let is_known =
             |completion: Position| malformed_add.is_none_or(|malformed| completion < malformed);
@@ -91,7 +88,6 @@ impl CounterBounds {
         let mut anomalies: Vec<Anomaly> = listed
             .map(|&(invocation, completion)| explain_not_a_number(history, invocation, completion))
             .collect();
-        budget.check()?;
         let (last, mut permitted) =
             (reads.last().map(|read| read.invocation), Occurrences::default());
         for read in reads.iter().filter(|r| r.value < r.lower || r.value > r.upper) {
@@ -128,30 +124,29 @@ impl CounterBounds {
         if permitted.count > 0 {
             analysis.figures.permitted.insert(AnomalyKind::CounterOutOfBounds, permitted);
         }
-        Ok(analysis.verified(history, budget, |anomaly| verify::counter(history, anomaly)))
+        analysis.verified(history, budget, |anomaly| verify::counter(history, anomaly))
     }
 }
 
 /// The counter operations of a history.
 struct Collected {
     /// Adds and reads by position.
-    steps: ReservedVec<(Position, Step)>,
-    reads: ReservedVec<Read>,
+    steps: Vec<(Position, Step)>,
+    reads: Vec<Read>,
     /// The invocation and completion of each read that did not return a number.
-    malformed_reads: ReservedVec<(Position, Position)>,
+    malformed_reads: Vec<(Position, Position)>,
     /// The first add with a malformed amount.
     malformed_add: Option<Position>,
     /// The first read of a fractional or oversized number.
     inexact_read: Option<Position>,
 }
 
-fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
+fn collect(history: &History) -> Collected {
     let (is_add, is_read) = (is_f(history, "add"), is_f(history, "read"));
-    let mut steps = ReservedVec::with_capacity(2 * history.calls().len(), budget)?;
-    let (mut reads, mut malformed_reads) = (ReservedVec::new(budget), ReservedVec::new(budget));
+    let mut steps = Vec::with_capacity(2 * history.calls().len());
+    let (mut reads, mut malformed_reads) = (Vec::new(), Vec::new());
     let (mut malformed_add, mut inexact_read) = (None, None);
-    for call in budget.pace(history.calls()) {
-        let call = call?;
+    for call in history.calls() {
         if is_add(call.invocation()) {
             if call.outcome() == Outcome::Fail {
                 continue;
@@ -160,9 +155,9 @@ fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
                 malformed_add.get_or_insert(call.invocation());
                 continue;
             };
-            steps.push((call.invocation(), Step::AddBegins { amount }))?;
+            steps.push((call.invocation(), Step::AddBegins { amount }));
             if let Some(completion) = call.acknowledgement() {
-                steps.push((completion, Step::AddEnds { amount }))?;
+                steps.push((completion, Step::AddEnds { amount }));
             }
         } else if is_read(call.invocation()) {
             let Some(completion) = call.acknowledgement() else { continue };
@@ -175,23 +170,23 @@ fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
                     continue;
                 }
                 _ => {
-                    malformed_reads.push((call.invocation(), completion))?;
+                    malformed_reads.push((call.invocation(), completion));
                     continue;
                 }
             };
             let read = reads.len();
-            steps.push((call.invocation(), Step::ReadBegins { read }))?;
-            steps.push((completion, Step::ReadEnds { read }))?;
+            steps.push((call.invocation(), Step::ReadBegins { read }));
+            steps.push((completion, Step::ReadEnds { read }));
             reads.push(Read {
                 invocation: call.invocation(),
                 completion,
                 value,
                 lower: 0,
                 upper: 0,
-            })?;
+            });
         }
     }
-    Ok(Collected { steps, reads, malformed_reads, malformed_add, inexact_read })
+    Collected { steps, reads, malformed_reads, malformed_add, inexact_read }
 }
 
 /// An amount, or the sum of several that were added as one.
@@ -207,11 +202,11 @@ fn amount(value: ValueRef<'_>) -> Option<i128> {
 
 /// Computes the bounds of all reads in one pass. The lower bound is the increments completed before
 /// the read began, plus the decrements invoked before it completed. The upper bound is symmetric.
-fn sweep(steps: &[(Position, Step)], reads: &mut [Read], budget: &Budget) -> Result<(), Exhausted> {
+fn sweep(steps: &[(Position, Step)], reads: &mut [Read]) {
     let (mut certain_plus, mut certain_minus) = (0i128, 0i128);
     let (mut begun_plus, mut begun_minus) = (0i128, 0i128);
-    for step in budget.pace(steps) {
-        match step?.1 {
+    for &(_, step) in steps {
+        match step {
             Step::AddBegins { amount } if amount >= 0 => begun_plus += amount,
             Step::AddBegins { amount } => begun_minus += amount,
             Step::AddEnds { amount } if amount >= 0 => certain_plus += amount,
@@ -226,7 +221,6 @@ fn sweep(steps: &[(Position, Step)], reads: &mut [Read], budget: &Budget) -> Res
             }
         }
     }
-    Ok(())
 }
 
 fn explain_out_of_bounds(history: &History, read: &Read) -> Anomaly {

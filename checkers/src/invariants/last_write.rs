@@ -17,13 +17,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{LISTED_MAX, classify, verify};
 use crate::AnomalyKind::{LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead};
 use crate::analysis::{counted, introduction};
-use crate::budget::Reservation;
-use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided,
-};
-
-/// The memory for one operation in all tables, allowing for their growth.
-const BYTES_PER_CALL: usize = 4 * size_of::<Read<'static>>();
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantees, Occurrences, Undecided};
 
 /// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil.
 ///
@@ -56,7 +50,6 @@ impl Checker for LastWrite {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         self.analyze(history, budget)
-            .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
     }
 }
 
@@ -87,16 +80,12 @@ enum State {
 
 /// Judges every successful read. Returns them in order of invocation, and the number of acknowledged
 /// changes.
-fn judge_reads<'h>(
-    history: &'h History,
-    budget: &Budget,
-) -> Result<(Vec<Read<'h>>, u64), Exhausted> {
+fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
     // For each key and value, when its changes began, each with the last acknowledgement so far.
     let mut sources = FxHashMap::<_, Vec<(Position, Position)>>::default();
     let (mut unacknowledged, mut latest) = (BTreeMap::new(), FxHashMap::<_, Change<'_>>::default());
     let (mut reads, mut changes) = (Vec::new(), 0);
-    for call in budget.pace(history.calls()) {
-        let call = call?;
+    for call in history.calls() {
         let (invocation, acknowledged) = (call.invocation(), call.acknowledgement());
         while let Some(entry) = unacknowledged.first_entry().filter(|it| *it.key() < invocation) {
             let (key, change): (ValueRef<'h>, Change<'h>) = entry.remove();
@@ -128,8 +117,7 @@ fn judge_reads<'h>(
         }
     }
     let mut judged = Vec::new();
-    for entry in budget.pace(&reads) {
-        let &(read, completion) = entry?;
+    for &(read, completion) in &reads {
         let all = sources.get(&(read.key, read.value)).map_or(&[][..], Vec::as_slice);
         let begun = &all[..all.partition_point(|source| source.0 < completion)];
         // `None` is the key's initial absence, which ends before everything.
@@ -143,20 +131,17 @@ fn judge_reads<'h>(
         };
         judged.push(Read { state, ..read });
     }
-    Ok((judged, changes))
+    (judged, changes)
 }
 
 impl LastWrite {
-    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
-        let mut memory = Reservation::new(budget);
-        memory.hold((history.calls().len() * BYTES_PER_CALL) as u64)?;
-        let (reads, changes) = judge_reads(history, budget)?;
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+        let (reads, changes) = judge_reads(history);
         let start = final_phase(history).unwrap_or(Position::NEVER);
         let (mut answered, mut last_reads) = (FxHashSet::default(), FxHashMap::default());
         // If one replica ends with a current value, the others merely lag or diverge.
         let mut intact = FxHashSet::default();
-        for read in budget.pace(reads.iter().rev().take_while(|read| read.invocation > start)) {
-            let read = read?;
+        for read in reads.iter().rev().take_while(|read| read.invocation > start) {
             if answered.insert((read.key, history.op(read.invocation).node())) {
                 last_reads.entry(read.key).or_insert(*read);
                 if read.state != State::Outdated {
@@ -166,8 +151,7 @@ impl LastWrite {
         }
         let (mut counts, mut anomalies) = (BTreeMap::new(), Vec::new());
         let mut lost_writes = Vec::new();
-        for read in budget.pace(&reads) {
-            let read = read?;
+        for read in &reads {
             let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));
             let kind = match (read.state, read.latest, loss) {
                 (State::Unwritten, ..) => ReadOfUnwrittenValue,
@@ -217,7 +201,7 @@ impl LastWrite {
             let found = Occurrences { count, waived, ..Occurrences::default() };
             analysis = classify(analysis, kind, found, permitted);
         }
-        Ok(analysis)
+        analysis
     }
 
     /// Returns the waived guarantee that permits a kind of anomaly.

@@ -15,14 +15,12 @@ use deposed_history::{
     History, Injection, Leaderless, Outcome, Position, ValueRef, injections, leaderless,
 };
 
-use super::by_value::ByValue;
-use super::{LISTED_MAX, is_f, verify};
+use super::{ByValue, LISTED_MAX, is_f, verify};
 use crate::analysis::introduction;
-use crate::budget::Reservation;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Challenges, Checker, Distribution, Exhausted, Figures,
-    Guarantee, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Challenges, Checker, Distribution, Figures, Guarantee,
+    Undecided,
 };
 
 /// Checks `put-leased [key, {lease_ms}]`, which returns the granted length, and `read [key,
@@ -117,9 +115,6 @@ impl Checker for LeaseExpiry {
     }
 }
 
-/// The memory per read, allowing for vector growth.
-const BYTES_PER_READ: u64 = 2 * size_of::<Read>() as u64;
-
 impl LeaseExpiry {
     /// Returns the time after the end of its lease for which clients must keep reading a key that
     /// remains, in nanoseconds. A lease that faults extend further challenges nothing.
@@ -154,19 +149,17 @@ impl LeaseExpiry {
         Challenges { injections: challenging, missing }
     }
 
-    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         if !history.is_timed() {
             let why = "events have no timestamps, so lease expiry cannot be checked";
             let open = vec![Undecided::untested(history, why)];
-            return Ok(Analysis::from_findings(self.name(), "no times", Vec::new(), open));
+            return Analysis::from_findings(self.name(), "no times", Vec::new(), open);
         }
-        let mut memory = Reservation::new(budget);
         let elections = leaderless(history, "put-leased");
-        let keys = collect(history, budget, &mut memory)?;
+        let keys = collect(history);
         let (mut anomalies, mut count) = (Vec::new(), 0u64);
         let (mut leases, mut conclusive, mut outlived) = (0u64, 0u64, Vec::new());
-        for key in budget.pace(keys.iter()) {
-            let (name, key) = key?;
+        for (&name, key) in &keys {
             // A second put, even an indeterminate one, may have replaced the lease.
             let Some(lease) = key.lease.filter(|_| key.puts == 1) else { continue };
             leases += 1;
@@ -213,7 +206,7 @@ impl LeaseExpiry {
         let summary =
             format!("{leases} leases, {conclusive} of them with a conclusive read after their end");
         let counts = [("leases", leases), ("looked_at_after_their_end", conclusive)];
-        let all = keys.iter().map(|(_, key)| key);
+        let all = keys.values();
         let challenges = (leases > 0)
             .then(|| (Guarantee::LeaseExpiry, self.challenges(history, all, &elections)));
         let figures = Figures {
@@ -227,9 +220,9 @@ impl LeaseExpiry {
             anomaly_count: count,
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
-        Ok(analysis.verified(history, budget, |anomaly| {
+        analysis.verified(history, budget, |anomaly| {
             verify::lease_expiry(history, anomaly, self.late_max_ns)
-        }))
+        })
     }
 }
 
@@ -240,22 +233,14 @@ fn is_cut_short(lease: &Lease, read: &Read) -> bool {
 }
 
 /// Collects the lease and reads of every key.
-fn collect<'h>(
-    history: &'h History,
-    budget: &Budget,
-    memory: &mut Reservation,
-) -> Result<ByValue<'h, Key>, Exhausted> {
+fn collect<'h>(history: &'h History) -> ByValue<'h, Key> {
     let (is_put, is_read) = (is_f(history, "put-leased"), is_f(history, "read"));
-    let mut keys: ByValue<'_, Key> = ByValue::new(history, budget);
-    let mut reads_count = 0;
-    for call in budget.pace(history.calls()) {
-        let call = call?;
+    let mut keys: ByValue<'_, Key> = ByValue::default();
+    for call in history.calls() {
         let (put, read) = (is_put(call.invocation()), is_read(call.invocation()));
-        let pair = history.word_pair(history.op(call.invocation()).word());
+        let pair = history.op(call.invocation()).pair();
         let Some((name, _)) = pair.filter(|_| put || read) else { continue };
-        reads_count += u64::from(read);
-        memory.hold(reads_count * BYTES_PER_READ)?;
-        let key = keys.entry(name)?;
+        let key = keys.entry(name).or_default();
         if put && call.outcome() != Outcome::Fail {
             key.puts += 1;
         }
@@ -271,7 +256,7 @@ fn collect<'h>(
             });
         }
     }
-    Ok(keys)
+    keys
 }
 
 fn seconds(ns: u64) -> String {

@@ -3,7 +3,6 @@
 //! unique, and leases expire on time. Every anomaly must pass an independent verifier.
 
 mod bank;
-mod by_value;
 mod counter_bounds;
 mod last_write;
 mod lease_expiry;
@@ -28,12 +27,17 @@ pub use txn_durability::TxnDurability;
 pub use unique_ids::UniqueIds;
 pub use watch::Watch;
 
-use deposed_history::{History, Position};
+use deposed_history::{History, Position, ValueRef};
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
 
 use crate::{Analysis, AnomalyKind, Occurrences, Undecided, Verdict};
 
 /// At most this many anomalies of one kind are listed; all are counted.
 const LISTED_MAX: usize = 16;
+
+/// A map from history values to `T`, in order of first appearance.
+type ByValue<'h, T> = IndexMap<ValueRef<'h>, T, FxBuildHasher>;
 
 /// Reports missing evidence if no operation of a function succeeded.
 fn untested(history: &History, f: &str) -> Option<Undecided> {
@@ -45,8 +49,7 @@ fn untested(history: &History, f: &str) -> Option<Undecided> {
 
 /// Returns a predicate for whether the event at a position has the function `name`.
 fn is_f(history: &History, name: &str) -> impl Fn(Position) -> bool {
-    let f = history.symbol(name);
-    move |position| Some(history.op(position).f_symbol()) == f
+    move |position| history.op(position).f() == name
 }
 
 /// Records `count` lost elements in the figures of a verified analysis. If loss is `permitted`, they

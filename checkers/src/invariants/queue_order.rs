@@ -10,14 +10,11 @@
 
 use deposed_history::{Call, History, Outcome, Position, UNACKNOWLEDGED, ValueRef};
 
-use super::by_value::ByValue;
-use super::{LISTED_MAX, is_f, verify};
+use super::{ByValue, LISTED_MAX, is_f, verify};
 use crate::analysis::{counted, introduction};
-use crate::budget::ReservedVec;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Exhausted, Guarantee,
-    Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Guarantee, Undecided,
 };
 
 /// Checks that `dequeue` first delivers elements in the real-time order of their `enqueue`.
@@ -69,27 +66,27 @@ impl Checker for QueueOrder {
 }
 
 impl QueueOrder {
-    fn analyze(self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
-        let (mut elements, unknown) = collect(history, budget)?;
+    fn analyze(self, history: &History, budget: &Budget) -> Analysis {
+        let (mut elements, unknown) = collect(history);
         elements.sort_unstable_by_key(|element| element.enqueue.invocation());
         // For each element, the first to be delivered among it and those that follow it.
-        let mut soonest: ReservedVec<Element> = ReservedVec::new(budget);
+        let mut soonest: Vec<Element> = Vec::new();
         for &element in elements.iter().rev() {
             let end = element.first_completed.completion();
             let later = soonest.last().filter(|later| later.first_completed.completion() < end);
             let first = later.copied().unwrap_or(element);
-            soonest.push(first)?;
+            soonest.push(first);
         }
         soonest.reverse();
 
-        let (mut overtakings, mut compared) = (ReservedVec::new(budget), 0);
+        let (mut overtakings, mut compared) = (Vec::new(), 0);
         for &older in elements.iter().filter(|element| element.enqueue.outcome() == Outcome::Ok) {
             let end = older.enqueue.completion();
             let after = elements.partition_point(|other| Some(other.enqueue.invocation()) < end);
             let Some(&newer) = soonest.get(after) else { continue };
             compared += 1;
             if newer.first_completed.completion() < Some(older.first_invoked.invocation()) {
-                overtakings.push(Overtaking { older, newer })?;
+                overtakings.push(Overtaking { older, newer });
             }
         }
         overtakings.sort_unstable_by_key(|Overtaking { older, newer }| {
@@ -124,15 +121,9 @@ impl QueueOrder {
         });
         let analysis = Analysis {
             anomaly_count: reordered as u64,
-            details: serde_json::json!({
-                "compared": compared,
-                "overtaken": reordered,
-                "possibly_redelivered": explained,
-                "unknown_dequeues": unknown.len(),
-            }),
             ..Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(untested))
         };
-        Ok(analysis.verified(history, budget, |anomaly| verify::queue_order(history, anomaly)))
+        analysis.verified(history, budget, |anomaly| verify::queue_order(history, anomaly))
     }
 }
 
@@ -148,42 +139,38 @@ fn has_unknown_result(history: &History, dequeue: &Call) -> bool {
 }
 
 /// Returns the elements to compare, and the invocations of the dequeues with unknown results.
-fn collect(
-    history: &History,
-    budget: &Budget,
-) -> Result<(ReservedVec<Element>, ReservedVec<Position>), Exhausted> {
+fn collect(history: &History) -> (Vec<Element>, Vec<Position>) {
     let (is_enqueue, is_dequeue) = (is_f(history, "enqueue"), is_f(history, "dequeue"));
-    let mut by_value: ByValue<'_, Operations> = ByValue::new(history, budget);
-    let mut unknown = ReservedVec::new(budget);
-    for call in budget.pace(history.calls()) {
-        let call = *call?;
+    let mut by_value: ByValue<'_, Operations> = ByValue::default();
+    let mut unknown = Vec::new();
+    for &call in history.calls() {
         if is_enqueue(call.invocation()) && call.outcome() != Outcome::Fail {
-            let operations = by_value.entry(history.op(call.invocation()).word())?;
+            let operations = by_value.entry(history.op(call.invocation()).value()).or_default();
             operations.attempts += 1;
             operations.enqueue = Some(call);
         } else if is_dequeue(call.invocation()) && has_unknown_result(history, &call) {
-            unknown.push(call.invocation())?;
+            unknown.push(call.invocation());
         } else if is_dequeue(call.invocation())
-            && let Some(value) = call.acknowledgement().map(|end| history.op(end).word())
+            && let Some(value) = call.acknowledgement().map(|end| history.op(end).value())
             && !value.is_nil()
         {
             let (_, first_completed) =
-                by_value.entry(value)?.deliveries.get_or_insert((call, call));
+                by_value.entry(value).or_default().deliveries.get_or_insert((call, call));
             if call.completion() < first_completed.completion() {
                 *first_completed = call;
             }
         }
     }
-    let mut elements = ReservedVec::new(budget);
-    for (_, operations) in by_value.iter().filter(|(_, operations)| operations.attempts == 1) {
+    let mut elements = Vec::new();
+    for operations in by_value.values().filter(|operations| operations.attempts == 1) {
         if let Some((enqueue, (first_invoked, first_completed))) =
             operations.enqueue.zip(operations.deliveries)
             && Some(enqueue.invocation()) < first_completed.completion()
         {
-            elements.push(Element { enqueue, first_invoked, first_completed })?;
+            elements.push(Element { enqueue, first_invoked, first_completed });
         }
     }
-    Ok((elements, unknown))
+    (elements, unknown)
 }
 
 /// Explains the `number`th overtaking, before which `unknown` dequeues had unknown results.

@@ -20,24 +20,20 @@
 
 use deposed_history::fencing::final_phase;
 use deposed_history::{History, Outcome, Position, ValueRef};
+use index_vec::IndexVec;
 use serde::Serialize;
 
-use super::by_value::ByValue;
-use super::{LISTED_MAX, classify, classify_loss, is_f, verify};
+use super::{ByValue, LISTED_MAX, classify, classify_loss, is_f, verify};
 use crate::AnomalyKind::{
     DuplicateElements, LostElement, RolledBackRead, StaleElement, UnexpectedElement,
 };
 use crate::analysis::{counted, introduction};
-use crate::budget::Reservation;
-use crate::id::{Id, IdVec, id_type};
+use crate::id::id_type;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Exhausted, Figures,
-    Guarantees, Occurrences, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantees,
+    Occurrences, Undecided,
 };
-
-/// The memory per element and read that saw it, allowing for vector growth.
-const BYTES_PER_SIGHTING: u64 = 2 * size_of::<ReadId>() as u64;
 
 /// Checks a grow-only set against all of its reads.
 #[derive(Debug, Clone, Copy, Default)]
@@ -61,7 +57,7 @@ struct Success {
     completion: Position,
 }
 
-type Reads = IdVec<ReadId, Success>;
+type Reads = IndexVec<ReadId, Success>;
 
 /// The history of one element.
 #[derive(Default)]
@@ -121,16 +117,9 @@ impl SetFull {
     }
 
     /// Checks a history, which is a prefix unless `is_whole`.
-    fn analyze(
-        &self,
-        history: &History,
-        is_whole: bool,
-        budget: &Budget,
-    ) -> Result<Analysis, Exhausted> {
-        let _reads = budget.hold((2 * size_of::<Success>() * history.calls().len()) as u64)?;
-        let mut memory = Reservation::new(budget);
-        let (reads, malformed) = collect_reads(history, budget)?;
-        let elements = collect_elements(history, &reads, budget, &mut memory)?;
+    fn analyze(&self, history: &History, is_whole: bool, budget: &Budget) -> Analysis {
+        let (reads, malformed) = collect_reads(history);
+        let elements = collect_elements(history, &reads);
         let (mut counts, mut figures) = (Counts::default(), Figures::default());
         let mut anomalies = Vec::new();
         // Each kind is listed separately, so that waived ones cannot crowd out violations.
@@ -144,8 +133,7 @@ impl SetFull {
         let (mut unconfirmed, mut unconfirmed_acknowledged) = (0, 0);
         // The first stale element that the last read misses.
         let mut doubtful = None;
-        for element in budget.pace(elements.iter()) {
-            let (value, element) = element?;
+        for (&value, element) in &elements {
             if let Some(read) = element.unexpected_in(&reads) {
                 report(&mut counts.unexpected, &|| Some(explain_unexpected(history, read, value)));
                 if element.first_add.is_none() {
@@ -234,7 +222,7 @@ impl SetFull {
         let waived = self.permits_loss.then(|| "durability".into());
         let rollbacks = Occurrences { count: rolled_back, waived, ..Occurrences::default() };
         let analysis = classify(analysis, RolledBackRead, rollbacks, self.permits_loss);
-        Ok(classify_loss(analysis, lost, self.permits_loss))
+        classify_loss(analysis, lost, self.permits_loss)
     }
 }
 
@@ -279,7 +267,7 @@ impl Element {
     fn fate(&self, reads: &Reads) -> Fate {
         let Some(known) = self.known_by.map(|op| op.completion) else { return Fate::NeverRead };
         let mut observers = self.seen_by.iter().copied().rev();
-        let last_miss = reads.ids().rev().find(|&read| observers.next() != Some(read));
+        let last_miss = reads.indices().rev().find(|&read| observers.next() != Some(read));
         match last_miss.filter(|&read| reads[read].invocation > known) {
             Some(read) if self.is_seen_after(reads[read].invocation, reads) => Fate::Stale(read),
             Some(read) => Fate::Gone(read),
@@ -290,14 +278,10 @@ impl Element {
 }
 
 /// Returns the successful reads of a list, and the span of those that returned something else.
-fn collect_reads(
-    history: &History,
-    budget: &Budget,
-) -> Result<(Reads, Option<Success>), Exhausted> {
+fn collect_reads(history: &History) -> (Reads, Option<Success>) {
     let is_read = is_f(history, "read");
     let (mut reads, mut malformed) = (Reads::default(), None);
-    for call in budget.pace(history.calls()) {
-        let call = call?;
+    for call in history.calls() {
         let invocation = call.invocation();
         let Some(completion) = call.acknowledgement().filter(|_| is_read(invocation)) else {
             continue;
@@ -310,25 +294,19 @@ fn collect_reads(
             span.completion = span.completion.max(completion);
         }
     }
-    Ok((reads, malformed))
+    (reads, malformed)
 }
 
 /// Returns every element that was added or seen, in the order of its first appearance.
-fn collect_elements<'h>(
-    history: &'h History,
-    reads: &Reads,
-    budget: &Budget,
-    memory: &mut Reservation,
-) -> Result<ByValue<'h, Element>, Exhausted> {
+fn collect_elements<'h>(history: &'h History, reads: &Reads) -> ByValue<'h, Element> {
     let is_add = is_f(history, "add");
-    let mut elements: ByValue<'_, Element> = ByValue::new(history, budget);
-    for call in budget.pace(history.calls()) {
-        let call = call?;
+    let mut elements: ByValue<'_, Element> = ByValue::default();
+    for call in history.calls() {
         let invocation = call.invocation();
         if call.outcome() == Outcome::Fail || !is_add(invocation) {
             continue;
         }
-        let element = elements.entry(history.op(invocation).word())?;
+        let element = elements.entry(history.op(invocation).value()).or_default();
         element.first_add.get_or_insert(invocation);
         if let Some(completion) = call.acknowledgement()
             && element.learn_from(Success { invocation, completion })
@@ -336,12 +314,10 @@ fn collect_elements<'h>(
             element.acknowledged_add = Some(invocation);
         }
     }
-    let mut sightings = 0;
-    for (id, &read) in reads.entries() {
-        budget.check()?;
-        let values = history.word_list(history.op(read.completion).word());
+    for (id, &read) in reads.iter_enumerated() {
+        let values = history.op(read.completion).value().as_list();
         for value in values.into_iter().flat_map(|list| list.iter()) {
-            let element = elements.entry(value)?;
+            let element = elements.entry(value).or_default();
             if element.seen_by.last() == Some(&id) {
                 element.duplicated_in.get_or_insert(id);
                 continue;
@@ -350,11 +326,9 @@ fn collect_elements<'h>(
             if element.first_add.is_some_and(|add| add < read.completion) {
                 element.learn_from(read);
             }
-            sightings += 1;
-            memory.hold(sightings * BYTES_PER_SIGHTING)?;
         }
     }
-    Ok(elements)
+    elements
 }
 
 /// Explains why a read should not have missed a known element.

@@ -5,17 +5,14 @@
 //! drain then returns `[1, 1, 4]`, 1 is a `duplicate-delivery`, 4 is an `unexpected-element`, and 2
 //! and 3 are each a `lost-element`. Had a dequeue timed out, only one of the two would count as lost.
 
-use std::collections::BTreeMap;
+use deposed_history::{Call, History, Outcome, Position, ValueRef};
 
-use deposed_history::{Call, History, Outcome, Position, ValueRef, Word};
-
-use super::by_value::ByValue;
-use super::{LISTED_MAX, classify, classify_loss, is_f, untested, verify};
+use super::{ByValue, LISTED_MAX, classify, classify_loss, is_f, untested, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Exhausted, Figures,
-    Guarantees, Occurrences, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantees,
+    Occurrences, Undecided,
 };
 
 /// Checks `enqueue v`, `dequeue` (returns `v`) and `drain` (returns a list).
@@ -97,17 +94,12 @@ impl TotalQueue {
     }
 
     /// Checks a history, which is a prefix unless `is_whole`.
-    fn analyze(
-        &self,
-        history: &History,
-        is_whole: bool,
-        budget: &Budget,
-    ) -> Result<Analysis, Exhausted> {
-        let (elements, unknowns) = collect(history, budget)?;
-        let (mut lost, mut unexpected, mut duplicated, mut recovered) = (0, 0, 0, 0);
+    fn analyze(&self, history: &History, is_whole: bool, budget: &Budget) -> Analysis {
+        let (elements, unknowns) = collect(history);
+        let (mut lost, mut unexpected, mut duplicated) = (0, 0, 0);
         let (mut acknowledged, mut still_queued) = (0, 0);
         let (mut lost_witness, mut unexpected_witness) = (Vec::new(), Vec::new());
-        for (value, element) in elements.iter() {
+        for (&value, element) in &elements {
             acknowledged += element.acknowledged;
             if is_whole {
                 let missed = element.due.saturating_sub(element.dequeued);
@@ -120,8 +112,6 @@ impl TotalQueue {
                 unexpected_witness.push((value, *element));
             } else {
                 duplicated += element.dequeued.saturating_sub(element.attempts);
-                let seen = element.dequeued.min(element.attempts);
-                recovered += seen.saturating_sub(element.acknowledged);
             }
         }
         let mut anomalies: Vec<Anomaly> = unexpected_witness
@@ -169,7 +159,7 @@ impl TotalQueue {
         let repeated =
             elements.iter().filter(|(_, e)| e.unexpected() == 0 && e.dequeued > e.attempts);
         anomalies.extend(
-            repeated.take(LISTED_MAX).map(|(value, e)| explain_duplicate(history, value, e)),
+            repeated.take(LISTED_MAX).map(|(value, e)| explain_duplicate(history, *value, e)),
         );
         let count = unexpected + certainly_lost + duplicated;
         let bound = if certainly_lost < lost { "at least " } else { "" };
@@ -178,17 +168,6 @@ impl TotalQueue {
         );
         let lost_writes =
             lost_witness.iter().filter_map(|(_, element)| element.due_enqueue).collect();
-        let details = BTreeMap::from([
-            ("acknowledged", acknowledged),
-            ("lost", lost),
-            ("left_inside", still_queued),
-            ("certainly_lost", certainly_lost),
-            ("unexpected", unexpected),
-            ("duplicated", duplicated),
-            ("recovered", recovered),
-            ("crashed_dequeues", unknowns.dequeues),
-            ("crashed_drains", unknowns.drains),
-        ]);
         let analysis = Analysis {
             anomaly_count: count,
             figures: Figures {
@@ -196,7 +175,6 @@ impl TotalQueue {
                 lost_writes,
                 ..Figures::default()
             },
-            details: serde_json::json!(details),
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
         let analysis =
@@ -205,7 +183,7 @@ impl TotalQueue {
         let repeats = Occurrences { count: duplicated, waived, ..Occurrences::default() };
         let permitted = self.delivers_once != Some(true);
         let analysis = classify(analysis, AnomalyKind::DuplicateDelivery, repeats, permitted);
-        Ok(classify_loss(analysis, certainly_lost, self.permits_loss))
+        classify_loss(analysis, certainly_lost, self.permits_loss)
     }
 }
 
@@ -231,7 +209,7 @@ fn found_empty_queue(history: &History, dequeue: &Call) -> bool {
         return false;
     };
     match dequeue.outcome() {
-        Outcome::Ok => answer.word().is_nil(),
+        Outcome::Ok => answer.value().is_nil(),
         Outcome::Fail => [answer.error(), answer.value()]
             .iter()
             .any(|why| matches!(why.as_str(), Some("empty" | "exhausted"))),
@@ -249,28 +227,24 @@ fn last_emptied(history: &History) -> Option<Position> {
     calls.next().map(|call| call.invocation())
 }
 
-fn collect<'h>(
-    history: &'h History,
-    budget: &Budget,
-) -> Result<(ByValue<'h, Element>, Unknowns), Exhausted> {
+fn collect<'h>(history: &'h History) -> (ByValue<'h, Element>, Unknowns) {
     let is_enqueue = is_f(history, "enqueue");
     let (is_dequeue, is_drain) = (is_f(history, "dequeue"), is_f(history, "drain"));
-    let mut elements: ByValue<'_, Element> = ByValue::new(history, budget);
+    let mut elements: ByValue<'_, Element> = ByValue::default();
     let mut unknowns = Unknowns::default();
     let last_emptied = last_emptied(history);
-    for call in budget.pace(history.calls()) {
-        let call = call?;
-        let result = call.completion().map(|completion| history.op(completion).word());
+    for call in history.calls() {
+        let result = call.completion().map(|completion| history.op(completion).value());
         if is_enqueue(call.invocation()) {
             if call.outcome() == Outcome::Fail {
                 continue;
             }
-            let value = history.op(call.invocation()).word();
+            let value = history.op(call.invocation()).value();
             if value.is_nil() {
                 unknowns.nil_enqueue.get_or_insert(call.invocation());
                 continue;
             }
-            let element = elements.entry(value)?;
+            let element = elements.entry(value).or_default();
             element.attempts += 1;
             if call.outcome() == Outcome::Ok {
                 element.acknowledged += 1;
@@ -284,14 +258,14 @@ fn collect<'h>(
         } else if is_dequeue(call.invocation()) {
             match (call.outcome(), result) {
                 (Outcome::Ok, Some(value)) if !value.is_nil() => {
-                    elements.entry(value)?.record_dequeue(*call)
+                    elements.entry(value).or_default().record_dequeue(*call)
                 }
                 (Outcome::Info, _) => unknowns.dequeues += 1,
                 _ => {}
             }
         } else if is_drain(call.invocation()) {
-            let list = result.and_then(|value| history.word_list(value));
-            let has_result = list.is_some() || result.is_some_and(Word::is_nil);
+            let list = result.and_then(ValueRef::as_list);
+            let has_result = list.is_some() || result.is_some_and(ValueRef::is_nil);
             let is_unreported = call.outcome() == Outcome::Ok && !has_result;
             if call.outcome() == Outcome::Info || is_unreported {
                 unknowns.drains += 1;
@@ -301,11 +275,11 @@ fn collect<'h>(
             }
             let values = list.into_iter().flat_map(|list| list.iter());
             for value in values.filter(|value| !value.is_nil()) {
-                elements.entry(value)?.record_dequeue(*call);
+                elements.entry(value).or_default().record_dequeue(*call);
             }
         }
     }
-    Ok((elements, unknowns))
+    (elements, unknowns)
 }
 
 fn explain_lost(

@@ -13,8 +13,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{LISTED_MAX, classify_loss, verify};
 use crate::analysis::{counted, introduction};
-use crate::budget::Reservation;
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Figures, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Figures, Undecided};
 
 /// Checks committed `list-append` and `rw-register` transactions against the final reads.
 ///
@@ -28,9 +27,6 @@ pub struct TxnDurability {
     pub permits_loss: bool,
 }
 
-/// The memory per key or element of the final reads, allowing for table growth.
-const BYTES_PER_ENTRY: usize = 6 * size_of::<ValueRef<'static>>();
-
 impl Checker for TxnDurability {
     fn name(&self) -> &str {
         "durability"
@@ -38,7 +34,6 @@ impl Checker for TxnDurability {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         self.analyze(history, budget)
-            .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
     }
 }
 
@@ -67,7 +62,7 @@ fn overwrites<'h>(steps: &[(&str, ValueRef<'h>, ValueRef<'h>)]) -> Vec<[ValueRef
 }
 
 impl TxnDurability {
-    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         let start = final_phase(history).unwrap_or(Position::NEVER);
         let (load, finals) = history
             .calls()
@@ -76,9 +71,7 @@ impl TxnDurability {
         let (mut last_read, mut seen) = (FxHashMap::default(), FxHashSet::default());
         // The last read of each final value of a register, by key and value.
         let mut registers = FxHashMap::default();
-        let mut memory = Reservation::new(budget);
-        for call in budget.pace(finals) {
-            let call = call?;
+        for call in finals {
             for (_, key, value) in
                 committed_steps(history, call).into_iter().filter(|step| step.0 == "r")
             {
@@ -90,13 +83,9 @@ impl TxnDurability {
                 let elements = value.as_list().into_iter().flat_map(|list| list.iter());
                 seen.extend(elements.map(|element| (key, Some(element))));
             }
-            memory.hold(
-                ((last_read.len() + seen.len() + 2 * registers.len()) * BYTES_PER_ENTRY) as u64,
-            )?;
         }
         let mut current: FxHashSet<_> = registers.keys().copied().collect();
-        for call in budget.pace(load).filter(|_| !registers.is_empty()) {
-            let call = call?;
+        for call in load.iter().filter(|_| !registers.is_empty()) {
             if call.completion() < Some(start) {
                 for [key, old, _] in overwrites(&committed_steps(history, call)) {
                     current.remove(&(key, old));
@@ -107,8 +96,7 @@ impl TxnDurability {
         let has_current: FxHashSet<_> = current.into_iter().map(|(key, _)| key).collect();
         let (mut figures, mut anomalies) = (Figures::default(), Vec::new());
         let mut has_registers = false;
-        for call in budget.pace(load) {
-            let call = call?;
+        for call in load {
             let mut writes = committed_steps(history, call);
             let reverted = overwrites(&writes).into_iter().find(|&[key, old, new]| {
                 registers.contains_key(&(key, old))
@@ -167,7 +155,7 @@ impl TxnDurability {
         };
         let analysis = analysis
             .verified(history, budget, |anomaly| verify::lost_transaction(history, anomaly));
-        Ok(classify_loss(analysis, lost, self.permits_loss))
+        classify_loss(analysis, lost, self.permits_loss)
     }
 }
 

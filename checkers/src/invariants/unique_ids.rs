@@ -3,11 +3,10 @@
 
 use deposed_history::{History, Position, ValueRef};
 
-use super::by_value::ByValue;
-use super::{LISTED_MAX, is_f, untested, verify};
+use super::{ByValue, LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided};
 
 /// Checks that no two `generate` operations return the same id.
 #[derive(Debug, Clone, Copy, Default)]
@@ -22,43 +21,36 @@ impl Checker for UniqueIds {
         let property = "return different ids";
         with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
             self.analyze(history, budget)
-                .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
         })
     }
 }
 
 impl UniqueIds {
-    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         let is_generate = is_f(history, "generate");
-        let mut first: ByValue<'_, Option<Position>> = ByValue::new(history, budget);
+        let mut first: ByValue<'_, Option<Position>> = ByValue::default();
         let mut anomalies = Vec::new();
         let mut duplicated = 0u64;
         let mut acknowledged = 0u64;
         // The first successful operation that returned no id, and the number of them.
         let mut without_id: Option<(Position, u64)> = None;
-        for call in budget.pace(history.calls()) {
-            let call = call?;
+        for call in history.calls() {
             if !is_generate(call.invocation()) {
                 continue;
             }
             let Some(completion) = call.acknowledgement() else { continue };
-            let id = history.op(completion).word();
+            let id = history.op(completion).value();
             if id.is_nil() {
                 without_id.get_or_insert((call.invocation(), 0)).1 += 1;
                 continue;
             }
             acknowledged += 1;
-            let first = first.entry(id)?;
+            let first = first.entry(id).or_default();
             match *first {
                 Some(earlier) => {
                     duplicated += 1;
                     if anomalies.len() < LISTED_MAX {
-                        anomalies.push(explain(
-                            history,
-                            history.view(id),
-                            earlier,
-                            call.invocation(),
-                        ));
+                        anomalies.push(explain(history, id, earlier, call.invocation()));
                     }
                 }
                 _ => *first = Some(call.invocation()),
@@ -74,11 +66,10 @@ impl UniqueIds {
         }));
         let summary = format!("{acknowledged} ids, {duplicated} of them handed out before");
         let analysis = Analysis {
-            details: serde_json::json!({ "acknowledged": acknowledged, "duplicated": duplicated }),
             anomaly_count: duplicated,
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
-        Ok(analysis.verified(history, budget, |anomaly| verify::duplicate_id(history, anomaly)))
+        analysis.verified(history, budget, |anomaly| verify::duplicate_id(history, anomaly))
     }
 }
 

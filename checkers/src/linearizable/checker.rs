@@ -13,9 +13,8 @@ use super::search_checker::{LockChecker, SearchChecker};
 use super::time::Time;
 use super::unique_queue;
 use crate::analysis::counted;
-use crate::budget::Reservation;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, Budget, Checker, Undecided};
 
 /// The maximum number of violations listed; the rest are only counted.
 const ANOMALIES_MAX: usize = 32;
@@ -111,17 +110,8 @@ impl Linearizable {
         self
     }
 
-    /// Checks every object and adds its result to `report`. Fails if the budget runs out while
-    /// splitting the history by key.
-    fn decide_objects(
-        &self,
-        history: &History,
-        keyed: bool,
-        budget: &Budget,
-        report: &mut Report,
-    ) -> Result<(), Exhausted> {
-        let mut memory = Reservation::new(budget);
-        let Objects { objects, keyless } = split(history, keyed, budget, &mut memory)?;
+    fn analyze(&self, history: &History, keyed: bool, budget: &Budget) -> Analysis {
+        let Objects { objects, keyless } = split(history, keyed);
         let decide = |index: usize, effort| {
             let scope = Scope { history, keyed, calls: &objects[index].calls, budget };
             budget.check().map_or_else(Decision::exhausted, |()| self.checker.decide(scope, effort))
@@ -129,19 +119,11 @@ impl Linearizable {
         let is_hard =
             |decision: &Decision| matches!(decision, Decision::Undecided { retry: true, .. });
         let decisions = easy_keys_first(budget.threads, objects.len(), decide, is_hard);
-        report.key_count = keyed.then_some(objects.len());
+        let mut report = Report { key_count: keyed.then_some(objects.len()), ..Report::default() };
         for (object, decision) in objects.iter().zip(decisions) {
             report.add(history, object, decision);
         }
         report.undecided.extend(without_key(history, &keyless));
-        Ok(())
-    }
-
-    fn analyze(&self, history: &History, keyed: bool, budget: &Budget) -> Analysis {
-        let mut report = Report::default();
-        if let Err(exhausted) = self.decide_objects(history, keyed, budget, &mut report) {
-            report.undecided.push(Undecided::whole(history, exhausted.to_string()));
-        }
         if report.anomalies.is_empty() && report.undecided.is_empty() {
             report.undecided.extend(vacuous(history));
         }
@@ -165,8 +147,7 @@ impl Checker for Linearizable {
         if !self.checker.has_versions() {
             return analyze(history);
         }
-        without_versions(history, keyed, budget, analyze)
-            .unwrap_or_else(|exhausted| Analysis::exhausted(self.name(), history, exhausted))
+        without_versions(history, keyed, analyze)
     }
 }
 

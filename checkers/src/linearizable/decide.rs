@@ -4,7 +4,7 @@ use deposed_history::Call;
 
 use super::model::CallView;
 use super::object::Scope;
-use super::operation::{ParseError, TimedOp, parse_view};
+use super::operation::{MalformedOp, TimedOp, parse_view};
 use super::reductions::Reductions;
 use super::search::automaton::{Automaton, Entries, EntryId};
 use super::search::dfs::SearchOutcome;
@@ -17,7 +17,6 @@ use super::witness::minimize::{minimize, minimize_window};
 use super::witness::window::find_illegal_window;
 use super::witness::{Draft, Witness};
 use crate::analysis::CHECKER_BUG;
-use crate::id::Id as _;
 use crate::{Anomaly, AnomalyKind, Exhausted};
 
 /// The result for one object.
@@ -95,12 +94,8 @@ pub(crate) fn decide_unparsed<M: Reductions>(
     model: &M,
     scope: Scope<'_>,
     effort: Effort,
-    error: ParseError,
+    malformed: &MalformedOp,
 ) -> Decision {
-    let malformed = match error {
-        ParseError::Malformed(malformed) => malformed,
-        ParseError::Exhausted(exhausted) => return Decision::exhausted(exhausted),
-    };
     let Scope { history, keyed, .. } = scope;
     let mut calls = &scope.calls[..scope.calls.partition_point(|&call| call < malformed.call)];
     let mut cut = malformed.call.call(history).invocation();

@@ -47,7 +47,6 @@ mod witness;
 
 pub(crate) use checker::vacuous;
 pub(crate) use object::{CallId, Object, Objects, Scope, split, without_key};
-pub(crate) use operation::ParseError;
 pub(crate) use register::read_lag::{Lag, LagSearch};
 pub(crate) use register::versions::without_versions;
 pub(crate) use search::effort::{Effort, GaveUp, easy_keys_first};

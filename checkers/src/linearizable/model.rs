@@ -3,9 +3,7 @@
 use std::fmt::Debug;
 use std::hash::Hash;
 
-use deposed_history::{
-    Call, ClientId, History, OpRef, Outcome, PRECONDITION, Value, ValueRef, Word,
-};
+use deposed_history::{Call, ClientId, History, OpRef, Outcome, PRECONDITION, Value, ValueRef};
 
 /// The sequential specification of an object: its operations and their effect on its state.
 ///
@@ -130,17 +128,6 @@ impl<'h> CallView<'h> {
 
     fn acknowledgement(&self) -> Option<OpRef<'h>> {
         self.completion.filter(|_| self.outcome == Outcome::Ok)
-    }
-
-    /// [`CallView::value`] in the encoding of `history`, which must be this operation's history.
-    pub(crate) fn word(&self, history: &History) -> Word {
-        let unkeyed = |op: OpRef<'_>| match history.word_pair(op.word()) {
-            Some((_, value)) if self.keyed => Some(value),
-            _ if self.keyed => None,
-            _ => Some(op.word()),
-        };
-        let result = self.acknowledgement().and_then(unkeyed).filter(|value| !value.is_nil());
-        result.or_else(|| unkeyed(self.invocation)).unwrap_or(Word::NIL)
     }
 
     /// The invocation's value without its key.

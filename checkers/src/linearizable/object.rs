@@ -1,20 +1,18 @@
 //! Splits a history by key. Linearizability is local: a history is linearizable if and only if each
 //! object's history is (Herlihy and Wing, 1990).
 
-use deposed_history::{Call, History, Outcome, Position, Value, Word};
+use deposed_history::{Call, History, Outcome, Position, Value, ValueRef};
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
 
 use super::model::CallView;
 use super::time::Time;
-use crate::budget::Reservation;
-use crate::id::{Id, IdVec, id_type};
-use crate::interner::Interner;
-use crate::{Budget, Exhausted, Undecided};
+use crate::id::id_type;
+use crate::{Budget, Undecided};
 
 id_type! {
     /// An operation, by its place in [`History::calls`]. Ids ascend with invocation time.
     pub(crate) struct CallId;
-    /// An object, in order of first use.
-    struct ObjectId;
 }
 
 impl CallId {
@@ -74,51 +72,26 @@ pub(crate) struct Objects {
     pub(crate) keyless: Vec<CallId>,
 }
 
-/// Approximate memory per operation.
-const BYTES_PER_OP: usize = 2 * size_of::<CallId>();
-
-/// Approximate memory per object, including its result.
-const BYTES_PER_OBJECT: usize = 256;
-
-/// Splits a history into objects. If `keyed`, values are `[key, value]` pairs. Keep `memory` alive
-/// as long as the result.
-pub(crate) fn split(
-    history: &History,
-    keyed: bool,
-    budget: &Budget,
-    memory: &mut Reservation,
-) -> Result<Objects, Exhausted> {
-    let calls = history.calls();
-    let bytes = calls.len() * BYTES_PER_OP;
-    memory.hold(bytes as u64)?;
+/// Splits a history into objects. If `keyed`, values are `[key, value]` pairs.
+pub(crate) fn split(history: &History, keyed: bool) -> Objects {
     if !keyed {
-        return Ok(Objects { objects: vec![Object::whole(history)], keyless: Vec::new() });
+        return Objects { objects: vec![Object::whole(history)], keyless: Vec::new() };
     }
-    let mut objects: IdVec<ObjectId, Object> = IdVec::default();
+    let mut objects: IndexMap<ValueRef<'_>, Object, FxBuildHasher> = IndexMap::default();
     let mut keyless = Vec::new();
-    let mut by_key = Interner::default();
-    for call in budget.pace(CallId::range(calls.len()).zip(calls)) {
-        let (id, &call) = call?;
+    for (id, &call) in (0..).map(CallId::new).zip(history.calls()) {
         let Some(key) = key_of(history, call) else {
             if call.outcome() != Outcome::Fail {
                 keyless.push(id);
             }
             continue;
         };
-        let object = match by_key.find(history, key) {
-            Some(object) => object,
-            None => {
-                memory.hold((bytes + (objects.len() + 1) * BYTES_PER_OBJECT) as u64)?;
-                by_key.insert(history, key, objects.next_id());
-                let key = Some(history.view(key).to_value());
-                objects.push(Object { key, calls: Vec::new(), last: Position::FIRST })
-            }
-        };
-        let object = &mut objects[object];
+        let new = || Object { key: Some(key.to_value()), calls: Vec::new(), last: Position::FIRST };
+        let object = objects.entry(key).or_insert_with(new);
         object.calls.push(id);
         object.last = object.last.max(call.last_event());
     }
-    Ok(Objects { objects: objects.raw, keyless })
+    Objects { objects: objects.into_values().collect(), keyless }
 }
 
 /// Reports operations without a key as undecided.
@@ -134,7 +107,7 @@ pub(crate) fn without_key(history: &History, keyless: &[CallId]) -> Option<Undec
 }
 
 /// The key of the invocation, or else of the completion.
-fn key_of(history: &History, call: Call) -> Option<Word> {
-    let key_at = |position: Position| Some(history.word_pair(history.op(position).word())?.0);
+fn key_of(history: &History, call: Call) -> Option<ValueRef<'_>> {
+    let key_at = |position: Position| Some(history.op(position).pair()?.0);
     key_at(call.invocation()).or_else(|| call.completion().and_then(key_at))
 }

@@ -3,9 +3,9 @@
 use super::decide::{
     Decision, ObjectChecker, REDUCTION_SHARE, conclude, decide_unparsed, refute_window,
 };
-use super::models::{Lock, Owner};
+use super::models::Lock;
 use super::object::Scope;
-use super::operation::{TimedOp, parse_all};
+use super::operation::{ParseError, TimedOp, parse_all};
 use super::reductions::Reductions;
 use super::search::automaton::StateId;
 use super::search::dfs::search;
@@ -71,13 +71,13 @@ impl<M: Reductions> ObjectChecker for SearchChecker<M> {
         let mut memory = Reservation::new(scope.budget);
         match parse_all(&self.model, scope, &mut memory) {
             Ok(ops) => self.decide_parsed(scope, &ops, effort).unwrap_or_else(Decision::exhausted),
-            Err(error) => decide_unparsed(self, &self.model, scope, effort, error),
+            Err(ParseError::Malformed(op)) => {
+                decide_unparsed(self, &self.model, scope, effort, &op)
+            }
+            Err(ParseError::Exhausted(exhausted)) => Decision::exhausted(exhausted),
         }
     }
 }
-
-/// Approximate memory per owner name.
-const BYTES_PER_NAME: usize = 8 * size_of::<Owner>();
 
 /// Checks a lock. The model is built per object, because it depends on the owner names in the
 /// history.
@@ -90,10 +90,6 @@ impl ObjectChecker for LockChecker {
 
     fn decide(&self, scope: Scope<'_>, effort: Effort) -> Decision {
         let calls = || scope.calls.iter().map(|&call| scope.view(call));
-        let names = calls().filter(|call| !call.argument().is_nil()).count();
-        match scope.budget.hold((names * BYTES_PER_NAME) as u64) {
-            Ok(_memory) => SearchChecker::new(Lock::from_calls(calls)).decide(scope, effort),
-            Err(exhausted) => Decision::exhausted(exhausted),
-        }
+        SearchChecker::new(Lock::from_calls(calls)).decide(scope, effort)
     }
 }

@@ -14,6 +14,7 @@
 use std::iter::successors;
 
 use deposed_history::Outcome;
+use index_vec::{IndexVec, index_vec};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
@@ -23,7 +24,7 @@ use super::reductions::{Effect, Reductions};
 use super::time::Time;
 use super::witness::{Label, Start, Witness};
 use crate::budget::Reservation;
-use crate::id::{Id, IdVec, id_type};
+use crate::id::id_type;
 use crate::{Budget, Exhausted};
 
 /// The reason a witness was rejected.
@@ -180,12 +181,12 @@ impl OpSet {
 struct Orders<'a, M: Reductions> {
     model: &'a M,
     /// The operations in their canonical forms (V4).
-    ops: IdVec<Label, TimedOp<M::Op>>,
+    ops: IndexVec<Label, TimedOp<M::Op>>,
     /// The definite operations, by return time.
     definite: Vec<Label>,
     optional: OpSet,
     /// For each operation, the previous equal one by return time, then by invocation time.
-    twin: IdVec<Label, Option<Label>>,
+    twin: IndexVec<Label, Option<Label>>,
     /// Whether every operation is read-only or only grows the state.
     only_grows: bool,
 }
@@ -197,10 +198,10 @@ impl<'a, M: Reductions> Orders<'a, M> {
             let op = model.canonical(&kept.op, &all).unwrap_or_else(|| kept.op.clone());
             TimedOp { op, ..*kept }
         };
-        let ops: IdVec<Label, _> = witness.ops.iter().map(canonical).collect();
-        let mut by_return: Vec<Label> = ops.ids().collect();
+        let ops: IndexVec<Label, _> = witness.ops.iter().map(canonical).collect();
+        let mut by_return: Vec<Label> = ops.indices().collect();
         by_return.sort_by_key(|&op| ops[op].returned);
-        let mut twin = IdVec::filled(None, ops.len());
+        let mut twin = index_vec![None; ops.len()];
         let mut previous: FxHashMap<&M::Op, Label> = FxHashMap::default();
         for &op in &by_return {
             twin[op] = previous.insert(&ops[op].op, op);
@@ -233,7 +234,7 @@ impl<'a, M: Reductions> Orders<'a, M> {
         let is_begun = |op: &Label| self.ops[*op].invoked < self.ops[due].returned;
         let is_pending = |op: &Label| !node.linearized.contains(*op) && is_begun(op);
         let twins = |op: Label| successors(self.twin[op], |&twin| self.twin[twin]);
-        let pending = self.ops.ids().take_while(is_begun).filter(is_pending);
+        let pending = self.ops.indices().take_while(is_begun).filter(is_pending);
         pending.filter(|&op| !twins(op).any(|twin| is_pending(&twin))).collect()
     }
 
@@ -258,7 +259,7 @@ fn refute<M: Reductions>(
     let (orders, op_count) = (Orders::new(model, witness), witness.ops.len());
     // Maps (definite operations, state) to the sets of optional operations used to get there.
     let mut seen: FxHashMap<(OpSet, M::State), Vec<OpSet>> = FxHashMap::default();
-    let mut nodes: IdVec<NodeId, Node<M::State>> = IdVec::default();
+    let mut nodes: IndexVec<NodeId, Node<M::State>> = IndexVec::default();
     nodes.push(Node { parent: None, linearized: OpSet::empty(op_count), state: start.clone() });
     // Each dead end is a node, its stuck operation, and the operations that could come next.
     let mut dead_ends: Vec<(NodeId, Label, Vec<Label>)> = Vec::new();

@@ -7,10 +7,9 @@
 
 use deposed_history::History;
 
-use crate::budget::Reservation;
 use crate::linearizable::{
-    Effort, GaveUp, Lag, LagSearch, Object, Objects, ParseError, Scope, easy_keys_first, split,
-    vacuous, without_key, without_versions,
+    Effort, GaveUp, Lag, LagSearch, Object, Objects, Scope, easy_keys_first, split, vacuous,
+    without_key, without_versions,
 };
 use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Budget, Checker, Distribution, Figures, Undecided};
@@ -42,8 +41,7 @@ impl Checker for Staleness {
             return analyze(history);
         }
         let keyed = self.keyed || history.header().keyed;
-        let result = without_versions(history, keyed, budget, analyze);
-        result.unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
+        without_versions(history, keyed, analyze)
     }
 }
 
@@ -60,25 +58,14 @@ impl Staleness {
             return Analysis::from_findings(self.name(), "no times", Vec::new(), vec![open]);
         }
         let keyed = self.keyed || history.header().keyed;
-        let mut memory = Reservation::new(budget);
+        let Objects { objects, keyless } = split(history, keyed);
+        let measure = |at: usize, effort| measure(history, &objects[at], keyed, effort, budget);
+        let measured = easy_keys_first(budget.threads, objects.len(), measure, |it| it.is_hard);
         let mut found = Totals::default();
-        let mut keyless = None;
-        match split(history, keyed, budget, &mut memory) {
-            Ok(Objects { objects, keyless: calls }) => {
-                keyless = without_key(history, &calls);
-                let measure =
-                    |at: usize, effort| measure(history, &objects[at], keyed, effort, budget);
-                let measured =
-                    easy_keys_first(budget.threads, objects.len(), measure, |it| it.is_hard);
-                for (object, measured) in objects.iter().zip(measured) {
-                    found.add(history, object, measured);
-                }
-            }
-            Err(exhausted) => {
-                found.add(history, &Object::whole(history), Measured::nothing(&exhausted));
-            }
+        for (object, measured) in objects.iter().zip(measured) {
+            found.add(history, object, measured);
         }
-        found.finish(self.name(), keyless)
+        found.finish(self.name(), without_key(history, &keyless))
     }
 }
 
@@ -93,12 +80,6 @@ struct Measured {
     is_hard: bool,
 }
 
-impl Measured {
-    fn nothing(why: &impl ToString) -> Self {
-        Self { reads: 0, lags: Vec::new(), lag: Err(why.to_string()), is_hard: false }
-    }
-}
-
 /// Measures one register.
 fn measure(
     history: &History,
@@ -107,20 +88,19 @@ fn measure(
     effort: Effort,
     budget: &Budget,
 ) -> Measured {
-    let register = LagSearch::new(Scope { history, keyed, calls: &object.calls, budget });
-    let measure = |register: LagSearch| {
-        let (lags, lag) = (register.certain_lags(budget)?, register.lag(effort, budget));
-        Ok(Measured {
-            reads: register.reads_count() as u64,
-            lags,
-            is_hard: lag == Err(GaveUp::Nodes),
-            lag: lag.map_err(|why| why.to_string()),
-        })
+    let register = match LagSearch::new(Scope { history, keyed, calls: &object.calls, budget }) {
+        Ok(register) => register,
+        Err(malformed) => {
+            let lag = Err(malformed.describe(history));
+            return Measured { reads: 0, lags: Vec::new(), lag, is_hard: false };
+        }
     };
-    match register.and_then(measure) {
-        Ok(measured) => measured,
-        Err(ParseError::Malformed(op)) => Measured::nothing(&op.describe(history)),
-        Err(ParseError::Exhausted(exhausted)) => Measured::nothing(&exhausted),
+    let lag = register.lag(effort, budget);
+    Measured {
+        reads: register.reads_count() as u64,
+        lags: register.certain_lags(),
+        is_hard: lag == Err(GaveUp::Nodes),
+        lag: lag.map_err(|why| why.to_string()),
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_history::{History, Outcome, coverage};
 use serde::Serialize;
 
-use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Budget, Checker, Undecided};
 
 #[cfg(test)]
 mod tests;
@@ -39,14 +39,8 @@ impl Checker for Stats {
         "stats"
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let by_f = match count(history, budget) {
-            Ok(by_f) => by_f,
-            Err(undecided) => {
-                let open = vec![undecided];
-                return Analysis::from_findings(self.name(), "not counted", Vec::new(), open);
-            }
-        };
+    fn check(&self, history: &History, _: &Budget) -> Analysis {
+        let by_f = count(history);
         let faults = coverage(history);
         let vacuous = |missing: String| Undecided::vacuous(history, &missing);
         let mut undecided = Vec::new();
@@ -102,19 +96,11 @@ impl Checker for Stats {
     }
 }
 
-/// Counts operations by function, or reports how far it got within the budget.
-fn count<'h>(
-    history: &'h History,
-    budget: &Budget,
-) -> Result<BTreeMap<&'h str, Counts>, Undecided> {
-    let stopped = |why: Exhausted, at: usize| Undecided {
-        known: Some(format!("{at} operations were counted before")),
-        ..Undecided::since(history, history.calls()[at].invocation(), why.to_string())
-    };
-    let mut by_symbol: BTreeMap<_, Counts> = BTreeMap::new();
-    for (at, call) in budget.pace(history.calls()).enumerate() {
-        let call = call.map_err(|why| stopped(why, at))?;
-        let counts = by_symbol.entry(history.op(call.invocation()).f_symbol()).or_default();
+/// Counts operations by function.
+fn count(history: &History) -> BTreeMap<&str, Counts> {
+    let mut by_f: BTreeMap<&str, Counts> = BTreeMap::new();
+    for call in history.calls() {
+        let counts = by_f.entry(history.op(call.invocation()).f()).or_default();
         counts.invoked += 1;
         match call.outcome() {
             Outcome::Ok => counts.ok += 1,
@@ -122,5 +108,5 @@ fn count<'h>(
             Outcome::Info => counts.info += 1,
         }
     }
-    Ok(by_symbol.into_iter().map(|(f, counts)| (history.text(f), counts)).collect())
+    by_f
 }

@@ -3,9 +3,8 @@
 //! If the version order is only partly known, an acyclic graph does not prove a level above read
 //! committed: a valid order must also exist, and is searched for.
 
-use crate::Consistency;
 use crate::budget::Budget;
-use crate::graph::{Relation, Stop};
+use crate::graph::Relation;
 use crate::transactions::dependencies::facts::{Facts, KeyFacts};
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::{self, Isolation};
@@ -13,6 +12,7 @@ use crate::transactions::report::{Decision, OpenQuestion};
 use crate::transactions::txns::{TxnId, Txns};
 use crate::transactions::witness::build::FindReason;
 use crate::transactions::witness::certificate::{EdgeReason, FoundAnomalies, Proof};
+use crate::{Consistency, Exhausted};
 
 /// The order of transactions that a level requires.
 #[derive(Debug, Clone, Copy)]
@@ -86,7 +86,11 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
 
     /// The proof that a level's order does not exist: a minimal set of transactions without one,
     /// and the dependencies between them.
-    fn no_order_proof(&self, isolation: Isolation, order: OrderKind) -> Result<Proof<'h>, Stop> {
+    fn no_order_proof(
+        &self,
+        isolation: Isolation,
+        order: OrderKind,
+    ) -> Result<Proof<'h>, Exhausted> {
         let core = order::minimal_core(self.facts, isolation, order, self.budget)?;
         let spans = &core.spans;
         // The core has its own ids.
@@ -113,8 +117,8 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
             OrderKind::Process => spans[a].client == spans[b].client && spans[a].precedes(spans[b]),
             OrderKind::RealTime => spans[a].precedes(spans[b]),
         };
-        for (a, b) in spans.ids().flat_map(|a| spans.ids().map(move |b| (a, b))) {
-            if precedes(a, b) && !spans.ids().any(|mid| precedes(a, mid) && precedes(mid, b)) {
+        for (a, b) in spans.indices().flat_map(|a| spans.indices().map(move |b| (a, b))) {
+            if precedes(a, b) && !spans.indices().any(|mid| precedes(a, mid) && precedes(mid, b)) {
                 known.extend(step(a, Relation::Order, b));
             }
         }

@@ -1,9 +1,9 @@
 //! Anomalies that need no dependency graph and are the same for lists and registers.
 
-use super::txns::{KeyMap, Mop, Origin, TxnId, Txns, ValueId};
+use rustc_hash::FxHashMap;
+
+use super::txns::{KeyId, Mop, Origin, TxnId, Txns, ValueId};
 use super::witness::certificate::{FoundAnomalies, Proof};
-use crate::budget::ReservedVec;
-use crate::{Budget, Exhausted};
 
 /// Reports a read of a value that only failed transactions wrote (G1a), or that nobody wrote.
 pub(crate) fn check_origin<'h>(
@@ -49,31 +49,28 @@ pub(crate) fn check_intermediate<'h>(
 pub(crate) fn find_lost_updates<'h, R: Copy + Ord>(
     txns: &Txns<'h, R>,
     is_one_version: impl Fn(R) -> bool,
-    budget: &Budget,
     found: &mut FoundAnomalies<'h>,
-) -> Result<(), Exhausted> {
+) {
     // For each key that the transaction has used, its first read, until it writes the key.
-    let mut first_reads: KeyMap<Option<R>> = KeyMap::new(txns.key_count(), budget)?;
-    let mut updates = ReservedVec::new(budget);
-    for txn in budget.pace(txns.acknowledged()) {
-        let txn = txn?;
+    let mut first_reads: FxHashMap<KeyId, Option<R>> = FxHashMap::default();
+    let mut updates = Vec::new();
+    for txn in txns.acknowledged() {
         first_reads.clear();
         for &mop in txns.mops(txn) {
             match mop {
-                Mop::Read(read) if first_reads.get(read.key).is_none() => {
-                    first_reads.insert(read.key, Some(read.result));
+                Mop::Read(read) => {
+                    first_reads.entry(read.key).or_insert(Some(read.result));
                 }
-                Mop::Read(_) => {}
                 Mop::Write(write) => {
                     let version = first_reads.insert(write.key, None).flatten();
                     if let Some(version) = version.filter(|&version| is_one_version(version)) {
-                        updates.push((write.key, version, txn))?;
+                        updates.push((write.key, version, txn));
                     }
                 }
             }
         }
     }
-    updates.sort_by(Ord::cmp)?;
+    updates.sort_unstable();
     for same_version in updates.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
         if let &[(key, _, one), (_, _, other), ..] = same_version {
             let (one, other) = (txns.invocation(one), txns.invocation(other));
@@ -84,5 +81,4 @@ pub(crate) fn find_lost_updates<'h, R: Copy + Ord>(
             });
         }
     }
-    Ok(())
 }

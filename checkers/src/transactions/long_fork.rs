@@ -7,14 +7,14 @@
 //! cycle is `w(x) -> first reader -> w(y) -> second reader -> w(x)`.
 
 use deposed_history::{History, Outcome, Position, ValueRef};
+use index_vec::IndexVec;
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde_json::json;
 
-use super::dependencies::cycles::{Cycle, Cycles, find_data_cycles};
+use super::dependencies::cycles::{Cycle, Cycles, find_cycles};
+use super::dependencies::timing::OrderKind;
+use super::txns::Spans;
 use super::witness::explain::Explainer;
-use crate::budget::{Reservation, ReservedVec};
-use crate::graph::{GraphBuilder, Node, Relation, Stop};
-use crate::id::IdVec;
+use crate::graph::{Graph, Node, Relation};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undecided};
 
@@ -58,8 +58,9 @@ impl Checker for LongFork {
 
 impl LongFork {
     fn analyze(&self, history: &History, budget: &Budget) -> Checked {
-        let mut graph = ForkGraph::new(history, budget);
-        let cycles = graph.add_calls().and_then(|()| graph.cycles());
+        let mut graph = ForkGraph::new(history);
+        graph.add_calls();
+        let cycles = graph.cycles(budget);
         let ForkGraph { nodes, keys, reads, removed, mut undecided, .. } = graph;
         let cycles = cycles.unwrap_or_else(|stop| {
             undecided
@@ -74,7 +75,6 @@ impl LongFork {
             cycles.shown.iter().map(|cycle| explain_fork(history, &nodes, cycle)).collect();
         let keys = keys.len();
         let analysis = Analysis {
-            details: json!({ "forks": forks, "keys": keys, "reads": reads }),
             anomaly_count: forks,
             ..Analysis::from_findings(
                 self.name(),
@@ -88,18 +88,11 @@ impl LongFork {
     }
 }
 
-/// The memory used per operation, excluding edges.
-const BYTES_PER_CALL: u64 =
-    2 * (size_of::<Access<'_>>() + size_of::<(ValueRef<'_>, Node)>()) as u64;
-
 /// The graph under construction.
-struct ForkGraph<'h, 'b> {
+struct ForkGraph<'h> {
     history: &'h History,
-    budget: &'b Budget,
-    nodes: IdVec<Node, Access<'h>>,
-    edges: ReservedVec<(Node, Node, Relation)>,
-    /// The reservation for `nodes` and `keys`.
-    memory: Reservation,
+    nodes: IndexVec<Node, Access<'h>>,
+    edges: Vec<(Node, Node, Relation)>,
     /// The node of each key.
     keys: FxHashMap<ValueRef<'h>, Node>,
     reads: u64,
@@ -108,14 +101,12 @@ struct ForkGraph<'h, 'b> {
     undecided: Vec<Undecided>,
 }
 
-impl<'h, 'b> ForkGraph<'h, 'b> {
-    fn new(history: &'h History, budget: &'b Budget) -> Self {
+impl<'h> ForkGraph<'h> {
+    fn new(history: &'h History) -> Self {
         Self {
             history,
-            budget,
-            nodes: IdVec::default(),
-            edges: ReservedVec::new(budget),
-            memory: Reservation::new(budget),
+            nodes: IndexVec::default(),
+            edges: Vec::new(),
             keys: FxHashMap::default(),
             reads: 0,
             removed: None,
@@ -123,11 +114,9 @@ impl<'h, 'b> ForkGraph<'h, 'b> {
         }
     }
 
-    fn add_calls(&mut self) -> Result<(), Stop> {
+    fn add_calls(&mut self) {
         let history = self.history;
-        self.memory.hold(BYTES_PER_CALL * history.calls().len() as u64)?;
-        for call in self.budget.pace(history.calls()) {
-            let call = call?;
+        for call in history.calls() {
             let invoked = history.op(call.invocation()).value();
             let completed =
                 call.completion().map(|at| history.op(at).value()).filter(|v| !v.is_nil());
@@ -138,7 +127,7 @@ impl<'h, 'b> ForkGraph<'h, 'b> {
             }
             if let Some(mops) = uniform_mops(value, "r") {
                 if is_ok {
-                    self.add_read(call.invocation(), &mops)?;
+                    self.add_read(call.invocation(), &mops);
                 }
             } else if let Some(&[(key, value)]) = uniform_mops(value, "w").as_deref() {
                 if call.outcome() != Outcome::Fail {
@@ -152,35 +141,29 @@ impl<'h, 'b> ForkGraph<'h, 'b> {
                 );
             }
         }
-        Ok(())
     }
 
     /// The cycles of the graph.
-    fn cycles(&self) -> Result<Cycles, Stop> {
-        let mut graph = GraphBuilder::new(self.nodes.len(), self.budget);
+    fn cycles(&self, budget: &Budget) -> Result<Cycles, Exhausted> {
+        let mut graph = Graph::new(self.nodes.len());
         for &(from, to, relation) in self.edges.iter() {
-            graph.add_edge(from, to, relation)?;
+            graph.add_edge(from, to, relation);
         }
-        find_data_cycles(&graph.finish()?)
+        find_cycles(&graph, OrderKind::Data, &Spans::new(), budget)
     }
 
-    fn add_read(
-        &mut self,
-        invocation: Position,
-        mops: &[(ValueRef<'h>, ValueRef<'h>)],
-    ) -> Result<(), Exhausted> {
+    fn add_read(&mut self, invocation: Position, mops: &[(ValueRef<'h>, ValueRef<'h>)]) {
         self.reads += 1;
         let read = self.nodes.push(Access::Read(invocation));
         for &(key, value) in mops {
             let write = self.write_node(key);
             if value.is_nil() {
-                self.edges.push((read, write, Relation::Rw))?;
+                self.edges.push((read, write, Relation::Rw));
             } else {
                 self.record_value(invocation, write, value);
-                self.edges.push((write, read, Relation::Wr))?;
+                self.edges.push((write, read, Relation::Wr));
             }
         }
-        Ok(())
     }
 
     fn add_write(&mut self, invocation: Position, key: ValueRef<'h>, value: ValueRef<'h>) {
@@ -262,7 +245,7 @@ fn uniform_mops<'h>(txn: ValueRef<'h>, f: &str) -> Option<Vec<(ValueRef<'h>, Val
 }
 
 /// Explains a cycle of alternating writes and reads.
-fn explain_fork(history: &History, nodes: &IdVec<Node, Access<'_>>, cycle: &Cycle) -> Anomaly {
+fn explain_fork(history: &History, nodes: &IndexVec<Node, Access<'_>>, cycle: &Cycle) -> Anomaly {
     let length = cycle.edges.len();
     let node = |at: usize| &nodes[cycle.edges[at % length].from];
     let key = |at: usize| match node(at) {

@@ -12,9 +12,8 @@ use super::witness::certificate::{Certificate, FoundAnomalies};
 use super::witness::explain;
 use crate::analysis::{CHECKER_BUG, counted};
 use crate::consistency::{self, Consistency};
-use crate::graph::Stop;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Figures, Occurrences, Undecided};
+use crate::{Analysis, Anomaly, Budget, Exhausted, Figures, Occurrences, Undecided};
 
 /// The result of trying to decide a level.
 #[derive(Debug)]
@@ -72,7 +71,7 @@ impl Report {
     }
 
     /// Records how the attempt to decide the level ended.
-    pub(crate) fn record(&mut self, decision: Result<Decision, Stop>) {
+    pub(crate) fn record(&mut self, decision: Result<Decision, Exhausted>) {
         match decision {
             Ok(Decision::Decided) => {}
             Ok(Decision::Open(open)) => self.undecided.push(open),
@@ -88,15 +87,6 @@ impl Report {
         self.undecided.push(OpenQuestion { reason, since, known: None });
     }
 
-    /// The analysis of a history that could not be decoded within the limits.
-    pub(crate) fn not_decoded(self, history: &History, stop: Stop) -> Checked {
-        let open = OpenQuestion::new(format!("{stop} while decoding transactions"));
-        let summary =
-            format!("{} operations, {} not decided", history.calls().len(), self.consistency);
-        Analysis::from_findings(&self.checker, summary, vec![], vec![open.into_undecided(history)])
-            .into()
-    }
-
     /// Verifies the certificates against the raw history, and reports only those that pass.
     pub(crate) fn conclude(
         mut self,
@@ -105,7 +95,6 @@ impl Report {
         budget: &Budget,
     ) -> Checked {
         let history = txns.history;
-        let is_searched = self.undecided.is_empty();
         self.note_input_problems(txns);
         let FoundAnomalies { shown, counts } = found;
         let mut certificates: Vec<Certificate<'_>> = shown.into_values().flatten().collect();
@@ -113,13 +102,6 @@ impl Report {
         let dirty_reads = self.consistency.allows_dirty_reads();
         // The search may have used all the time, so verification gets the grace period.
         let verified = verify(history, self.workload, dirty_reads, &certificates, &budget.late());
-        let verified = verified.unwrap_or_else(|stop| {
-            // An unfinished search has already reported the budget.
-            if is_searched {
-                self.leave_open(format!("{stop} before the anomalies were verified"));
-            }
-            Vec::new()
-        });
         let mut proven: BTreeMap<&'static str, Vec<Anomaly>> = BTreeMap::new();
         for (certificate, verified) in certificates.iter().zip(verified) {
             let name = certificate.name;

@@ -6,12 +6,11 @@ use super::layout::{Format, Layout};
 use crate::diagnostic::Location;
 use crate::storage::arena::Arena;
 use crate::storage::columns::{EVENTS_MAX, Event};
-use crate::storage::word::tag;
+use crate::storage::word::{Word, tag};
 use crate::time_order::sort_by_time;
 use crate::validate::{Rules, validate_with_gaps};
 use crate::{
     Diagnostic, Diagnostics, Header, History, HistoryBuilder, OpType, Position, Process, ReadError,
-    Word,
 };
 
 /// A history that was read.

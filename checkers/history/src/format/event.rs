@@ -2,7 +2,9 @@
 
 use serde::Deserialize;
 
-use crate::{OpType, Process, Symbol, Word};
+use crate::storage::strings::Symbol;
+use crate::storage::word::Word;
+use crate::{OpType, Process};
 
 /// A field of an event. Unknown fields are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

@@ -9,8 +9,8 @@ use super::edn::EdnParser;
 use super::event::{Field, Fields};
 use crate::diagnostic::Location;
 use crate::storage::arena::Arena;
-use crate::storage::word::tag;
-use crate::{Diagnostic, OpType, PRECONDITION, Word};
+use crate::storage::word::{Word, tag};
+use crate::{Diagnostic, OpType, PRECONDITION};
 
 const LOGGER: &str = "jepsen.util";
 const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];

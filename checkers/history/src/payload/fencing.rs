@@ -209,8 +209,10 @@ pub enum LogEvent<'a> {
 
 /// Returns the position of the first [`LogEvent::FinalPhase`] event, if there is one.
 pub fn final_phase(history: &History) -> Option<Position> {
-    let f = history.symbol("final-phase")?;
-    history.ops().find(|op| op.f_symbol() == f && op.process() == Process::Log).map(OpRef::position)
+    history
+        .ops()
+        .find(|op| op.process() == Process::Log && op.f() == "final-phase")
+        .map(OpRef::position)
 }
 
 /// Collects the pairs of a map.

@@ -87,7 +87,6 @@ pub struct StateSample {
 
 /// Returns all samples in the order of their answers, or `None` if no node was ever asked.
 pub fn state_samples(history: &History) -> Option<Vec<StateSample>> {
-    history.symbol(QUERY)?;
     let (mut queries, mut samples) = (BTreeMap::new(), Vec::new());
     for op in history.ops() {
         if let Some(query) = StateQuery::parse(op) {

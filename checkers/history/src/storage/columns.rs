@@ -7,7 +7,7 @@ use super::word::Word;
 use crate::diagnostic::Location;
 use crate::{OpType, Process};
 
-/// The maximum number of events: a [`Call`](crate::Call) stores a position in 30 bits.
+/// The maximum number of events, which leaves room in 32 bits for ids derived from them.
 pub(crate) const EVENTS_MAX: usize = (1 << 30) - 1;
 
 /// One event as parsed, before defaults are applied.

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use super::arena::Arena;
 use super::strings::Symbol;
-use super::word::{Word, Words, tag};
+use super::word::{Word, tag};
 use crate::Value;
 use crate::value::{bits, hash_pairs};
 
@@ -74,11 +74,6 @@ impl Arena {
 }
 
 impl<'h> ListRef<'h> {
-    /// The undecoded elements.
-    pub const fn words(self) -> Words<'h> {
-        Words(self.items)
-    }
-
     /// The number of elements.
     pub const fn len(self) -> usize {
         self.items.len()

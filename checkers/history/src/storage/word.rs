@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use super::strings::Symbol;
 
-/// A handle to a value of one history; [`History::view`](crate::History::view) decodes it.
+/// A handle to a value of one history; its arena decodes it.
 ///
 /// The low bits hold a type tag, the rest either the value itself or its place in the history's
 /// arena. Equal words of one history are equal values, but equal values may have different words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Word(u64);
+pub(crate) struct Word(u64);
 
 /// Type tags of a [`Word`].
 pub(crate) mod tag {
@@ -33,7 +33,7 @@ const LEN_BITS: u32 = 28;
 
 impl Word {
     /// The encoding of `nil`.
-    pub const NIL: Self = Self::new(tag::NIL, 0);
+    pub(crate) const NIL: Self = Self::new(tag::NIL, 0);
 
     pub(crate) const fn new(tag: u64, payload: u64) -> Self {
         Self(payload << TAG_BITS | tag)
@@ -64,19 +64,19 @@ impl Word {
 
     /// Whether the value is `nil`.
     #[inline]
-    pub const fn is_nil(self) -> bool {
+    pub(crate) const fn is_nil(self) -> bool {
         self.tag() == tag::NIL
     }
 
     /// The value, if it is an integer that fits in 60 bits.
     #[inline]
-    pub const fn small_int(self) -> Option<i64> {
+    pub(crate) const fn small_int(self) -> Option<i64> {
         if self.tag() == tag::SMALL_INT { Some(self.0 as i64 >> TAG_BITS) } else { None }
     }
 
     /// The interned text of a string or keyword.
     #[inline]
-    pub const fn symbol(self) -> Option<Symbol> {
+    pub(crate) const fn symbol(self) -> Option<Symbol> {
         match self.tag() {
             tag::STR | tag::KEYWORD => Some(Symbol(self.payload() as u32)),
             _ => None,
@@ -85,35 +85,7 @@ impl Word {
 
     /// Whether the value is a keyword, which differs from the string with the same text.
     #[inline]
-    pub const fn is_keyword(self) -> bool {
+    pub(crate) const fn is_keyword(self) -> bool {
         self.tag() == tag::KEYWORD
-    }
-}
-
-/// The undecoded elements of a list.
-#[derive(Debug, Clone, Copy)]
-pub struct Words<'h>(pub(crate) &'h [Word]);
-
-impl<'h> Words<'h> {
-    /// The number of elements.
-    pub const fn len(self) -> usize {
-        self.0.len()
-    }
-
-    /// Whether the list is empty.
-    pub const fn is_empty(self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The element at `position`.
-    #[inline]
-    pub fn get(self, position: usize) -> Option<Word> {
-        self.0.get(position).copied()
-    }
-
-    /// The elements in order.
-    #[inline]
-    pub fn iter(self) -> impl ExactSizeIterator<Item = Word> + DoubleEndedIterator + 'h {
-        self.0.iter().copied()
     }
 }

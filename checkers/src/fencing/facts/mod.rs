@@ -4,13 +4,13 @@ mod reader;
 
 use deposed_history::fencing::{Grant, Stamp};
 use deposed_history::{ClientId, History, Outcome, Position};
+use index_vec::IndexVec;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::explain::{Proof, label};
-use crate::budget::Reservation;
-use crate::id::{IdVec, id_type};
-use crate::{Budget, Exhausted, Guarantees};
+use crate::Guarantees;
+use crate::id::id_type;
 
 id_type! {
     /// A resource or a lock. They share one namespace.
@@ -29,19 +29,16 @@ id_type! {
 pub(super) struct Facts<'h> {
     pub(super) history: &'h History,
     pub(super) guarantees: &'h Guarantees,
-    pub(super) budget: &'h Budget,
-    pub(super) resources: IdVec<ResourceId, Resource<'h>>,
+    pub(super) resources: IndexVec<ResourceId, Resource<'h>>,
     /// Whether any of the resources is a lock.
     pub(super) has_locks: bool,
-    pub(super) node_names: IdVec<NodeId, &'h str>,
+    pub(super) node_names: IndexVec<NodeId, &'h str>,
     pub(super) leader_periods: Vec<LeaderPeriod>,
     /// The position after which reads are final reads.
     pub(super) final_phase: Option<Position>,
     /// The events that could not be decoded: operations first, then log entries.
     pub(super) malformed: Vec<Position>,
     clients: FxHashMap<ClientId, Client>,
-    /// The memory that does not grow with the number of events: resources and lists of ids.
-    memory: Reservation,
 }
 
 /// The events that name one resource or lock. Operations are in order of invocation.
@@ -62,11 +59,11 @@ pub(super) struct Resource<'h> {
     pub(super) logged_grants: Vec<ServiceEntry>,
     /// The expiries and revocations in the service's log.
     pub(super) logged_ends: Vec<ServiceEntry>,
-    pub(super) attempts: IdVec<AttemptId, Attempt>,
-    pub(super) writes: IdVec<WriteId, Write>,
+    pub(super) attempts: IndexVec<AttemptId, Attempt>,
+    pub(super) writes: IndexVec<WriteId, Write>,
     /// The reads that succeeded.
     pub(super) reads: Vec<Read>,
-    pub(super) log: IdVec<LineId, LogLine>,
+    pub(super) log: IndexVec<LineId, LogLine>,
     /// The snapshots of the latest epoch.
     pub(super) snapshots: Vec<Snapshot>,
 }
@@ -239,14 +236,6 @@ impl<'h> Facts<'h> {
                 || resource.attempts.iter().any(|attempt| attempt.span.is_ok())
         };
         !self.resources.iter().any(is_used) && self.leader_periods.is_empty()
-    }
-
-    /// Visits the resources in turn, until the budget runs out.
-    pub(super) fn for_each_resource<'f>(
-        &'f self,
-        mut visit: impl FnMut(&'f Resource<'h>),
-    ) -> Result<(), Exhausted> {
-        self.resources.iter().try_for_each(|resource| self.budget.check().map(|()| visit(resource)))
     }
 
     /// Returns the invocation of a client's first indeterminate operation after a position.

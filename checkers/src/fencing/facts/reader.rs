@@ -4,84 +4,60 @@ use deposed_history::fencing::{
     FencedWrite, Grant, LogEvent, Observation, Seen, Served, Stamp, Token, shape_of,
 };
 use deposed_history::{Call, History, Outcome, Position, Process, ValueRef};
+use index_vec::IndexVec;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::{
-    Attempt, Client, Facts, Granted, LeaderPeriod, LogLine, NodeId, Observed, Read, Resource,
-    ResourceId, Server, ServiceEntry, Snapshot, Span, TokenOp, Write, WriteId,
+    Attempt, AttemptId, Client, Facts, Granted, LeaderPeriod, LogLine, NodeId, Observed, Read,
+    Resource, ResourceId, Server, ServiceEntry, Snapshot, Span, TokenOp, Write, WriteId,
 };
-use crate::budget::{Reservation, Steps};
-use crate::id::IdVec;
-use crate::{Budget, Exhausted, Guarantees};
-
-/// The memory of a resource with few events, whose vectors are mostly spare capacity.
-const RESOURCE_BYTES: usize = 2 << 10;
+use crate::Guarantees;
 
 impl<'h> Facts<'h> {
     /// Decodes a history.
-    pub(in crate::fencing) fn new(
-        history: &'h History,
-        guarantees: &'h Guarantees,
-        budget: &'h Budget,
-    ) -> Result<Self, Exhausted> {
+    pub(in crate::fencing) fn new(history: &'h History, guarantees: &'h Guarantees) -> Self {
         let facts = Facts {
             history,
             guarantees,
-            budget,
-            resources: IdVec::default(),
+            resources: IndexVec::default(),
             has_locks: false,
-            node_names: IdVec::default(),
+            node_names: IndexVec::default(),
             leader_periods: Vec::new(),
             final_phase: None,
             malformed: Vec::new(),
             clients: FxHashMap::default(),
-            memory: Reservation::new(budget),
         };
         let (resource_ids, node_ids, write_ids) = Default::default();
-        let steps = budget.steps();
-        let mut reader = Reader { facts, steps, listed: 0, resource_ids, node_ids, write_ids };
+        let mut reader = Reader { facts, resource_ids, node_ids, write_ids };
         for &call in history.calls() {
-            match reader.read_call(call) {
-                Some(result) => result?,
-                None => reader.facts.malformed.push(call.invocation()),
+            if reader.read_call(call).is_none() {
+                reader.facts.malformed.push(call.invocation());
             }
-            reader.charge()?;
         }
         for op in history.ops() {
             match LogEvent::parse(op) {
-                Some(event) => reader.read_log_event(op.position(), event)?,
+                Some(event) => reader.read_log_event(op.position(), event),
                 None if op.process() == Process::Log && shape_of(op.f()).is_some() => {
                     reader.facts.malformed.push(op.position());
                 }
                 None => {}
             }
-            reader.charge()?;
         }
-        Ok(reader.finish())
+        reader.finish()
     }
 }
 
 struct Reader<'h> {
     facts: Facts<'h>,
-    steps: Steps<'h>,
-    /// The total length of the lists of ids so far.
-    listed: usize,
     resource_ids: FxHashMap<&'h str, ResourceId>,
     node_ids: FxHashMap<&'h str, NodeId>,
     write_ids: FxHashMap<(ResourceId, &'h str), WriteId>,
 }
 
 impl<'h> Reader<'h> {
-    /// Charges the budget for one step and for the memory used so far.
-    fn charge(&mut self) -> Result<(), Exhausted> {
-        self.steps.step()?;
-        let resources = self.facts.resources.len() * RESOURCE_BYTES;
-        self.facts.memory.hold((resources + self.listed * size_of::<WriteId>()) as u64)
-    }
-
     /// Records one operation. Returns `None` if it is malformed.
-    fn read_call(&mut self, call: Call) -> Option<Result<(), Exhausted>> {
+    fn read_call(&mut self, call: Call) -> Option<()> {
         let history = self.facts.history;
         let (invocation, outcome) = (call.invocation(), call.outcome());
         let op = history.op(invocation);
@@ -94,7 +70,7 @@ impl<'h> Reader<'h> {
         }
         if !matches!(op.f(), "acquire" | "renew" | "release" | "read" | "fenced-write" | "append") {
             // Other operations are left to other checkers.
-            return Some(Ok(()));
+            return Some(());
         }
         let (name, request) = op.pair()?;
         let id = self.resource_id(name.as_str()?);
@@ -124,9 +100,8 @@ impl<'h> Reader<'h> {
             ("read", Outcome::Ok) => {
                 let Observation { seen, served } = Observation::parse(reply)?;
                 let server = served.map(|served| self.server(served));
-                return Some(self.observed(id, seen).map(|observed| {
-                    self.facts.resources[id].reads.push(Read { span, observed, server });
-                }));
+                let observed = self.observed(id, seen);
+                self.facts.resources[id].reads.push(Read { span, observed, server });
             }
             ("fenced-write" | "append", _) => {
                 let FencedWrite { token, id: name, believed_valid, .. } =
@@ -138,10 +113,10 @@ impl<'h> Reader<'h> {
             }
             _ => {}
         }
-        Some(Ok(()))
+        Some(())
     }
 
-    fn read_log_event(&mut self, position: Position, event: LogEvent<'h>) -> Result<(), Exhausted> {
+    fn read_log_event(&mut self, position: Position, event: LogEvent<'h>) {
         match event {
             LogEvent::FinalPhase => {
                 self.facts.final_phase.get_or_insert(position);
@@ -155,7 +130,7 @@ impl<'h> Reader<'h> {
             LogEvent::Snapshot { resource, epoch, seen, .. } => {
                 let resource = self.resource_id(resource);
                 let snapshot =
-                    Snapshot { position, epoch, observed: self.observed(resource, seen)? };
+                    Snapshot { position, epoch, observed: self.observed(resource, seen) };
                 self.facts.resources[resource].snapshots.push(snapshot);
             }
             LogEvent::Granted { resource, token, at } => {
@@ -174,7 +149,6 @@ impl<'h> Reader<'h> {
                 self.facts.leader_periods.push(LeaderPeriod { position, node, epoch, from, to });
             }
         }
-        Ok(())
     }
 
     fn resource_id(&mut self, name: &'h str) -> ResourceId {
@@ -195,21 +169,12 @@ impl<'h> Reader<'h> {
         Server { node: self.node_id(node), epoch, is_leader: leader }
     }
 
-    fn observed(&mut self, resource: ResourceId, seen: Seen<'h>) -> Result<Observed, Exhausted> {
-        let names = match seen {
-            Seen::Last(name) => {
-                return Ok(Observed::Last(name.map(|n| self.write_id(resource, n))));
-            }
-            Seen::Every(names) => names,
-        };
-        self.listed += names.len();
-        self.charge()?;
-        let mut writes = Vec::with_capacity(names.len());
-        for name in names {
-            self.steps.step()?;
-            writes.push(self.write_id(resource, name));
+    fn observed(&mut self, resource: ResourceId, seen: Seen<'h>) -> Observed {
+        let id = |name| self.write_id(resource, name);
+        match seen {
+            Seen::Last(name) => Observed::Last(name.map(id)),
+            Seen::Every(names) => Observed::All(names.into_iter().map(id).collect()),
         }
-        Ok(Observed::All(writes))
     }
 
     /// Finds the guard of each resource, and puts its log and snapshots in order.
@@ -227,7 +192,7 @@ impl<'h> Reader<'h> {
             let latest_epoch = resource.snapshots.iter().map(|snapshot| snapshot.epoch).max();
             resource.snapshots.retain(|snapshot| Some(snapshot.epoch) == latest_epoch);
             resource.log.raw.sort_by_key(|line| line.seq);
-            for (id, line) in resource.log.entries() {
+            for (id, line) in resource.log.iter_enumerated() {
                 let Some(write) = line.write else { continue };
                 let write = &mut resource.writes[write];
                 if line.accepted {
@@ -252,9 +217,9 @@ impl Resource<'_> {
         }
         // One indeterminate attempt keeps the write open forever.
         write.last_completion = write.last_completion.max(Some(span.completion));
-        let is_earlier = |first| span.completion < self.attempts[first].span.completion;
+        let is_earlier = |first: AttemptId| span.completion < self.attempts[first].span.completion;
         if span.is_ok() && write.first_acknowledged.is_none_or(is_earlier) {
-            write.first_acknowledged = Some(self.attempts.next_id());
+            write.first_acknowledged = Some(self.attempts.next_idx());
         }
         self.attempts.push(attempt);
     }

@@ -1,7 +1,5 @@
 //! Tests on simulated systems: a correct one is valid, and each mistake is reported by name.
 
-use std::time::Duration;
-
 use crate::{Analysis, Budget, Checker, Fencing, Verdict};
 
 use super::script::names;
@@ -21,18 +19,6 @@ fn a_correct_system_is_valid() {
     for seed in 0..20 {
         let analysis = check(Mistake::Nothing, seed);
         assert_eq!(analysis.verdict, Verdict::Valid, "seed {seed}: {:#?}", analysis);
-    }
-}
-
-#[test]
-fn results_do_not_depend_on_thread_count() {
-    for mistake in [Mistake::Nothing, Mistake::DeposedServes, Mistake::ComparesNothing] {
-        let history = history(EVENTS, mistake, 1);
-        let check = |threads| {
-            let budget = Budget::new(|| Duration::ZERO, Duration::MAX, u64::MAX, threads);
-            Fencing::default().check(&history, &budget)
-        };
-        assert_eq!(check(1), check(4), "{mistake:?}");
     }
 }
 

@@ -39,7 +39,7 @@ fn a_broken_proof_is_rejected() {
     let guarantees = Guarantees::default();
     let mut broken = 0;
     for (history, anomalies) in findings() {
-        let verifier = Verifier::new(&history, &guarantees, &Budget::unlimited()).unwrap();
+        let verifier = Verifier::new(&history, &guarantees);
         for anomaly in anomalies {
             assert_eq!(verifier.verify(&anomaly), Ok(()), "{anomaly:#?}");
             assert!(anomaly.sentences[0].starts_with("Let T1 = "), "{anomaly:#?}");
@@ -66,7 +66,7 @@ fn a_broken_proof_is_rejected() {
 fn no_witness_holds_in_a_correct_history() {
     let guarantees = Guarantees::default();
     let right = history(EVENTS, Mistake::Nothing, 7);
-    let verifier = Verifier::new(&right, &guarantees, &Budget::unlimited()).unwrap();
+    let verifier = Verifier::new(&right, &guarantees);
     let mut random = Random::new(11);
     for (_, anomalies) in findings() {
         for anomaly in anomalies {

@@ -7,7 +7,7 @@ use deposed_history::fencing::LogEvent;
 use super::oracle::{guarantees, oracle};
 use super::random;
 use crate::fencing::verify::Verifier;
-use crate::{Anomaly, AnomalyKind, Budget, Edge, EdgeKind, FENCING_ANOMALIES, Guarantees};
+use crate::{Anomaly, AnomalyKind, Edge, EdgeKind, FENCING_ANOMALIES, Guarantees};
 
 /// Histories in which every witness is tried.
 const HISTORIES: u64 = 700;
@@ -77,8 +77,7 @@ fn wrong(seed: u64) -> Option<(Guarantees, Anomaly)> {
     let calls = history.calls().iter().map(|call| call.invocation());
     let lines = history.ops().filter(|op| LogEvent::parse(*op).is_some()).map(|op| op.position());
     let events: Vec<Position> = calls.chain(lines).collect();
-    let verifier = Verifier::new(&history, &guarantees, &Budget::unlimited());
-    let verifier = verifier.unwrap_or_else(|stop| panic!("{stop}"));
+    let verifier = Verifier::new(&history, &guarantees);
     let wrong = absent.find_map(|name| {
         witnesses(&events, name).into_iter().find(|anomaly| verifier.verify(anomaly).is_ok())
     });

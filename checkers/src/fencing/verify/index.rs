@@ -8,7 +8,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use super::event::{Event, event};
-use crate::{Budget, Exhausted, Guarantees};
+use crate::Guarantees;
 
 /// Positions of events, ascending.
 type Positions = SmallVec<[Position; 4]>;
@@ -41,11 +41,7 @@ struct Resource<'h> {
 }
 
 impl<'h> Verifier<'h> {
-    pub(in crate::fencing) fn new(
-        history: &'h History,
-        guarantees: &'h Guarantees,
-        budget: &Budget,
-    ) -> Result<Self, Exhausted> {
+    pub(in crate::fencing) fn new(history: &'h History, guarantees: &'h Guarantees) -> Self {
         let mut verifier = Self {
             history,
             guarantees,
@@ -60,12 +56,12 @@ impl<'h> Verifier<'h> {
                 .disconnected
                 .push((history.op(call.invocation()).process(), call.invocation()));
         }
-        for op in budget.pace(history.ops()) {
-            if let Some(event) = event(history, op?.position()) {
+        for op in history.ops() {
+            if let Some(event) = event(history, op.position()) {
                 verifier.index(&event);
             }
         }
-        Ok(verifier)
+        verifier
     }
 
     fn index(&mut self, event: &Event<'h>) {

@@ -9,13 +9,12 @@ mod tests;
 use std::collections::BTreeSet;
 
 use deposed_history::{History, Position, ValueRef};
-use serde_json::json;
 
 use super::{is_f, verify};
 use crate::AnomalyKind::{NegativeValue, NilBalance, NotBalances, UnexpectedKey, WrongTotal};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided};
 
 /// The number of anomalies listed per kind. All are counted.
 const LISTED_PER_KIND: usize = 8;
@@ -64,14 +63,12 @@ impl Checker for Bank {
 }
 
 impl Bank {
-    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
-        let (is_read, mut named_accounts) =
-            (is_f(history, "read"), named_accounts(history, budget)?);
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+        let (is_read, mut named_accounts) = (is_f(history, "read"), named_accounts(history));
         let (mut baseline, mut first_inexact) = (None, None);
         let (mut reads, mut wrong, mut malformed) = (0u64, 0u64, 0u64);
         let mut anomalies: Vec<Anomaly> = Vec::new();
-        for call in budget.pace(history.calls()) {
-            let call = call?;
+        for call in history.calls() {
             let invocation = call.invocation();
             let Some(completion) = call.acknowledgement().filter(|_| is_read(invocation)) else {
                 continue;
@@ -127,15 +124,13 @@ impl Bank {
             undecided.push(Undecided::since(history, read, why));
         }
         let summary = format!("{reads} reads of all balances, {wrong} of them wrong");
-        let total = baseline.map(|baseline| baseline.total.to_string());
         let analysis = Analysis {
-            details: json!({ "reads": reads, "total": total, "wrong": wrong }),
             anomaly_count: wrong,
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
-        Ok(analysis.verified(history, budget, |anomaly| {
+        analysis.verified(history, budget, |anomaly| {
             verify::bank(history, anomaly, self.total, self.negative_balances)
-        }))
+        })
     }
 
     /// Returns the first defect of a read, if it has one.
@@ -217,16 +212,16 @@ fn sum(balances: &[(ValueRef<'_>, i64)]) -> i128 {
 }
 
 /// Returns the accounts that transfers name.
-fn named_accounts(history: &History, budget: &Budget) -> Result<BTreeSet<String>, Exhausted> {
+fn named_accounts(history: &History) -> BTreeSet<String> {
     let mut accounts = BTreeSet::new();
-    for call in budget.pace(history.calls()) {
-        let op = history.op(call?.invocation());
+    for call in history.calls() {
+        let op = history.op(call.invocation());
         if let Some(transfer) = op.value().as_map().filter(|_| op.f() == "transfer") {
             accounts
                 .extend(["from", "to"].into_iter().filter_map(|end| transfer.get(end)).map(name));
         }
     }
-    Ok(accounts)
+    accounts
 }
 
 /// `1`, `"1"` and `:1` are the same account, since JSON keys are strings.

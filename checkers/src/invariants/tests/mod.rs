@@ -412,9 +412,9 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
 fn unverified_anomalies_are_not_reported() {
     let ids: Vec<_> = (0..4).map(|_| call(0, "generate", OK, Value::Nil, 7.into())).collect();
     let history = history(&ids.concat());
-    // Each reading of the clock advances it by a second, starting at two.
+    // Each reading of the clock advances it by a second, starting at three.
     let analyze = |seconds| {
-        let looks = AtomicU64::new(2);
+        let looks = AtomicU64::new(3);
         let clock = move || Duration::from_secs(looks.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::new(clock, Duration::from_secs(seconds), u64::MAX, 1);
         UniqueIds.check(&history, &budget)

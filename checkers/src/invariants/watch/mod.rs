@@ -43,7 +43,7 @@ impl Checker for Watch {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let (mut anomalies, mut undecided) = (Vec::new(), Vec::new());
-        let keys = decode(history, budget).unwrap_or_else(|reason| {
+        let keys = decode(history).unwrap_or_else(|reason| {
             undecided.push(Undecided::whole(history, reason));
             BTreeMap::new()
         });

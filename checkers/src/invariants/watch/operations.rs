@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use deposed_history::{Call, History, Outcome, Position, Value};
 
-use crate::Budget;
-
 #[derive(Default)]
 pub(super) struct KeyHistory {
     /// The writes that did not fail, by value.
@@ -45,13 +43,9 @@ impl Batch {
 }
 
 /// Decodes a history, or explains why it cannot be checked.
-pub(super) fn decode(
-    history: &History,
-    budget: &Budget,
-) -> Result<BTreeMap<String, KeyHistory>, String> {
+pub(super) fn decode(history: &History) -> Result<BTreeMap<String, KeyHistory>, String> {
     let mut keys = BTreeMap::new();
-    for call in budget.pace(history.calls()) {
-        let call = *call.map_err(|exhausted| exhausted.to_string())?;
+    for &call in history.calls() {
         add(&mut keys, history, call).ok_or_else(|| {
             let index = history.op(call.invocation()).index();
             format!(

@@ -1,10 +1,10 @@
 //! A register as an [`Automaton`], without the lookup tables that general models need.
 
+use index_vec::IndexVec;
 use indexmap::IndexSet;
 use rustc_hash::FxBuildHasher;
 
 use super::operation::{Action, Operation, RegisterHistory, ValueId};
-use crate::id::{Id as _, IdVec};
 use crate::linearizable::search::automaton::{
     Automaton, Entries, Entry, KindId, Properties, StateId,
 };
@@ -21,7 +21,7 @@ use crate::{Budget, Exhausted};
 /// the search need not try every subset of them.
 pub(crate) struct RegisterAutomaton {
     kinds: IndexSet<Action, FxBuildHasher>,
-    is_mentioned: IdVec<ValueId, bool>,
+    is_mentioned: IndexVec<ValueId, bool>,
 }
 
 /// Searches for a linearization of a register history.
@@ -38,8 +38,7 @@ pub(crate) fn search_register(
     let fails_until = failed.map(|op| op.returned).max().unwrap_or(Time::START);
     let mut automaton = RegisterAutomaton::new(register);
     let mut entries = Entries::from(Vec::with_capacity(register.ops.len()));
-    for op in budget.pace(register.ops.iter()) {
-        let op = op?;
+    for op in register.ops.iter() {
         match op.action.written().filter(|_| op.is_optional()) {
             Some(value) if observed_until[value].max(fails_until) <= op.invoked => continue,
             Some(_) => entries.push(automaton.entry(op, automaton.anonymized(op.action))),
@@ -55,11 +54,10 @@ pub(crate) fn search_register(
 fn observed_until(
     register: &RegisterHistory,
     budget: &Budget,
-) -> Result<IdVec<ValueId, Time>, Exhausted> {
+) -> Result<IndexVec<ValueId, Time>, Exhausted> {
     let mut until = register.per_value(Time::START);
     let mut optional_cas = Vec::new();
-    for op in budget.pace(register.ops.iter()) {
-        let op = op?;
+    for op in register.ops.iter() {
         if let (Action::Cas { from, to }, true) = (op.action, op.is_optional()) {
             optional_cas.push((from, to, op.invoked));
         } else if let Some(value) = op.action.observed() {
@@ -113,8 +111,9 @@ impl RegisterAutomaton {
 
     /// Replaces the value written by the placeholder, if no read or cas mentions it.
     fn anonymized(&self, action: Action) -> Action {
-        action
-            .map(|value| if self.is_mentioned[value] { value } else { self.is_mentioned.next_id() })
+        action.map(
+            |value| if self.is_mentioned[value] { value } else { self.is_mentioned.next_idx() },
+        )
     }
 
     fn entry(&mut self, op: &Operation, action: Action) -> Entry {

@@ -2,7 +2,7 @@
 
 use super::automaton::{RegisterAutomaton, search_register};
 use super::explain::explain_proof;
-use super::operation::{Operation, RegisterHistory};
+use super::operation::RegisterHistory;
 use super::proof::{Proof, prove};
 use super::shorten::shorten;
 use super::zone::{ZoneOutcome, check_zones};
@@ -13,7 +13,7 @@ use crate::linearizable::decide::{
 use crate::linearizable::model::Model as _;
 use crate::linearizable::models::Register;
 use crate::linearizable::object::{CallId, Scope};
-use crate::linearizable::operation::{ParseError, TimedOp, parse};
+use crate::linearizable::operation::{TimedOp, parse};
 use crate::linearizable::reductions::Reductions as _;
 use crate::linearizable::search::effort::Effort;
 use crate::linearizable::verify::verify;
@@ -36,12 +36,12 @@ impl ObjectChecker for RegisterChecker {
     }
 
     fn decide(&self, scope: Scope<'_>, effort: Effort) -> Decision {
-        let decide = || -> Result<Decision, ParseError> {
-            let _memory =
-                scope.budget.hold((2 * scope.calls.len() * size_of::<Operation>()) as u64)?;
-            Ok(self.decide_parsed(scope, &RegisterHistory::parse(self.0, scope)?, effort)?)
-        };
-        decide().unwrap_or_else(|error| decide_unparsed(self, &self.0, scope, effort, error))
+        match RegisterHistory::parse(self.0, scope) {
+            Ok(register) => {
+                self.decide_parsed(scope, &register, effort).unwrap_or_else(Decision::exhausted)
+            }
+            Err(malformed) => decide_unparsed(self, &self.0, scope, effort, &malformed),
+        }
     }
 }
 
@@ -52,12 +52,12 @@ impl RegisterChecker {
         register: &RegisterHistory,
         effort: Effort,
     ) -> Result<Decision, Exhausted> {
-        let proof = match check_zones(register, scope.budget)? {
+        let proof = match check_zones(register) {
             ZoneOutcome::Linearizable => return Ok(Decision::Linearizable(Method::Direct)),
-            ZoneOutcome::Violation(violation) => prove(register, violation, scope.budget),
+            ZoneOutcome::Violation(violation) => prove(register, violation),
             ZoneOutcome::Undecided => None,
         };
-        let by_zones = proof.map(|proof| match shorten(register, &proof, scope.budget) {
+        let by_zones = proof.map(|proof| match shorten(register, &proof) {
             Some((register, proof)) => self.report(scope, &register, &proof),
             None => self.report(scope, register, &proof),
         });

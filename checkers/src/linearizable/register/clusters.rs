@@ -7,10 +7,10 @@
 use std::iter::successors;
 use std::ops::Index;
 
+use index_vec::IndexVec;
+
 use super::operation::{Action, OpId, Operation, RegisterHistory, ValueId};
-use crate::id::IdVec;
 use crate::linearizable::time::Time;
-use crate::{Budget, Exhausted};
 
 /// A summary of one value's writer and readers.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +42,7 @@ impl Cluster {
 }
 
 /// The cluster of each value.
-pub(super) struct Clusters(IdVec<ValueId, Cluster>);
+pub(super) struct Clusters(IndexVec<ValueId, Cluster>);
 
 impl Index<ValueId> for Clusters {
     type Output = Cluster;
@@ -54,17 +54,13 @@ impl Index<ValueId> for Clusters {
 
 impl Clusters {
     /// Returns `None` if a value that matters may have been written twice.
-    pub(super) fn new(
-        register: &RegisterHistory,
-        budget: &Budget,
-    ) -> Result<Option<Self>, Exhausted> {
+    pub(super) fn new(register: &RegisterHistory) -> Option<Self> {
         let mut clusters = Self(register.per_value(Cluster::EMPTY));
-        if !clusters.assign_writers(register, budget)? {
-            return Ok(None);
+        if !clusters.assign_writers(register) {
+            return None;
         }
         clusters.0[ValueId::INITIAL].first_return = Time::START;
-        for op in budget.pace(register.ops.entries()) {
-            let (id, op) = op?;
+        for (id, op) in register.ops.iter_enumerated() {
             let Some(value) = op.action.resulting().filter(|_| clusters.took_effect(id, op)) else {
                 continue;
             };
@@ -76,26 +72,21 @@ impl Clusters {
                 clusters.0[from].successor.get_or_insert(to);
             }
         }
-        Ok(Some(clusters))
+        Some(clusters)
     }
 
     /// Assigns the definite writers and the needed optional ones. Returns false if they are not
     /// unique.
-    fn assign_writers(
-        &mut self,
-        register: &RegisterHistory,
-        budget: &Budget,
-    ) -> Result<bool, Exhausted> {
+    fn assign_writers(&mut self, register: &RegisterHistory) -> bool {
         let mut is_needed = register.per_value(false);
         let mut optional_writers = Vec::new();
-        for op in budget.pace(register.ops.entries()) {
-            let (id, op) = op?;
+        for (id, op) in register.ops.iter_enumerated() {
             if op.is_optional() {
                 optional_writers.extend(op.action.written().map(|value| (value, id)));
                 continue;
             }
             if op.action.written().is_some_and(|value| !self.assign(value, id)) {
-                return Ok(false);
+                return false;
             }
             if let Some(value) = op.action.observed() {
                 is_needed[value] = true;
@@ -106,7 +97,7 @@ impl Clusters {
             optional_writers.iter().copied().filter(|&(value, _)| is_needed[value]).collect();
         while let Some((value, writer)) = needed.pop() {
             if !self.assign(value, writer) {
-                return Ok(false);
+                return false;
             }
             if let Some(replaced) = register.ops[writer].action.observed()
                 && !std::mem::replace(&mut is_needed[replaced], true)
@@ -116,7 +107,7 @@ impl Clusters {
                 needed.extend(from_replaced.take_while(|&&(value, _)| value == replaced));
             }
         }
-        Ok(true)
+        true
     }
 
     /// Records the writer of a value. Returns false if the value already has a source.
@@ -131,7 +122,7 @@ impl Clusters {
 
     /// The values that the register held.
     pub(super) fn values(&self) -> impl Iterator<Item = ValueId> {
-        self.0.ids().filter(|&value| !self[value].is_empty())
+        self.0.indices().filter(|&value| !self[value].is_empty())
     }
 
     /// The values that start a chain.

@@ -5,7 +5,6 @@ use rustc_hash::FxHashMap;
 
 use super::operation::{OpId, RegisterHistory, ValueId};
 use super::proof::{Conclusion, Proof, Step};
-use crate::id::Id as _;
 use crate::linearizable::model::{CallView, Model as _};
 use crate::linearizable::models::{Register, RegisterOp};
 use crate::linearizable::object::Scope;
@@ -27,7 +26,7 @@ impl Names {
         let initial = (ValueId::INITIAL, model.init().unwrap_or_default().to_string());
         let mut names =
             Self { labels: FxHashMap::default(), values: [initial].into_iter().collect() };
-        for (label, kept) in witness.ops.entries() {
+        for (label, kept) in witness.ops.iter_enumerated() {
             let id = OpId::new(register.ops.raw.partition_point(|op| op.invoked < kept.invoked));
             let action = register.ops[id].action;
             names.labels.insert(id, label);
@@ -85,9 +84,9 @@ pub(super) fn explain_proof(
 ) -> Anomaly {
     let names = Names::new(model, witness, register);
     let mut explanation = Explanation::new(model, scope, witness);
-    for (writer, kept) in witness.ops.entries().filter(|(_, kept)| kept.is_optional()) {
+    for (writer, kept) in witness.ops.iter_enumerated().filter(|(_, kept)| kept.is_optional()) {
         let saw_it = |other: &Label| witness.ops[*other].op.observed() == kept.op.written();
-        if let Some(observer) = witness.ops.ids().find(saw_it) {
+        if let Some(observer) = witness.ops.indices().find(saw_it) {
             explanation.say(format!(
                 "{writer} must have happened, because {observer} saw what only it wrote."
             ));

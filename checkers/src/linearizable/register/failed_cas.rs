@@ -14,9 +14,10 @@
 
 use std::ops::Range;
 
+use index_vec::IndexVec;
+
 use super::clusters::Clusters;
 use super::operation::{Action, Operation, RegisterHistory, ValueId};
-use crate::id::IdVec;
 use crate::linearizable::time::Time;
 
 /// Whether every failed cas fits into every linearization of the other operations.
@@ -64,7 +65,7 @@ pub(super) fn all_failed_cas_fit(register: &RegisterHistory, clusters: &Clusters
 fn possible_periods(
     register: &RegisterHistory,
     clusters: &Clusters,
-) -> IdVec<ValueId, Range<Time>> {
+) -> IndexVec<ValueId, Range<Time>> {
     let mut periods = register.per_value(Time::START..Time::NEVER);
     let mut chain = Vec::new();
     for head in clusters.heads() {

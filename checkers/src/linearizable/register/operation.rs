@@ -2,15 +2,16 @@
 
 use std::num::NonZeroU32;
 
-use deposed_history::{Outcome, Word};
+use deposed_history::{Outcome, ValueRef};
+use index_vec::{IndexVec, index_vec};
+use indexmap::IndexSet;
+use rustc_hash::FxBuildHasher;
 
-use crate::budget::Reservation;
-use crate::id::{Id, IdVec, id_type};
-use crate::interner::Interner;
+use crate::id::id_type;
 use crate::linearizable::model::Model as _;
 use crate::linearizable::models::Register;
 use crate::linearizable::object::Scope;
-use crate::linearizable::operation::{MalformedOp, ParseError};
+use crate::linearizable::operation::MalformedOp;
 use crate::linearizable::time::Time;
 
 id_type! {
@@ -105,7 +106,7 @@ impl Operation {
 #[derive(Debug)]
 pub(crate) struct RegisterHistory {
     /// Sorted by invocation time.
-    pub(crate) ops: IdVec<OpId, Operation>,
+    pub(crate) ops: IndexVec<OpId, Operation>,
     /// The number of values, including the initial one.
     pub(crate) value_count: usize,
 }
@@ -113,32 +114,19 @@ pub(crate) struct RegisterHistory {
 impl RegisterHistory {
     /// Parses an object's operations, dropping those that constrain nothing. Unlike the model's own
     /// parser, this copies no values.
-    pub(crate) fn parse(model: Register, scope: Scope<'_>) -> Result<Self, ParseError> {
-        let Scope { history, calls, budget, .. } = scope;
-        let (mut ops, mut value_count) = (Vec::with_capacity(calls.len()), 1);
-        let (mut values, mut memory) = (Interner::default(), Reservation::new(budget));
-        let is_initial = |word: Word| match model.initial {
-            Some(initial) => history.view(word).as_int() == Some(initial.into()),
-            None => word.is_nil(),
-        };
-        for call in budget.pace(calls) {
-            let call = *call?;
+    pub(crate) fn parse(model: Register, scope: Scope<'_>) -> Result<Self, MalformedOp> {
+        let Scope { history, calls, .. } = scope;
+        let mut ops = Vec::with_capacity(calls.len());
+        let mut values: IndexSet<ValueRef<'_>, FxBuildHasher> = IndexSet::default();
+        values.insert(model.initial.map_or(ValueRef::Nil, |initial| ValueRef::Int(initial.into())));
+        let mut intern = |value| ValueId::new(values.insert_full(value).0);
+        for &call in calls {
             let view = scope.view(call);
-            let mut intern = |word| match values.find(history, word) {
-                Some(value) => value,
-                None if is_initial(word) => ValueId::INITIAL,
-                None => {
-                    let value = ValueId::new(value_count);
-                    values.insert(history, word, value);
-                    value_count += 1;
-                    value
-                }
-            };
-            let word = view.word(history);
-            let action = match (view.f(), view.outcome(), history.word_pair(word)) {
-                ("read", Outcome::Ok, _) => Action::Read(intern(word)),
+            let value = view.value();
+            let action = match (view.f(), view.outcome(), value.as_pair()) {
+                ("read", Outcome::Ok, _) => Action::Read(intern(value)),
                 ("read", ..) | ("write", Outcome::Fail, _) => continue,
-                ("write", ..) => Action::Write(intern(word)),
+                ("write", ..) => Action::Write(intern(value)),
                 (_, Outcome::Fail, _) if !view.is_precondition() => continue,
                 ("cas", outcome, Some((from, to))) if model.cas => {
                     match (outcome, intern(from), intern(to)) {
@@ -152,18 +140,17 @@ impl RegisterHistory {
                 _ => {
                     let error = model.parse(&view).err();
                     let error = error.unwrap_or_else(|| view.bad_value("[expected new]"));
-                    return Err(ParseError::Malformed(MalformedOp { call, error }));
+                    return Err(MalformedOp { call, error });
                 }
             };
             let (invoked, returned) = Time::interval(call.call(history));
             ops.push(Operation { action, invoked, returned });
-            memory.hold(2 * values.bytes() as u64)?;
         }
-        Ok(Self { ops: ops.into(), value_count })
+        Ok(Self { ops: ops.into(), value_count: values.len() })
     }
 
     /// A table with `item` for each value.
-    pub(crate) fn per_value<T: Clone>(&self, item: T) -> IdVec<ValueId, T> {
-        IdVec::filled(item, self.value_count)
+    pub(crate) fn per_value<T: Clone>(&self, item: T) -> IndexVec<ValueId, T> {
+        index_vec![item; self.value_count]
     }
 }

@@ -12,13 +12,14 @@
 
 use std::collections::BTreeMap;
 
+use index_vec::IndexVec;
+
 use super::clusters::Clusters;
 use super::operation::{Action, OpId, RegisterHistory, ValueId};
 use super::zone::Violation;
 use crate::graph::has_cycle;
-use crate::id::IdVec;
 use crate::linearizable::time::Time;
-use crate::{AnomalyKind, Budget, EdgeKind};
+use crate::{AnomalyKind, EdgeKind};
 
 /// A proof of non-linearizability.
 #[derive(Debug)]
@@ -60,17 +61,13 @@ pub(super) enum Conclusion {
     Reappeared { op: OpId, value: ValueId, newer: ValueId },
 }
 
-/// Proves a violation that the zone algorithm found in `register`. Returns `None` if the budget
-/// runs out or the argument is incomplete.
-pub(super) fn prove(
-    register: &RegisterHistory,
-    violation: Violation,
-    budget: &Budget,
-) -> Option<Proof> {
+/// Proves a violation that the zone algorithm found in `register`. Returns `None` if the argument
+/// is incomplete.
+pub(super) fn prove(register: &RegisterHistory, violation: Violation) -> Option<Proof> {
     if let Violation::NotYetWritten { observer } = violation {
         return prove_not_yet_written(register, observer);
     }
-    let clusters = Clusters::new(register, budget).ok()??;
+    let clusters = Clusters::new(register)?;
     let mut prover = Prover { register, clusters, kept: BTreeMap::new(), steps: Vec::new() };
     let (kind, conclusion) = prover.argue(violation)?;
     prover.complete_witness();
@@ -233,7 +230,11 @@ impl Prover<'_> {
     fn members(&self, head: ValueId) -> Vec<Member> {
         let depths: BTreeMap<ValueId, usize> = self.clusters.chain(head).zip(0..).collect();
         let initial = Member { op: None, depth: 0, invoked: Time::START, returned: Time::START };
-        let ops = self.register.ops.entries().filter(|&(id, op)| self.clusters.took_effect(id, op));
+        let ops = self
+            .register
+            .ops
+            .iter_enumerated()
+            .filter(|&(id, op)| self.clusters.took_effect(id, op));
         let members = ops.filter_map(|(id, op)| {
             let depth = *depths.get(&op.action.resulting()?)?;
             Some(Member { op: Some(id), depth, invoked: op.invoked, returned: op.returned })
@@ -297,7 +298,7 @@ impl Prover<'_> {
     }
 
     /// For each value, an observer that is definite or is itself shown to have taken effect.
-    fn certain_observers(&self) -> IdVec<ValueId, Option<OpId>> {
+    fn certain_observers(&self) -> IndexVec<ValueId, Option<OpId>> {
         let ops = &self.register.ops;
         let mut observers = self.register.per_value(None);
         // Returns the writer of the observed value, if this is what shows that it took effect.
@@ -306,7 +307,7 @@ impl Prover<'_> {
             observers[value] = Some(observer);
             self.clusters[value].writer.filter(|&writer| ops[writer].is_optional())
         };
-        let definite = ops.ids().filter(|&op| !ops[op].is_optional());
+        let definite = ops.indices().filter(|&op| !ops[op].is_optional());
         let mut shown: Vec<OpId> = definite.filter_map(&mut record).collect();
         while let Some(writer) = shown.pop() {
             shown.extend(record(writer));

@@ -13,33 +13,24 @@
 //! the part the read can use (`PROOFS.md`, L1). The result is a measurement and has no witness.
 
 use deposed_history::Position;
+use index_vec::IndexVec;
 
 use super::automaton::search_register;
 use super::operation::{Action, OpId, Operation, RegisterHistory, ValueId};
 use super::zone::{ZoneOutcome, check_zones};
-use crate::budget::{Reservation, ReservedVec};
-use crate::id::{Id as _, IdVec};
+use crate::Budget;
 use crate::linearizable::models::Register;
 use crate::linearizable::object::Scope;
-use crate::linearizable::operation::ParseError;
+use crate::linearizable::operation::MalformedOp;
 use crate::linearizable::search::dfs::SearchOutcome;
 use crate::linearizable::search::effort::{Effort, GaveUp};
 use crate::linearizable::time::Time;
-use crate::{Budget, Exhausted};
-
-/// Approximate memory per operation.
-const BYTES_PER_OP: usize =
-    2 * size_of::<Operation>() + size_of::<Span>() + 2 * size_of::<Writers>();
-
-/// Approximate memory per operation of an adjusted copy.
-const BYTES_PER_LAGGED_OP: usize = 2 * size_of::<Operation>() + size_of::<usize>();
 
 /// A register history with the clock times of its events.
 pub(crate) struct LagSearch {
     register: RegisterHistory,
-    spans: IdVec<OpId, Span>,
-    writers: IdVec<ValueId, Writers>,
-    _memory: Reservation,
+    spans: IndexVec<OpId, Span>,
+    writers: IndexVec<ValueId, Writers>,
 }
 
 /// The interval of an operation on the clock.
@@ -71,20 +62,17 @@ pub(crate) enum Lag {
 
 impl LagSearch {
     /// Parses the operations of one register.
-    pub(crate) fn new(scope: Scope<'_>) -> Result<Self, ParseError> {
-        let Scope { history, calls, budget, .. } = scope;
-        let memory = budget.hold((calls.len() * BYTES_PER_OP) as u64)?;
+    pub(crate) fn new(scope: Scope<'_>) -> Result<Self, MalformedOp> {
+        let history = scope.history;
         let register = RegisterHistory::parse(Register::new(true), scope)?;
-        let read = history.symbol("read");
         let event = |time: Time| history.op(time.position().unwrap_or(Position::FIRST));
-        let mut spans = IdVec::from(Vec::with_capacity(register.ops.len()));
+        let mut spans = IndexVec::from(Vec::with_capacity(register.ops.len()));
         let nobody = Writers { count: 0, first_invoked_ns: u64::MAX, last_returned_ns: 0 };
         let mut writers = register.per_value(nobody);
-        for op in budget.pace(register.ops.iter()) {
-            let op = op?;
+        for op in register.ops.iter() {
             let invoked_ns = event(op.invoked).time();
             let returned_ns = if op.is_optional() { u64::MAX } else { event(op.returned).time() };
-            let may_lag = Some(event(op.invoked).f_symbol()) == read;
+            let may_lag = event(op.invoked).f() == "read";
             spans.raw.push(Span { invoked_ns, returned_ns, may_lag });
             if let Some(value) = op.action.written() {
                 let writers = &mut writers[value];
@@ -93,7 +81,7 @@ impl LagSearch {
                 writers.last_returned_ns = writers.last_returned_ns.max(returned_ns);
             }
         }
-        Ok(Self { register, spans, writers, _memory: memory })
+        Ok(Self { register, spans, writers })
     }
 
     /// The value and interval of each read.
@@ -109,18 +97,17 @@ impl LagSearch {
 
     /// For each stale read, the nanoseconds between its value certainly being overwritten and its
     /// invocation. Values with several possible writers are skipped.
-    pub(crate) fn certain_lags(&self, budget: &Budget) -> Result<Vec<u64>, Exhausted> {
+    pub(crate) fn certain_lags(&self) -> Vec<u64> {
         let ops = self.register.ops.iter().zip(self.spans.iter());
         let changes = ops.filter(|(op, _)| op.action.written().is_some() && !op.is_optional());
-        let mut changes = ReservedVec::of(changes.map(|(_, span)| *span), budget)?;
-        changes.sort_by(|one, other| one.invoked_ns.cmp(&other.invoked_ns))?;
+        let mut changes = Vec::from_iter(changes.map(|(_, span)| *span));
+        changes.sort_unstable_by_key(|change| change.invoked_ns);
         // Give each change the earliest return among it and those invoked later.
         let mut earliest = u64::MAX;
         for change in changes.iter_mut().rev() {
             earliest = earliest.min(change.returned_ns);
             change.returned_ns = earliest;
         }
-        budget.check()?;
         let lag = |(value, read): (ValueId, Span)| {
             let Writers { count, last_returned_ns, .. } = self.writers[value];
             let later = match (value == ValueId::INITIAL, count) {
@@ -130,7 +117,7 @@ impl LagSearch {
             };
             read.invoked_ns.checked_sub(changes.get(later)?.returned_ns).filter(|lag| *lag > 0)
         };
-        Ok(self.reads().filter_map(lag).collect())
+        self.reads().filter_map(lag).collect()
     }
 
     /// Decides whether the history is linearizable as it is, or else with lagging reads.
@@ -151,8 +138,9 @@ impl LagSearch {
         effort: Effort,
         budget: &Budget,
     ) -> Result<bool, GaveUp> {
-        let register = self.with_lag(lag_ns, budget)?;
-        match check_zones(&register, budget)? {
+        budget.check()?;
+        let register = self.with_lag(lag_ns);
+        match check_zones(&register) {
             ZoneOutcome::Undecided => match search_register(&register, effort, budget)? {
                 SearchOutcome::GaveUp { why, .. } => Err(why),
                 outcome => Ok(outcome == SearchOutcome::Legal),
@@ -163,29 +151,27 @@ impl LagSearch {
 
     /// The history with read intervals adjusted for `lag_ns`. Events are put in order again, and
     /// operations that touch are concurrent.
-    fn with_lag(&self, lag_ns: u64, budget: &Budget) -> Result<RegisterHistory, Exhausted> {
+    fn with_lag(&self, lag_ns: u64) -> RegisterHistory {
         let (original, count) = (&self.register.ops, self.spans.len());
-        let _memory = budget.hold((count * BYTES_PER_LAGGED_OP) as u64)?;
-        let mut events = ReservedVec::with_capacity(2 * count, budget)?;
-        for (id, op) in original.entries() {
+        let mut events = Vec::with_capacity(2 * count);
+        for (id, op) in original.iter_enumerated() {
             let (invoked_ns, returned_ns) = self.interval_ns(id, lag_ns);
-            events.push((invoked_ns, false, id))?;
+            events.push((invoked_ns, false, id));
             if !op.is_optional() {
-                events.push((returned_ns, true, id))?;
+                events.push((returned_ns, true, id));
             }
         }
-        events.sort_by(Ord::cmp)?;
-        let mut ops: IdVec<OpId, Operation> = Vec::with_capacity(count).into();
-        let mut new_id: IdVec<OpId, OpId> = original.ids().collect();
-        for (position, event) in Position::range(events.len()).zip(budget.pace(events.iter())) {
-            let &(_, is_return, id) = event?;
+        events.sort_unstable();
+        let mut ops: IndexVec<OpId, Operation> = Vec::with_capacity(count).into();
+        let mut new_id: IndexVec<OpId, OpId> = original.indices().collect();
+        for (position, (_, is_return, id)) in (0..).map(Position::new).zip(events) {
             if is_return {
                 ops[new_id[id]].returned = Time::at(position);
             } else {
                 new_id[id] = ops.push(Operation { invoked: Time::at(position), ..original[id] });
             }
         }
-        Ok(RegisterHistory { ops, value_count: self.register.value_count })
+        RegisterHistory { ops, value_count: self.register.value_count }
     }
 
     /// The interval in which an operation can take effect under `lag_ns` (L1).

@@ -6,8 +6,6 @@ use indexmap::IndexSet;
 use super::operation::{Operation, RegisterHistory, ValueId};
 use super::proof::{Proof, prove};
 use super::zone::{Violation, ZoneOutcome, check_zones};
-use crate::Budget;
-use crate::id::Id as _;
 
 /// The largest proof that is shortened; the cost is more than quadratic.
 const OPS_MAX: usize = 40;
@@ -16,7 +14,6 @@ const OPS_MAX: usize = 40;
 pub(super) fn shorten(
     register: &RegisterHistory,
     proof: &Proof,
-    budget: &Budget,
 ) -> Option<(RegisterHistory, Proof)> {
     if proof.ops.len() > OPS_MAX {
         return None;
@@ -36,24 +33,21 @@ pub(super) fn shorten(
         Operation { action: action.map(|value| ValueId::new(values.insert_full(value).0)), ..op }
     });
     let whole = RegisterHistory { ops: ops.collect(), value_count: values.len() };
-    let (mut shortest, mut violation) = without_one(&whole, budget)?;
-    while let Some(shorter) = without_one(&shortest, budget) {
+    let (mut shortest, mut violation) = without_one(&whole)?;
+    while let Some(shorter) = without_one(&shortest) {
         (shortest, violation) = shorter;
     }
-    let proof = prove(&shortest, violation, budget)?;
+    let proof = prove(&shortest, violation)?;
     Some((shortest, proof))
 }
 
 /// Removes one operation so that a violation remains. Later operations are tried first, since
 /// observers must go before their writers.
-fn without_one(
-    register: &RegisterHistory,
-    budget: &Budget,
-) -> Option<(RegisterHistory, Violation)> {
+fn without_one(register: &RegisterHistory) -> Option<(RegisterHistory, Violation)> {
     (0..register.ops.len()).rev().find_map(|index| {
         let shorter = without(register, index)?;
-        match check_zones(&shorter, budget) {
-            Ok(ZoneOutcome::Violation(violation)) => Some((shorter, violation)),
+        match check_zones(&shorter) {
+            ZoneOutcome::Violation(violation) => Some((shorter, violation)),
             _ => None,
         }
     })

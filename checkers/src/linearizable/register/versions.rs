@@ -2,30 +2,25 @@
 
 use deposed_history::{History, HistoryBuilder, Op, Value};
 
-use crate::{Analysis, Budget, Exhausted};
-
-/// Approximate memory per copied event.
-const BYTES_PER_EVENT: u64 = 32;
+use crate::Analysis;
 
 /// Calls `decide` on the history with versions stripped; the versions themselves are not checked. A
 /// versioned history is recognized by its first read being invoked with `[nil nil]`.
 pub(crate) fn without_versions(
     history: &History,
     keyed: bool,
-    budget: &Budget,
     decide: impl FnOnce(&History) -> Analysis,
-) -> Result<Analysis, Exhausted> {
+) -> Analysis {
     let mut invocations = history.calls().iter().map(|call| history.op(call.invocation()));
     let first = invocations.find(|op| op.f() == "read").map(|op| op.value());
     let first = if keyed { first.and_then(|pair| Some(pair.as_pair()?.1)) } else { first };
     let versioned = first.and_then(|value| value.as_pair());
     if !versioned.is_some_and(|(version, value)| version.is_nil() && value.is_nil()) {
-        return Ok(decide(history));
+        return decide(history);
     }
-    let _memory = budget.hold(BYTES_PER_EVENT * history.len() as u64)?;
     let mut builder = HistoryBuilder::new(history.header().clone());
-    for op in budget.pace(history.ops()) {
-        let mut op: Op = op?.to_op();
+    for op in history.ops() {
+        let mut op: Op = op.to_op();
         let value = match &mut op.value {
             Value::List(pair) if keyed && pair.len() == 2 => &mut pair[1],
             value => value,
@@ -37,5 +32,5 @@ pub(crate) fn without_versions(
         }
         builder.push(&op);
     }
-    Ok(decide(&builder.finish()))
+    decide(&builder.finish())
 }

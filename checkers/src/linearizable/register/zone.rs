@@ -24,7 +24,6 @@ use super::clusters::{Cluster, Clusters};
 use super::failed_cas::all_failed_cas_fit;
 use super::operation::{Action, OpId, Operation, RegisterHistory, ValueId};
 use crate::linearizable::time::Time;
-use crate::{Budget, Exhausted};
 
 /// The result of the zone algorithm.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,29 +64,17 @@ struct Zone {
     last_invocation: Time,
 }
 
-/// Approximate working memory per value and per operation.
-const BYTES_PER_VALUE: usize = size_of::<Cluster>() + 2 * size_of::<(Time, Zone)>();
-const BYTES_PER_OP: usize = size_of::<Time>();
-
 /// Runs the zone algorithm on one register.
-pub(super) fn check_zones(
-    register: &RegisterHistory,
-    budget: &Budget,
-) -> Result<ZoneOutcome, Exhausted> {
-    let bytes = BYTES_PER_VALUE * register.value_count + BYTES_PER_OP * register.ops.len();
-    let _memory = budget.hold(bytes as u64)?;
-    let Some(clusters) = Clusters::new(register, budget)? else {
-        return Ok(not_yet_written(register).map_or(ZoneOutcome::Undecided, ZoneOutcome::Violation));
+pub(super) fn check_zones(register: &RegisterHistory) -> ZoneOutcome {
+    let Some(clusters) = Clusters::new(register) else {
+        return not_yet_written(register).map_or(ZoneOutcome::Undecided, ZoneOutcome::Violation);
     };
-    let mut violation = check_observers(register, &clusters).err();
-    budget.check()?;
-    violation = violation.or_else(|| zones(register, &clusters).and_then(check_overlaps).err());
-    budget.check()?;
-    Ok(match violation {
-        Some(violation) => ZoneOutcome::Violation(violation),
-        None if all_failed_cas_fit(register, &clusters) => ZoneOutcome::Linearizable,
-        None => ZoneOutcome::Undecided,
-    })
+    let zones = check_observers(register, &clusters).and_then(|()| zones(register, &clusters));
+    match zones.and_then(check_overlaps) {
+        Err(violation) => ZoneOutcome::Violation(violation),
+        Ok(()) if all_failed_cas_fit(register, &clusters) => ZoneOutcome::Linearizable,
+        Ok(()) => ZoneOutcome::Undecided,
+    }
 }
 
 /// Finds an operation that returned before any write of its value was invoked (Z6).
@@ -101,13 +88,15 @@ fn not_yet_written(register: &RegisterHistory) -> Option<Violation> {
     }
     let is_early =
         |op: &Operation| op.action.observed().is_some_and(|value| first_write[value] > op.returned);
-    let (observer, _) = register.ops.entries().find(|(_, op)| is_early(op))?;
+    let (observer, _) = register.ops.iter_enumerated().find(|(_, op)| is_early(op))?;
     Some(Violation::NotYetWritten { observer })
 }
 
 /// Checks that each observed value was written in time, and replaced by at most one cas (Z2).
 fn check_observers(register: &RegisterHistory, clusters: &Clusters) -> Result<(), Violation> {
-    for (observer, op) in register.ops.entries().filter(|&(id, op)| clusters.took_effect(id, op)) {
+    for (observer, op) in
+        register.ops.iter_enumerated().filter(|&(id, op)| clusters.took_effect(id, op))
+    {
         let Some(value) = op.action.observed() else { continue };
         match clusters[value].writer {
             None if value != ValueId::INITIAL => return Err(Violation::Unwritten { observer }),
@@ -134,7 +123,7 @@ fn zones(register: &RegisterHistory, clusters: &Clusters) -> Result<Vec<Zone>, V
         let mut zone = Zone { head, first_return: Time::NEVER, last_invocation: Time::START };
         for value in clusters.chain(head) {
             let Cluster { first_return, last_invocation, .. } = clusters[value];
-            let ops = || register.ops.entries();
+            let ops = || register.ops.iter_enumerated();
             if first_return < zone.last_invocation
                 && let Some((earlier, _)) = ops().find(|(_, op)| op.invoked == zone.last_invocation)
                 && let Some((later, _)) = ops().find(|(_, op)| op.returned == first_return)

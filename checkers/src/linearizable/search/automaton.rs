@@ -2,7 +2,9 @@
 
 use std::num::NonZeroU32;
 
-use crate::id::{IdVec, id_type};
+use index_vec::IndexVec;
+
+use crate::id::id_type;
 use crate::linearizable::time::Time;
 
 id_type! {
@@ -36,7 +38,7 @@ impl Entry {
 }
 
 /// The input of a search, sorted by invocation time.
-pub(crate) type Entries = IdVec<EntryId, Entry>;
+pub(crate) type Entries = IndexVec<EntryId, Entry>;
 
 /// Facts about a kind of operation that the search uses for pruning.
 #[derive(Debug, Clone, Copy)]

@@ -22,14 +22,15 @@
 //! - R4: among equal operations, the first to return goes first and optional ones go last.
 //! - R5: a configuration dominates an otherwise equal one that used more optional operations.
 
+use smallvec::SmallVec;
+
 use super::automaton::{Automaton, Entries, EntryId, Properties, StateId};
 use super::effort::{GaveUp, Limits};
 use super::remaining::Remaining;
 use super::slot_set::SlotSet;
 use super::timeline::{EventId, Timeline};
-use super::visited::{Head, Lists, Visited};
+use super::visited::Visited;
 use crate::budget::{Reservation, Steps};
-use crate::id::Id as _;
 use crate::linearizable::time::Time;
 use crate::{Budget, Exhausted};
 
@@ -135,7 +136,8 @@ impl<'a, const WORDS: usize> Search<'a, WORDS> {
     ) -> Self {
         let remaining = Remaining::new(automaton, entries);
         let is_read = |entry: &EntryId| remaining.properties[*entry].read_only;
-        let reads = entries.ids().take_while(|_| remaining.any_grows()).filter(is_read).collect();
+        let reads =
+            entries.indices().take_while(|_| remaining.any_grows()).filter(is_read).collect();
         Self {
             automaton,
             entries,
@@ -162,7 +164,7 @@ impl<'a, const WORDS: usize> Search<'a, WORDS> {
 
     fn has_linearization(&mut self, state: StateId) -> Result<bool, GaveUp> {
         self.reserve_memory()?;
-        let end = self.timeline.events.next_id();
+        let end = self.timeline.events.next_idx();
         let mut first = Configuration { event: EventId::new(0), state, linearized: SlotSet::EMPTY };
         self.advance(&mut first);
         if first.event == end {
@@ -339,8 +341,10 @@ enum Memo<'b, const WORDS: usize> {
     /// used to reach it (R5).
     Antichain {
         optional_slots: SlotSet<WORDS>,
-        by_definite: Visited<Configuration<WORDS>, Head>,
-        sets: Lists<SlotSet<WORDS>>,
+        by_definite: Visited<Configuration<WORDS>, SmallVec<[SlotSet<WORDS>; 1]>>,
+        /// The memory of the sets that are not stored inline, in bytes.
+        spilled: usize,
+        memory: Reservation,
         steps: Steps<'b>,
     },
 }
@@ -352,7 +356,8 @@ impl<'b, const WORDS: usize> Memo<'b, WORDS> {
             _ => Self::Antichain {
                 optional_slots: SlotSet::lowest(optional_count),
                 by_definite: Visited::new(budget),
-                sets: Lists::new(budget),
+                spilled: 0,
+                memory: Reservation::new(budget),
                 steps: budget.steps(),
             },
         }
@@ -362,18 +367,24 @@ impl<'b, const WORDS: usize> Memo<'b, WORDS> {
     fn insert(&mut self, configuration: Configuration<WORDS>) -> Result<bool, Exhausted> {
         match self {
             Self::Exact(visited) => visited.entry(configuration).map(|(_, is_new)| is_new),
-            Self::Antichain { optional_slots, by_definite, sets, steps } => {
+            Self::Antichain { optional_slots, by_definite, spilled, memory, steps } => {
                 let used = configuration.linearized.intersection(optional_slots);
                 let linearized = configuration.linearized.difference(optional_slots);
-                let (head, _) = by_definite.entry(Configuration { linearized, ..configuration })?;
-                for known in sets.iter(*head) {
+                let (sets, _) = by_definite.entry(Configuration { linearized, ..configuration })?;
+                for known in sets.iter() {
                     steps.step()?;
                     if known.is_subset(&used) {
                         return Ok(false);
                     }
                 }
-                sets.retain(head, |known| !used.is_subset(known));
-                sets.push(head, used)?;
+                let capacity = sets.capacity();
+                sets.retain(|known| !used.is_subset(known));
+                sets.push(used);
+                // The allocator adds a header to each block, and may keep the outgrown one.
+                if sets.capacity() > capacity {
+                    *spilled += (sets.capacity() + 2) * size_of::<SlotSet<WORDS>>();
+                    memory.hold(*spilled as u64)?;
+                }
                 Ok(true)
             }
         }

@@ -1,11 +1,11 @@
 //! Adapts any model to [`Automaton`] by interning its states and operations and caching its steps.
 
+use index_vec::IndexVec;
 use indexmap::IndexSet;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::automaton::{Automaton, Entries, Entry, KindId, Properties, StateId};
 use super::visited::table_bytes;
-use crate::id::{Id as _, IdVec};
 use crate::linearizable::operation::TimedOp;
 use crate::linearizable::reductions::{Effect, Reductions};
 use crate::{Budget, Exhausted};
@@ -14,7 +14,7 @@ use crate::{Budget, Exhausted};
 pub(crate) struct ModelAutomaton<'m, M: Reductions> {
     model: &'m M,
     kinds: IndexSet<M::Op, FxBuildHasher>,
-    properties: IdVec<KindId, Properties>,
+    properties: IndexVec<KindId, Properties>,
     states: IndexSet<M::State, FxBuildHasher>,
     /// Cached results of [`Automaton::step`].
     steps: FxHashMap<(StateId, KindId), Option<StateId>>,
@@ -23,7 +23,7 @@ pub(crate) struct ModelAutomaton<'m, M: Reductions> {
     /// Set by [`Self::with_weakenings`].
     unknown_state: Option<StateId>,
     /// The relaxed form of each kind; set by [`Self::with_weakenings`].
-    relaxed: IdVec<KindId, Option<KindId>>,
+    relaxed: IndexVec<KindId, Option<KindId>>,
     named_state_count: usize,
     /// Heap bytes owned by the interned states.
     heap_bytes: u64,
@@ -39,12 +39,12 @@ impl<'m, M: Reductions> ModelAutomaton<'m, M> {
         let mut automaton = Self {
             model,
             kinds: IndexSet::default(),
-            properties: IdVec::default(),
+            properties: IndexVec::default(),
             states: IndexSet::from_iter([model.init()]),
             steps: FxHashMap::default(),
             ruled_out: FxHashMap::default(),
             unknown_state: None,
-            relaxed: IdVec::default(),
+            relaxed: IndexVec::default(),
             named_state_count: 1,
             heap_bytes: 0,
         };
@@ -59,7 +59,7 @@ impl<'m, M: Reductions> ModelAutomaton<'m, M> {
     /// Adds the unknown state and the relaxed form of every kind, which witnesses need.
     pub(crate) fn with_weakenings(mut self) -> Self {
         self.unknown_state = self.model.unknown_state().map(|state| self.intern_state(state));
-        for kind in self.properties.ids() {
+        for kind in self.properties.indices() {
             let relaxed = self.model.relaxed(self.op(kind)).map(|op| self.intern_op(&op));
             self.relaxed.push(relaxed);
         }

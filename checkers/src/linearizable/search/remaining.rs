@@ -1,14 +1,15 @@
 //! The operations that a search has yet to linearize, counted by the states they require and
 //! produce. The counts tell in constant time whether a state is still needed and can come back.
 
+use index_vec::{IndexVec, index_vec};
+
 use super::automaton::{Automaton, Entries, EntryId, Properties, StateId};
-use crate::id::IdVec;
 
 /// The operations that are not yet linearized.
 pub(super) struct Remaining<'a> {
     entries: &'a Entries,
-    pub(super) properties: IdVec<EntryId, Properties>,
-    by_state: IdVec<StateId, StateUses>,
+    pub(super) properties: IndexVec<EntryId, Properties>,
+    by_state: IndexVec<StateId, StateUses>,
     /// The number of operations that set a fixed state.
     overwriting: u32,
     /// The number of operations that only grow the state.
@@ -31,19 +32,19 @@ struct StateUses {
 
 impl<'a> Remaining<'a> {
     pub(super) fn new(automaton: &dyn Automaton, entries: &'a Entries) -> Self {
-        let properties: IdVec<EntryId, Properties> =
+        let properties: IndexVec<EntryId, Properties> =
             entries.iter().map(|entry| automaton.properties(entry.kind)).collect();
         let mut remaining = Self {
             entries,
             all_exact: properties.iter().all(|properties| properties.exact),
             properties,
-            by_state: IdVec::filled(StateUses::default(), automaton.named_state_count()),
+            by_state: index_vec![StateUses::default(); automaton.named_state_count()],
             overwriting: 0,
             growing: 0,
             arbitrary: 0,
             order: Vec::with_capacity(entries.len()),
         };
-        entries.ids().for_each(|entry| remaining.count(entry, 1));
+        entries.indices().for_each(|entry| remaining.count(entry, 1));
         remaining
     }
 

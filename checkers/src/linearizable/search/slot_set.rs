@@ -1,6 +1,6 @@
 //! Fixed-size bit sets of pending operations.
 
-use crate::id::{Id, id_type};
+use crate::id::id_type;
 
 id_type! {
     /// The bit that stands for an operation while it is pending.

@@ -10,12 +10,13 @@
 //! slot 2:        |--- c ---|
 //! ```
 
+use index_vec::IndexVec;
 use rustc_hash::FxHashMap;
 
 use super::automaton::{Entries, EntryId, KindId};
 use super::slot_set::Slot;
-use crate::budget::{Reservation, ReservedVec};
-use crate::id::{Id as _, IdVec, id_type};
+use crate::budget::Reservation;
+use crate::id::id_type;
 use crate::linearizable::time::Time;
 use crate::{Budget, Exhausted};
 
@@ -37,13 +38,13 @@ pub(super) struct Event {
 
 /// The events of a history and the operations pending at each return.
 pub(super) struct Timeline {
-    pub(super) events: IdVec<EventId, Event>,
-    pub(super) slot: IdVec<EntryId, Slot>,
+    pub(super) events: IndexVec<EventId, Event>,
+    pub(super) slot: IndexVec<EntryId, Slot>,
     pub(super) slot_count: usize,
     /// The optional operations, by invocation time.
-    pub(super) optional: IdVec<Slot, EntryId>,
+    pub(super) optional: IndexVec<Slot, EntryId>,
     /// For each optional operation, the previous one of the same kind.
-    pub(super) twin: IdVec<Slot, Option<Slot>>,
+    pub(super) twin: IndexVec<Slot, Option<Slot>>,
     /// The lists of definite operations pending at each return, concatenated.
     pending: Vec<EntryId>,
     _memory: Reservation,
@@ -51,20 +52,18 @@ pub(super) struct Timeline {
 
 impl Timeline {
     pub(super) fn new(entries: &Entries, budget: &Budget) -> Result<Self, Exhausted> {
-        let definite = || entries.entries().filter(|(_, entry)| !entry.is_optional());
-        let definite_count = definite().count();
-        let mut returns = ReservedVec::with_capacity(definite_count, budget)?;
-        returns.extend(definite().map(|(id, entry)| (entry.returned, id)))?;
-        returns.sort_by(Ord::cmp)?;
-        let event_count = entries.len() + definite_count;
+        let definite = || entries.iter_enumerated().filter(|(_, entry)| !entry.is_optional());
+        let mut returns = Vec::from_iter(definite().map(|(id, entry)| (entry.returned, id)));
+        returns.sort_unstable();
+        let event_count = entries.len() + returns.len();
         let pending_count = total_pending(entries, &returns);
-        let id_count = entries.len() + 2 * (entries.len() - definite_count) + pending_count;
-        let bytes = event_count * size_of::<Event>() + id_count * size_of::<EntryId>();
-        let memory = budget.hold(bytes as u64)?;
-        let optional: IdVec<Slot, EntryId> =
-            entries.ids().filter(|&id| entries[id].is_optional()).collect();
+        // Under high concurrency, the lists are much longer than the history.
+        let memory = budget.hold((pending_count * size_of::<EntryId>()) as u64)?;
+        let optional: IndexVec<Slot, EntryId> =
+            entries.indices().filter(|&id| entries[id].is_optional()).collect();
         let mut previous: FxHashMap<KindId, Slot> = FxHashMap::default();
-        let twin = optional.entries().map(|(slot, &id)| previous.insert(entries[id].kind, slot));
+        let twin =
+            optional.iter_enumerated().map(|(slot, &id)| previous.insert(entries[id].kind, slot));
         let twin = twin.collect();
         let mut timeline = Self {
             events: Vec::with_capacity(event_count).into(),
@@ -87,7 +86,7 @@ impl Timeline {
         returns: &[(Time, EntryId)],
         budget: &Budget,
     ) -> Result<(), Exhausted> {
-        let mut invocations = entries.entries().peekable();
+        let mut invocations = entries.iter_enumerated().peekable();
         let (mut pending, mut free_slots) = (Vec::new(), Vec::new());
         let mut optional_count = 0;
         let mut steps = budget.steps();

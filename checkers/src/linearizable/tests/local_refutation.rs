@@ -5,7 +5,6 @@ use super::oracle::{
 };
 use super::other_models::{CounterSpec, HoldSpec, Kind, KvSpec, QueueOp, QueueSpec, SetSpec};
 use super::{RegisterSpec, SPECS, TestOp, parsed, time, with_scope};
-use crate::id::Id as _;
 use crate::linearizable::decide::refute_window;
 use crate::linearizable::models::{Counter, FifoQueue, Kv, Mutex, Register, Set};
 use crate::linearizable::object::CallId;

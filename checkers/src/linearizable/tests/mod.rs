@@ -19,7 +19,6 @@ use super::time::Time;
 use super::verify::{VerifyError, verify};
 use super::witness::{Start, Witness};
 use crate::budget::Reservation;
-use crate::id::Id as _;
 use crate::random::Random;
 use crate::{Budget, Checker, Verdict};
 

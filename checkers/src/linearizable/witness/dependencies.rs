@@ -4,10 +4,10 @@
 //! `dequeue 2` is possible after some order, but after none without `enqueue 2`, so it depends on
 //! that.
 
+use index_vec::IndexVec;
 use rustc_hash::FxHashSet;
 
 use super::{Label, Start, Witness};
-use crate::id::{Id as _, IdVec};
 use crate::linearizable::reductions::Reductions;
 
 /// A set of labels, one bit each.
@@ -36,8 +36,10 @@ pub(super) fn dependencies<M: Reductions>(
     let precedes = |one: Label, other: Label| {
         witness.start != Start::Initial && ops[one].returned < ops[other].invoked
     };
-    let predecessors: IdVec<Label, LabelSet> =
-        ops.ids().map(|op| ops.ids().filter(|&other| precedes(other, op)).map(bit).sum()).collect();
+    let predecessors: IndexVec<Label, LabelSet> = ops
+        .indices()
+        .map(|op| ops.indices().filter(|&other| precedes(other, op)).map(bit).sum())
+        .collect();
     // The answer is also true if the search is cut short.
     let is_possible_without = |op: Label, left_out: Label| {
         let is_ready = |op: Label, placed: LabelSet| predecessors[op] & !placed == 0;
@@ -49,15 +51,15 @@ pub(super) fn dependencies<M: Reductions>(
             if step(op).is_some() || seen.len() > STATES_MAX {
                 return true;
             }
-            let others = ops.ids().filter(|&other| placed & bit(other) == 0);
+            let others = ops.indices().filter(|&other| placed & bit(other) == 0);
             let next = others.filter_map(|other| Some((placed | bit(other), step(other)?)));
             stack.extend(next.filter(|next| seen.insert(next.clone())));
         }
         false
     };
-    let possible = ops.ids().filter(|&op| is_possible_without(op, op));
+    let possible = ops.indices().filter(|&op| is_possible_without(op, op));
     let pairs: Vec<(Label, Label)> = possible
-        .flat_map(|effect| ops.ids().map(move |cause| (cause, effect)))
+        .flat_map(|effect| ops.indices().map(move |cause| (cause, effect)))
         .filter(|&(cause, effect)| cause != effect && !is_possible_without(effect, cause))
         .collect();
     // Drop dependencies that follow from another dependency and real-time order.

@@ -27,7 +27,7 @@ pub(crate) struct Weakened {
 impl Draft {
     /// A draft of the complete history.
     pub(crate) fn whole(entries: &Entries) -> Self {
-        let ops = entries.entries().map(|(original, &entry)| Weakened { original, entry });
+        let ops = entries.iter_enumerated().map(|(original, &entry)| Weakened { original, entry });
         Self { start: Start::Initial, until: Time::NEVER, ops: ops.collect() }
     }
 

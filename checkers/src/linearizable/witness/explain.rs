@@ -4,7 +4,6 @@ use deposed_history::{Call, Outcome, Position};
 
 use super::dependencies::dependencies;
 use super::{Label, Start, Witness};
-use crate::id::Id as _;
 use crate::linearizable::object::Scope;
 use crate::linearizable::reductions::Reductions;
 use crate::linearizable::verify::{DeadEnd, Refutation};
@@ -109,7 +108,7 @@ impl<'a, M: Reductions> Explanation<'a, M> {
     }
 
     pub(crate) fn finish(self, kind: AnomalyKind, summary: String) -> Anomaly {
-        let witness = self.witness.ops.ids().map(|op| self.call(op).invocation()).collect();
+        let witness = self.witness.ops.indices().map(|op| self.call(op).invocation()).collect();
         Anomaly { kind, key: None, summary, sentences: self.sentences, witness, edges: self.edges }
     }
 
@@ -118,12 +117,12 @@ impl<'a, M: Reductions> Explanation<'a, M> {
         let ops = &self.witness.ops;
         let dependencies = dependencies(self.model, self.witness);
         let precedes = |one: Label, other: Label| ops[one].returned < ops[other].invoked;
-        for (from, to) in ops.ids().flat_map(|to| ops.ids().map(move |from| (from, to))) {
+        for (from, to) in ops.indices().flat_map(|to| ops.indices().map(move |from| (from, to))) {
             let is_between = |op: Label| precedes(from, op) && precedes(op, to);
             if dependencies.contains(&(from, to)) {
                 let because = format!("{to} is possible only after {from}");
                 self.order(from, to, EdgeKind::WriteRead, because);
-            } else if precedes(from, to) && !ops.ids().any(is_between) {
+            } else if precedes(from, to) && !ops.indices().any(is_between) {
                 let because = format!("{from} had returned before {to} was invoked");
                 self.order(from, to, EdgeKind::RealTime, because);
             }

@@ -32,9 +32,6 @@ const WORK_MAX: u64 = 1 << 22;
 /// succeed on a smaller draft.
 const PASSES_MAX: usize = 4;
 
-/// The number of drafts in memory at once.
-const DRAFTS: usize = 4;
-
 /// The number of events in the shortest suffix tried.
 const SUFFIX_MIN: usize = 4;
 
@@ -53,9 +50,6 @@ pub(crate) fn minimize(
     budget: &Budget,
 ) -> Draft {
     let whole = Draft::whole(entries);
-    let Ok(_memory) = budget.hold((DRAFTS * size_of_val(&whole.ops[..])) as u64) else {
-        return whole;
-    };
     let mut minimizer = Minimizer::new(automaton, budget);
     // The shortest violating prefix usually ends at `reached`, and suffixes are cheap to try.
     let window = minimizer.shortest_suffix(&minimizer.prefix(&whole, reached));

@@ -15,12 +15,13 @@ use std::fmt;
 use std::hash::Hash;
 
 pub(super) use draft::Draft;
+use index_vec::IndexVec;
 use rustc_hash::FxHashSet;
 
 use super::operation::TimedOp;
 use super::reductions::Reductions;
 use super::time::Time;
-use crate::id::{Id, IdVec, id_type};
+use crate::id::id_type;
 
 id_type! {
     /// An operation of a [`Witness`], displayed as `T1`, `T2`, and so on.
@@ -40,7 +41,7 @@ pub(crate) struct Witness<Op> {
     /// The end time. Operations invoked later are dropped; those returning later are optional.
     pub(crate) until: Time,
     /// The retained operations, sorted by invocation time.
-    pub(crate) ops: IdVec<Label, TimedOp<Op>>,
+    pub(crate) ops: IndexVec<Label, TimedOp<Op>>,
 }
 
 /// The point at which a witness starts.

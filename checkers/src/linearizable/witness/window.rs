@@ -15,7 +15,6 @@ use std::iter::successors;
 use super::Start;
 use super::draft::{Draft, Weakened};
 use super::minimize::drop_dispensable;
-use crate::id::Id as _;
 use crate::linearizable::search::automaton::{Automaton, Entries, Entry, EntryId, KindId};
 use crate::linearizable::search::dfs::{SearchOutcome, search};
 use crate::linearizable::search::effort::{GaveUp, Limits};
@@ -35,7 +34,6 @@ pub(crate) fn find_illegal_window(
     budget: &Budget,
 ) -> Result<Option<Draft>, Exhausted> {
     let Some(unknown) = automaton.unknown_state() else { return Ok(None) };
-    let _memory = budget.hold(2 * size_of_val(&entries.raw[..]) as u64)?;
     let windows = Windows::new(automaton, entries, budget);
     let limits = Limits { budget, nodes_max: NODES_PER_WINDOW };
     let mut refute = |chain: &[EntryId], copies| {
@@ -50,7 +48,7 @@ pub(crate) fn find_illegal_window(
         EntryId::range(op.index()).rfind(|&other| entries[other].returned < entries[op].invoked)
     };
     for length in LENGTHS {
-        for last in entries.ids().filter(|&op| !entries[op].is_optional()) {
+        for last in entries.indices().filter(|&op| !entries[op].is_optional()) {
             let chain: Vec<EntryId> = successors(Some(last), predecessor).take(length).collect();
             // A few copies of each indeterminate operation explain most windows cheaply. Omitting
             // the others is not a weakening, so a violation must be confirmed with all of them.
@@ -78,7 +76,7 @@ impl<'a> Windows<'a> {
     fn new(automaton: &dyn Automaton, entries: &'a Entries, budget: &'a Budget) -> Self {
         let mut optional: BTreeMap<KindId, Vec<EntryId>> = BTreeMap::new();
         let (mut latest, mut latest_return) = (Time::START, Vec::with_capacity(entries.len()));
-        for (id, entry) in entries.entries() {
+        for (id, entry) in entries.iter_enumerated() {
             if entry.is_optional() {
                 let kind = automaton.relaxed(entry.kind).unwrap_or(entry.kind);
                 optional.entry(kind).or_default().push(id);

@@ -1,7 +1,6 @@
 //! Tests of `Stats` on known cases, and against an oracle on random runs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use deposed_history::{
     Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Value,
@@ -57,19 +56,6 @@ fn counts_by_function_and_outcome() {
     assert_eq!(analysis.verdict, Verdict::Valid);
     assert_eq!(analysis.summary, "4 operations: 2 ok, 1 failed, 1 indeterminate");
     assert_eq!(analysis.details["by_f"]["read"]["info"], 1);
-}
-
-#[test]
-fn a_partial_count_is_reported() {
-    let ops: Vec<Op> = (0..10_000).flat_map(|_| call(0, "read", Some(OpType::Ok))).collect();
-    let late = Budget::new(|| Duration::from_secs(2), Duration::from_secs(1), u64::MAX, 1);
-    let analysis = Stats::default().check(&History::from_ops(Header::default(), &ops), &late);
-    let [open] = &analysis.undecided[..] else { panic!("{analysis:?}") };
-    let known = format!("{} operations were counted before", open.window.0.index() / 2);
-    assert_eq!(
-        (&*open.reason, open.known.as_ref()),
-        ("the time budget of 1s ran out", Some(&known))
-    );
 }
 
 #[test]

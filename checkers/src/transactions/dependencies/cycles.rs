@@ -23,12 +23,9 @@ use rustc_hash::FxHashMap;
 
 use super::events::Events;
 use super::timing::{OrderKind, add_order};
-use crate::Exhausted;
-use crate::budget::ReservedVec;
-use crate::consistency;
-use crate::graph::{Edge, Graph, GraphBuilder, Node, Path, Relation, Relations, Stop};
-use crate::id::{Id, ReservedIdVec};
+use crate::graph::{Edge, Graph, Node, Path, Relation, Relations};
 use crate::transactions::txns::{Spans, TxnId};
+use crate::{Budget, Exhausted, consistency};
 
 /// The number of cycles kept per kind.
 const SHOWN_MAX: usize = 8;
@@ -56,19 +53,17 @@ pub(crate) struct Cycles {
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
 
-/// Finds the cycles of a graph that has no order edges.
-pub(crate) fn find_data_cycles(graph: &Graph) -> Result<Cycles, Stop> {
-    find_cycles(graph, OrderKind::Data, &Spans::new(&graph.budget))
-}
-
 /// Finds the cycles of a graph of transactions whose order edges are those of `order`.
-pub(crate) fn find_cycles(graph: &Graph, order: OrderKind, spans: &Spans) -> Result<Cycles, Stop> {
-    let components = graph.components(Relations::DATA.with(Relation::Order))?;
+pub(crate) fn find_cycles(
+    graph: &Graph,
+    order: OrderKind,
+    spans: &Spans,
+    budget: &Budget,
+) -> Result<Cycles, Exhausted> {
     let mut counts = BTreeMap::new();
     let mut shown: BTreeMap<&'static str, Vec<Cycle>> = BTreeMap::new();
-    for members in components.cyclic(&graph.budget)?.iter() {
-        graph.budget.check()?;
-        for cycle in cycles_in_component(graph, members, order, spans)? {
+    for members in graph.cyclic_components(Relations::DATA.with(Relation::Order)) {
+        for cycle in cycles_in_component(graph, &members, order, spans, budget)? {
             *counts.entry(cycle.name).or_default() += 1;
             let shortest = shown.entry(cycle.name).or_default();
             let rank = shortest.partition_point(|other| other.edges.len() <= cycle.edges.len());
@@ -81,33 +76,28 @@ pub(crate) fn find_cycles(graph: &Graph, order: OrderKind, spans: &Spans) -> Res
     Ok(Cycles { shown, counts })
 }
 
-fn cyclic_rw_edges(graph: &Graph, relations: Relations) -> Result<ReservedVec<Edge>, Exhausted> {
-    let components = graph.components(relations)?;
-    graph.select_edges(Relation::Rw, |edge| components.are_connected(edge.from, edge.to))
-}
-
 /// One cycle of each kind in a strongly connected component, without the implied kinds.
 fn cycles_in_component(
     graph: &Graph,
     members: &[Node],
     order: OrderKind,
     spans: &Spans,
-) -> Result<Vec<Cycle>, Stop> {
-    let component = graph.induced(members)?;
+    budget: &Budget,
+) -> Result<Vec<Cycle>, Exhausted> {
+    let component = graph.induced(members);
     let mut found = Vec::new();
-    Search { graph: &component, order: OrderKind::Data, found: &mut found }.run()?;
+    Search { graph: &component, order: OrderKind::Data, found: &mut found, budget }.run()?;
     if order != OrderKind::Data {
-        Search { graph: &component, order, found: &mut found }.run()?;
+        Search { graph: &component, order, found: &mut found, budget }.run()?;
     }
     if found.iter().any(|cycle| cycle.order == OrderKind::RealTime) {
         // A cycle that needs only process order rules out more levels, so prefer it.
         let txns = members[..component.primary_count()].iter();
-        let spans = txns.map(|&node| spans[TxnId::from_node(node)]);
-        let spans = ReservedIdVec::from(ReservedVec::of(spans, &graph.budget)?);
-        let mut by_process = GraphBuilder::with_nodes_of(&component);
-        by_process.add_edges(component.edges(Relations::DATA))?;
-        add_order(&mut by_process, OrderKind::Process, &spans)?;
-        Search { graph: &by_process.finish()?, order: OrderKind::Process, found: &mut found }
+        let spans: Spans = txns.map(|&node| spans[TxnId::from_node(node)]).collect();
+        let mut by_process = component.without_edges();
+        by_process.add_edges(component.edges(Relations::DATA));
+        add_order(&mut by_process, OrderKind::Process, &spans);
+        Search { graph: &by_process, order: OrderKind::Process, found: &mut found, budget }
             .run()?;
         let (by_process, mut others): (Vec<Cycle>, Vec<Cycle>) =
             found.into_iter().partition(|cycle| cycle.order == OrderKind::Process);
@@ -130,34 +120,37 @@ struct Search<'a> {
     graph: &'a Graph,
     order: OrderKind,
     found: &'a mut Vec<Cycle>,
+    budget: &'a Budget,
 }
 
 impl Search<'_> {
-    fn run(mut self) -> Result<(), Stop> {
-        let (graph, order) = (self.graph, self.order);
+    fn run(mut self) -> Result<(), Exhausted> {
+        let Self { graph, order, budget, .. } = self;
+        budget.check()?;
         let [ww, flow, all] = [Relations::WW, Relations::FLOW, Relations::DATA]
             .map(|data| if order == OrderKind::Data { data } else { data.with(Relation::Order) });
         for (kind, relations) in [(Kind::G0, ww), (Kind::G1c, flow)] {
             if self.is_wanted(kind) {
-                self.add(any_short_cycle(graph, relations)?);
+                self.add(any_short_cycle(graph, relations, budget)?);
             }
         }
         // Anything that implies G-single also implies G-nonadjacent.
         if self.is_wanted(Kind::Single) {
-            let events = Events::new(graph, all)?;
-            let rw = events.cyclic_rw_edges()?;
-            let single = graph.filter_reachable(flow, &rw, |rw| (rw.to, rw.from), STARTS_MAX)?;
+            let events = Events::new(graph, all);
+            let rw = events.cyclic_rw_edges();
+            let single =
+                graph.filter_reachable(flow, &rw, |rw| (rw.to, rw.from), STARTS_MAX, budget)?;
             if !single.is_empty() {
-                self.add(short_cycle_through(graph, single, |rw| close(graph, rw, flow))?);
+                self.add(short_cycle_through(graph, single, budget, |rw| close(graph, rw, flow))?);
             } else if self.is_wanted(Kind::Nonadjacent) {
-                self.add(short_cycle_through(graph, rw, |rw| {
-                    Ok(events.closed_walk_through(rw)?.map(simplify))
+                self.add(short_cycle_through(graph, rw, budget, |rw| {
+                    events.closed_walk_through(rw).map(simplify)
                 })?);
             }
         }
         if self.is_wanted(Kind::G2) {
-            let rw = cyclic_rw_edges(graph, all)?;
-            self.add(short_cycle_through(graph, rw, |rw| close(graph, rw, all))?);
+            let rw = graph.cyclic_rw_edges(all);
+            self.add(short_cycle_through(graph, rw, budget, |rw| close(graph, rw, all))?);
         }
         Ok(())
     }
@@ -178,36 +171,42 @@ impl Search<'_> {
 }
 
 /// A short cycle that has only `relations`, if there is one.
-fn any_short_cycle(graph: &Graph, relations: Relations) -> Result<Option<Path>, Exhausted> {
-    let cyclic = graph.components(relations)?.cyclic(&graph.budget)?;
-    let smallest = cyclic.iter().min_by_key(|members| members.len()).unwrap_or_default();
-    let starts = smallest.iter().copied().filter(|&node| graph.is_primary(node));
-    let mut starts = ReservedVec::of(starts, &graph.budget)?;
+fn any_short_cycle(
+    graph: &Graph,
+    relations: Relations,
+    budget: &Budget,
+) -> Result<Option<Path>, Exhausted> {
+    let smallest = graph.cyclic_components(relations).into_iter().min_by_key(Vec::len);
+    let mut starts = smallest.unwrap_or_default();
+    starts.retain(|&node| graph.is_primary(node));
     starts.sort_by_key(|&node| graph.out_degree(node));
-    shortest_cycle(&starts, |node| {
+    shortest_cycle(&starts, budget, |node| {
         let cycle = graph.cheapest_path(node, node, relations, |e| graph.is_primary(e.from))?;
-        Ok(cycle.map(|cycle| graph.skip_auxiliary(cycle)))
+        Some(graph.skip_auxiliary(cycle))
     })
 }
 
 /// A short one of the cycles that `cycle_through` finds for `edges`.
 fn short_cycle_through(
     graph: &Graph,
-    mut edges: ReservedVec<Edge>,
-    cycle_through: impl Fn(Edge) -> Result<Option<Path>, Exhausted>,
+    mut edges: Vec<Edge>,
+    budget: &Budget,
+    cycle_through: impl Fn(Edge) -> Option<Path>,
 ) -> Result<Option<Path>, Exhausted> {
     edges.sort_by_key(|edge| graph.out_degree(edge.from) + graph.out_degree(edge.to));
-    shortest_cycle(&edges, cycle_through)
+    shortest_cycle(&edges, budget, cycle_through)
 }
 
 /// The shortest of the cycles that `cycle_from` finds for the first few `starts`.
 fn shortest_cycle<Start: Copy>(
     starts: &[Start],
-    cycle_from: impl Fn(Start) -> Result<Option<Path>, Exhausted>,
+    budget: &Budget,
+    cycle_from: impl Fn(Start) -> Option<Path>,
 ) -> Result<Option<Path>, Exhausted> {
     let mut best: Option<Path> = None;
     for &start in starts.iter().take(STARTS_MAX) {
-        best = best.into_iter().chain(cycle_from(start)?).min_by_key(Vec::len);
+        budget.check()?;
+        best = best.into_iter().chain(cycle_from(start)).min_by_key(Vec::len);
         if best.as_ref().is_some_and(|best| best.len() <= 2) {
             break;
         }
@@ -216,9 +215,9 @@ fn shortest_cycle<Start: Copy>(
 }
 
 /// The cycle through the fewest primary nodes that begins with `edge` and returns over `relations`.
-fn close(graph: &Graph, edge: Edge, relations: Relations) -> Result<Option<Path>, Exhausted> {
+fn close(graph: &Graph, edge: Edge, relations: Relations) -> Option<Path> {
     let back = graph.cheapest_path(edge.to, edge.from, relations, |e| graph.is_primary(e.from))?;
-    Ok(back.map(|back| graph.skip_auxiliary([edge].into_iter().chain(back))))
+    Some(graph.skip_auxiliary([edge].into_iter().chain(back)))
 }
 
 /// Reduces a closed walk without adjacent rw edges to a simple cycle without them.

@@ -13,10 +13,7 @@
 //! possible. But `a -rw-> b -wr-> a` gives `start(a) -> commit(b) -> start(a)`, which is not. In
 //! general, a cycle of events is a cycle of transactions without two adjacent rw edges.
 
-use crate::Exhausted;
-use crate::budget::ReservedVec;
-use crate::graph::{Edge, Graph, GraphBuilder, Node, NodeRange, Path, Relation, Relations, Stop};
-use crate::id::Id;
+use crate::graph::{Edge, Graph, Node, NodeRange, Path, Relation, Relations};
 use crate::transactions::txns::TxnId;
 
 /// The event graph of a dependency graph.
@@ -29,8 +26,8 @@ pub(crate) struct Events {
 
 impl Events {
     /// Builds the event graph of the dependencies that have one of `relations`.
-    pub(crate) fn new(dependencies: &Graph, relations: Relations) -> Result<Self, Stop> {
-        let mut graph = GraphBuilder::with_nodes_of(dependencies);
+    pub(crate) fn new(dependencies: &Graph, relations: Relations) -> Self {
+        let mut graph = dependencies.without_edges();
         let starts = graph.add_nodes(dependencies.primary_count());
         let start = |node| match dependencies.is_primary(node) {
             true => starts.node(TxnId::from_node(node)),
@@ -40,11 +37,11 @@ impl Events {
             Relation::Rw => Edge { from: start(edge.from), ..edge },
             Relation::Aux => edge,
             _ => Edge { to: start(edge.to), ..edge },
-        }))?;
+        }));
         for txn in TxnId::range(dependencies.primary_count()) {
-            graph.add_edge(starts.node(txn), txn, Relation::Aux)?;
+            graph.add_edge(starts.node(txn), txn, Relation::Aux);
         }
-        Ok(Self { graph: graph.finish()?, starts })
+        Self { graph, starts }
     }
 
     /// The node of the dependency graph that an event belongs to.
@@ -53,31 +50,24 @@ impl Events {
     }
 
     /// The rw edges of the dependency graph that lie on a cycle of events.
-    pub(crate) fn cyclic_rw_edges(&self) -> Result<ReservedVec<Edge>, Exhausted> {
-        let components = self.graph.components(Relations::ALL)?;
-        let is_cyclic = |edge: Edge| components.are_connected(edge.from, edge.to);
-        let mut edges = self.graph.select_edges(Relation::Rw, is_cyclic)?;
+    pub(crate) fn cyclic_rw_edges(&self) -> Vec<Edge> {
+        let mut edges = self.graph.cyclic_rw_edges(Relations::ALL);
         edges.iter_mut().for_each(|edge| edge.from = self.owner(edge.from));
-        Ok(edges)
+        edges
     }
 
     /// A short closed walk of transactions that begins with an rw edge of the dependency graph. It
     /// may visit a transaction twice, once per event.
-    pub(crate) fn closed_walk_through(&self, rw: Edge) -> Result<Option<Path>, Exhausted> {
+    pub(crate) fn closed_walk_through(&self, rw: Edge) -> Option<Path> {
         let is_own_commit =
             |edge: &Edge| edge.relation == Relation::Aux && self.starts.id(edge.from).is_some();
         let is_dependency =
             |edge: Edge| !is_own_commit(&edge) && self.graph.is_primary(self.owner(edge.from));
         let start = self.starts.node(TxnId::from_node(rw.from));
         let back = self.graph.cheapest_path(rw.to, start, Relations::ALL, is_dependency)?;
-        Ok(back.map(|back| {
-            let back = back.into_iter().filter(|edge| !is_own_commit(edge));
-            let back = back.map(|edge| Edge {
-                from: self.owner(edge.from),
-                to: self.owner(edge.to),
-                ..edge
-            });
-            self.graph.skip_auxiliary([rw].into_iter().chain(back))
-        }))
+        let back = back.into_iter().filter(|edge| !is_own_commit(edge));
+        let back =
+            back.map(|edge| Edge { from: self.owner(edge.from), to: self.owner(edge.to), ..edge });
+        Some(self.graph.skip_auxiliary([rw].into_iter().chain(back)))
     }
 }

@@ -6,14 +6,12 @@
 //! read of a register reveals no order, so all of its versions are unordered.
 
 use deposed_history::Position;
+use index_vec::{IndexVec, index_vec};
 
 use super::anti_dependencies::add_anti_dependencies;
 use super::timing::{OrderKind, add_order};
-use crate::budget::ReservedVec;
-use crate::graph::{Graph, GraphBuilder, Relation, Stop};
-use crate::id::{Id, ReservedIdVec};
+use crate::graph::{Graph, Relation};
 use crate::transactions::txns::{KeyId, Spans, TxnId};
-use crate::{Budget, Exhausted};
 
 /// A read of another transaction's version of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,21 +47,16 @@ struct WriterOffsets {
 pub(crate) struct Facts {
     pub(crate) spans: Spans,
     /// All reads, sorted and distinct.
-    pub(crate) reads: ReservedVec<ExternalRead>,
+    pub(crate) reads: Vec<ExternalRead>,
     /// Each key's chain and unordered writers, concatenated.
-    writers: ReservedVec<TxnId>,
-    offsets: ReservedIdVec<KeyId, WriterOffsets>,
+    writers: Vec<TxnId>,
+    offsets: IndexVec<KeyId, WriterOffsets>,
 }
 
 impl Facts {
     /// Creates facts without keys or reads.
-    pub(crate) fn new(spans: &Spans, budget: &Budget) -> Result<Self, Exhausted> {
-        Ok(Self {
-            spans: ReservedVec::of(spans.iter().copied(), budget)?.into(),
-            reads: ReservedVec::new(budget),
-            writers: ReservedVec::new(budget),
-            offsets: ReservedIdVec::new(budget),
-        })
+    pub(crate) fn new(spans: Spans) -> Self {
+        Self { spans, reads: Vec::new(), writers: Vec::new(), offsets: IndexVec::new() }
     }
 
     /// Adds the writers of the next key.
@@ -71,30 +64,24 @@ impl Facts {
         &mut self,
         chain: impl IntoIterator<Item = TxnId>,
         unordered: impl IntoIterator<Item = TxnId>,
-    ) -> Result<KeyId, Exhausted> {
-        let (chain, unordered) = (self.add_writers(chain)?, self.add_writers(unordered)?);
+    ) -> KeyId {
+        let (chain, unordered) = (self.add_writers(chain), self.add_writers(unordered));
         self.offsets.push(WriterOffsets { chain, unordered, end: self.writers.len() })
     }
 
     /// Adds writers, merging consecutive writes by one transaction. Returns their offset.
-    fn add_writers(
-        &mut self,
-        writers: impl IntoIterator<Item = TxnId>,
-    ) -> Result<usize, Exhausted> {
+    fn add_writers(&mut self, writers: impl IntoIterator<Item = TxnId>) -> usize {
         let (offset, mut last) = (self.writers.len(), None);
         let writers = writers.into_iter().filter(|&writer| last.replace(writer) != Some(writer));
-        self.writers.extend(writers).map(|()| offset)
+        self.writers.extend(writers);
+        offset
     }
 
     /// Adds reads in any order, except those of the reader's own writes.
-    pub(crate) fn add_reads(
-        &mut self,
-        reads: impl Iterator<Item = ExternalRead>,
-    ) -> Result<(), Exhausted> {
-        self.reads.extend(reads.filter(|read| read.writer != Some(read.reader)))?;
-        self.reads.sort_by(Ord::cmp)?;
+    pub(crate) fn add_reads(&mut self, reads: impl Iterator<Item = ExternalRead>) {
+        self.reads.extend(reads.filter(|read| read.writer != Some(read.reader)));
+        self.reads.sort_unstable();
         self.reads.dedup();
-        Ok(())
     }
 
     pub(crate) fn key_count(&self) -> usize {
@@ -103,7 +90,7 @@ impl Facts {
 
     pub(crate) fn by_key(&self) -> impl Iterator<Item = KeyFacts<'_>> {
         let mut later_reads = self.reads.as_slice();
-        self.offsets.entries().map(move |(key, offsets)| {
+        self.offsets.iter_enumerated().map(move |(key, offsets)| {
             let count = later_reads.iter().take_while(|read| read.key == key).count();
             let reads;
             (reads, later_reads) = later_reads.split_at(count);
@@ -113,19 +100,18 @@ impl Facts {
     }
 
     /// The graph of the dependencies that hold under every version order.
-    pub(crate) fn graph(&self, order: OrderKind, budget: &Budget) -> Result<Graph, Stop> {
-        let mut graph = GraphBuilder::new(self.spans.len(), budget);
+    pub(crate) fn graph(&self, order: OrderKind) -> Graph {
+        let mut graph = Graph::new(self.spans.len());
         // The next writer in the chain of the current key.
-        let mut successors = ReservedIdVec::filled_within(None, self.spans.len(), budget)?;
-        for facts in budget.pace(self.by_key()) {
-            let KeyFacts { chain, unordered, reads, .. } = facts?;
+        let mut successors: IndexVec<TxnId, _> = index_vec![None; self.spans.len()];
+        for KeyFacts { chain, unordered, reads, .. } in self.by_key() {
             for pair in chain.windows(2) {
-                graph.add_edge(pair[0], pair[1], Relation::Ww)?;
+                graph.add_edge(pair[0], pair[1], Relation::Ww);
                 successors[pair[0]] = Some(pair[1]);
             }
             let last = chain.last().copied();
             for (last, &writer) in unordered.iter().filter_map(|writer| Some((last?, writer))) {
-                graph.add_edge(last, writer, Relation::Ww)?;
+                graph.add_edge(last, writer, Relation::Ww);
             }
             for same_version in reads.chunk_by(|one, other| one.writer == other.writer) {
                 let writer = same_version[0].writer;
@@ -133,20 +119,20 @@ impl Facts {
                 let next = writer.map_or(chain.first().copied(), |writer| successors[writer]);
                 for reader in readers.clone() {
                     if let Some(writer) = writer {
-                        graph.add_edge(writer, reader, Relation::Wr)?;
+                        graph.add_edge(writer, reader, Relation::Wr);
                     }
                     if let Some(next) = next.filter(|&next| next != reader && writer != last) {
-                        graph.add_edge(reader, next, Relation::Rw)?;
+                        graph.add_edge(reader, next, Relation::Rw);
                     }
                 }
                 if writer == last {
-                    add_anti_dependencies(&mut graph, readers, unordered)?;
+                    add_anti_dependencies(&mut graph, readers, unordered);
                 }
             }
             chain.iter().for_each(|&writer| successors[writer] = None);
         }
-        add_order(&mut graph, order, &self.spans)?;
-        graph.finish()
+        add_order(&mut graph, order, &self.spans);
+        graph
     }
 
     /// The facts about the transactions in `kept`, which get new ids by their place in it. Those
@@ -155,18 +141,17 @@ impl Facts {
     /// A read of a removed version becomes a read of the closest earlier version in the chain, or
     /// is dropped if it was unordered. Any valid order of the whole is therefore valid for the
     /// part.
-    pub(crate) fn restrict(&self, kept: &[TxnId], budget: &Budget) -> Result<Self, Exhausted> {
-        let mut part = Self::new(&Spans::new(budget), budget)?;
-        let mut new_ids = ReservedIdVec::filled_within(None, self.spans.len(), budget)?;
+    pub(crate) fn restrict(&self, kept: &[TxnId]) -> Self {
+        let mut part = Self::new(Spans::new());
+        let mut new_ids: IndexVec<TxnId, _> = index_vec![None; self.spans.len()];
         for &txn in kept {
-            new_ids[txn] = Some(part.spans.push(self.spans[txn])?);
+            new_ids[txn] = Some(part.spans.push(self.spans[txn]));
         }
         let new_id = |&txn: &TxnId| -> Option<TxnId> { new_ids[txn] };
         // For each writer of the current key, the version that its readers now read, if any.
-        let mut replacements = ReservedIdVec::filled_within(None, self.spans.len(), budget)?;
-        for facts in budget.pace(self.by_key()) {
-            let KeyFacts { key, chain, unordered, reads } = facts?;
-            part.add_key(chain.iter().filter_map(new_id), unordered.iter().filter_map(new_id))?;
+        let mut replacements: IndexVec<TxnId, _> = index_vec![None; self.spans.len()];
+        for KeyFacts { key, chain, unordered, reads } in self.by_key() {
+            part.add_key(chain.iter().filter_map(new_id), unordered.iter().filter_map(new_id));
             for writer in unordered {
                 replacements[*writer] = new_id(writer).map(Some);
             }
@@ -179,19 +164,18 @@ impl Facts {
                 let writer = read.writer.map_or(Some(None), |writer| replacements[writer])?;
                 let reader = new_id(&read.reader).filter(|&reader| Some(reader) != writer)?;
                 Some(ExternalRead { key, writer, reader })
-            }))?;
+            }));
         }
-        part.reads.sort_by(Ord::cmp)?;
+        part.reads.sort_unstable();
         part.reads.dedup();
-        Ok(part)
+        part
     }
 
     /// A copy in which each read-only transaction is backdated to the latest invocation among the
     /// transactions it read from, so that real-time order lets it read a stale snapshot.
-    pub(crate) fn with_lagging_reads(&self, budget: &Budget) -> Result<Self, Exhausted> {
+    pub(crate) fn with_lagging_reads(&self) -> Self {
         let invocation = |txn: TxnId| self.spans[txn].invocation;
-        let mut backdated =
-            ReservedIdVec::filled_within(Position::FIRST, self.spans.len(), budget)?;
+        let mut backdated: IndexVec<TxnId, _> = index_vec![Position::FIRST; self.spans.len()];
         for &writer in self.writers.iter() {
             backdated[writer] = invocation(writer);
         }
@@ -202,12 +186,12 @@ impl Facts {
             }
         }
         // Writers keep their invocations, and so their order.
-        let mut txns = ReservedVec::of(TxnId::range(self.spans.len()), budget)?;
-        txns.sort_by(|&a, &b| (backdated[a], a).cmp(&(backdated[b], b)))?;
-        let mut copy = self.restrict(&txns, budget)?;
+        let mut txns = Vec::from_iter(TxnId::range(self.spans.len()));
+        txns.sort_by_key(|&txn| backdated[txn]);
+        let mut copy = self.restrict(&txns);
         for (span, &txn) in copy.spans.iter_mut().zip(txns.iter()) {
             span.invocation = backdated[txn];
         }
-        Ok(copy)
+        copy
     }
 }

@@ -18,10 +18,9 @@
 use deposed_history::ClientId;
 use rustc_hash::FxHashMap;
 
-use crate::graph::{GraphBuilder, Relation};
-use crate::id::Id;
+use crate::Consistency;
+use crate::graph::{Graph, Relation};
 use crate::transactions::txns::{Spans, TxnId};
-use crate::{Consistency, Exhausted};
 
 /// The order that a level requires in addition to the data dependencies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,42 +49,36 @@ impl OrderKind {
 
 /// Adds the edges of an order to a graph of transactions. An indeterminate transaction may commit
 /// at any later time, so it gets no outgoing edge.
-pub(crate) fn add_order(
-    graph: &mut GraphBuilder,
-    order: OrderKind,
-    spans: &Spans,
-) -> Result<(), Exhausted> {
+pub(crate) fn add_order(graph: &mut Graph, order: OrderKind, spans: &Spans) {
     match order {
-        OrderKind::Data => Ok(()),
+        OrderKind::Data => {}
         OrderKind::Process => add_process_order(graph, spans),
         OrderKind::RealTime => add_real_time_order(graph, spans),
     }
 }
 
-fn add_process_order(graph: &mut GraphBuilder, spans: &Spans) -> Result<(), Exhausted> {
+fn add_process_order(graph: &mut Graph, spans: &Spans) {
     let mut last_acknowledged: FxHashMap<ClientId, TxnId> = FxHashMap::default();
-    for (txn, span) in spans.entries() {
+    for (txn, span) in spans.iter_enumerated() {
         if let Some(&previous) = last_acknowledged.get(&span.client) {
-            graph.add_edge(previous, txn, Relation::Order)?;
+            graph.add_edge(previous, txn, Relation::Order);
         }
         if span.is_acknowledged() {
             last_acknowledged.insert(span.client, txn);
         }
     }
-    Ok(())
 }
 
-fn add_real_time_order(graph: &mut GraphBuilder, spans: &Spans) -> Result<(), Exhausted> {
+fn add_real_time_order(graph: &mut Graph, spans: &Spans) {
     let invocations = graph.add_nodes::<TxnId>(spans.len());
-    for (txn, span) in spans.entries() {
+    for (txn, span) in spans.iter_enumerated() {
         let first_later = spans.raw.partition_point(|&other| !span.precedes(other));
         if first_later < spans.len() {
-            graph.add_edge(txn, invocations.node(TxnId::new(first_later)), Relation::Order)?;
+            graph.add_edge(txn, invocations.node(TxnId::new(first_later)), Relation::Order);
         }
-        graph.add_edge(invocations.node(txn), txn, Relation::Order)?;
+        graph.add_edge(invocations.node(txn), txn, Relation::Order);
     }
-    for (txn, next) in spans.ids().zip(spans.ids().skip(1)) {
-        graph.add_edge(invocations.node(txn), invocations.node(next), Relation::Order)?;
+    for (txn, next) in spans.indices().zip(spans.indices().skip(1)) {
+        graph.add_edge(invocations.node(txn), invocations.node(next), Relation::Order);
     }
-    Ok(())
 }

@@ -11,11 +11,10 @@
 //!
 //! T3 is in the key's tail. Elements without a known, committed writer are skipped.
 
+use index_vec::{IndexVec, index_vec};
+
 use super::versions::{Append, ListRead, Lists, VersionId};
-use crate::Exhausted;
-use crate::budget::ReservedVec;
-use crate::graph::{Graph, GraphBuilder, Relation, Stop};
-use crate::id::ReservedIdVec;
+use crate::graph::{Graph, Relation};
 use crate::transactions::dependencies::anti_dependencies::add_anti_dependencies;
 use crate::transactions::dependencies::facts::{ExternalRead, Facts};
 use crate::transactions::dependencies::timing::{OrderKind, add_order};
@@ -25,53 +24,51 @@ use crate::transactions::witness::certificate::EdgeReason;
 impl<'h> Lists<'h> {
     /// The graph of the data dependencies and of `order`. [`Relation::Guess`] edges put the writers
     /// of each tail in the order of their completions.
-    pub(super) fn dependency_graph(&self, order: OrderKind) -> Result<Graph, Stop> {
-        let Self { txns, budget, .. } = self;
-        let mut graph = GraphBuilder::new(txns.len(), budget);
+    pub(super) fn dependency_graph(&self, order: OrderKind) -> Graph {
+        let txns = &self.txns;
+        let mut graph = Graph::new(txns.len());
         // For each version, the next element whose writer is known.
-        let mut next_elements: ReservedIdVec<VersionId, Option<ValueId>> =
-            ReservedIdVec::filled_within(None, self.version_count(), budget)?;
-        for key in budget.pace(txns.keys()) {
-            let key = key?;
+        let mut next_elements: IndexVec<VersionId, Option<ValueId>> =
+            index_vec![None; self.version_count()];
+        for key in txns.keys() {
             let mut next: Option<Append> = None;
             for length in (0..self.longest_length(key)).rev() {
                 if let Some(append) = self.append_at(key, length + 1)
                     && let Some(later) = next.replace(append)
                     && later.writer != append.writer
                 {
-                    graph.add_edge(append.writer, later.writer, Relation::Ww)?;
+                    graph.add_edge(append.writer, later.writer, Relation::Ww);
                 }
                 next_elements[self.version(key, length)] = next.map(|next| next.value);
             }
         }
         // The readers of each key's last known version, which miss only its tail.
-        let mut last_readers = ReservedVec::new(budget);
-        for reader in budget.pace(txns.acknowledged()) {
-            let reader = reader?;
+        let mut last_readers = Vec::new();
+        for reader in txns.acknowledged() {
             for read in txns.reads(reader) {
                 let source = match read.result {
                     ListRead::Prefix(length) => self.append_at(read.key, length),
                     ListRead::Divergent(_) => self.newest_append(read),
                 };
                 if let Some(source) = source.filter(|source| source.writer != reader) {
-                    graph.add_edge(source.writer, reader, Relation::Wr)?;
+                    graph.add_edge(source.writer, reader, Relation::Wr);
                 }
                 let Some(version) = self.closest_version(read) else { continue };
                 let Some(next) = next_elements[version] else {
-                    last_readers.push((read.key, reader))?;
+                    last_readers.push((read.key, reader));
                     continue;
                 };
                 let writer = txns.writer(next).filter(|&writer| writer != reader);
                 if let Some(writer) = writer.filter(|_| !self.contains(read, next)) {
-                    graph.add_edge(reader, writer, Relation::Rw)?;
+                    graph.add_edge(reader, writer, Relation::Rw);
                 }
             }
         }
-        last_readers.sort_by(Ord::cmp)?;
+        last_readers.sort_unstable();
         last_readers.dedup();
-        self.add_tails(&mut graph, &last_readers)?;
-        add_order(&mut graph, order, &txns.spans)?;
-        graph.finish()
+        self.add_tails(&mut graph, &last_readers);
+        add_order(&mut graph, order, &txns.spans);
+        graph
     }
 
     /// The version that a read returned. For a divergent read, that which ends in the same element.
@@ -81,49 +78,43 @@ impl<'h> Lists<'h> {
         Some(self.version(read.key, length?))
     }
 
-    fn add_tails(
-        &self,
-        graph: &mut GraphBuilder,
-        last_readers: &[(KeyId, TxnId)],
-    ) -> Result<(), Exhausted> {
-        for tail in self.budget.pace(self.tails.chunk_by(|one, other| one.key == other.key)) {
-            let tail = tail?;
+    fn add_tails(&self, graph: &mut Graph, last_readers: &[(KeyId, TxnId)]) {
+        for tail in self.tails.chunk_by(|one, other| one.key == other.key) {
             let key = tail[0].key;
             let mut writers: Vec<TxnId> = tail.iter().map(|append| append.writer).collect();
             writers.dedup();
             if let Some(last) = self.appends(key).next_back() {
                 for &writer in writers.iter().filter(|&&writer| writer != last.writer) {
-                    graph.add_edge(last.writer, writer, Relation::Ww)?;
+                    graph.add_edge(last.writer, writer, Relation::Ww);
                 }
             }
             let readers = &last_readers[last_readers.partition_point(|&(k, _)| k < key)..];
             let readers = &readers[..readers.partition_point(|&(k, _)| k == key)];
-            add_anti_dependencies(graph, readers.iter().map(|&(_, reader)| reader), &writers)?;
+            add_anti_dependencies(graph, readers.iter().map(|&(_, reader)| reader), &writers);
             writers.sort_by_key(|&writer| self.txns.spans[writer].likely_commit());
             for pair in writers.windows(2) {
-                graph.add_edge(pair[0], pair[1], Relation::Guess)?;
+                graph.add_edge(pair[0], pair[1], Relation::Guess);
             }
         }
-        Ok(())
     }
 
     /// The facts in which observed appends form the chains and the tails are unordered.
-    pub(super) fn facts(&self) -> Result<Facts, Exhausted> {
+    pub(super) fn facts(&self) -> Facts {
         let txns = &self.txns;
-        let mut facts = Facts::new(&txns.spans, &self.budget)?;
+        let mut facts = Facts::new(txns.spans.clone());
         for key in txns.keys() {
             let chain = || self.appends(key).map(|append| append.writer);
             let last = chain().next_back();
             let tail = self.tail(key).iter().map(|append| append.writer);
-            facts.add_key(chain(), tail.filter(|&writer| Some(writer) != last))?;
+            facts.add_key(chain(), tail.filter(|&writer| Some(writer) != last));
         }
         facts.add_reads(txns.acknowledged().flat_map(|reader| {
             txns.reads(reader).map(move |read| {
                 let writer = self.elements_read(read).iter().rev().find_map(|&v| txns.writer(v));
                 ExternalRead { key: read.key, writer, reader }
             })
-        }))?;
-        Ok(facts)
+        }));
+        facts
     }
 
     /// The reads and appends behind a data dependency. The versions need not be adjacent.

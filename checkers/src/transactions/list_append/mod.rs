@@ -21,8 +21,8 @@ use super::report::{Decision, OpenQuestion, Report, check_with_prefixes};
 use super::verify::Workload;
 use super::witness::certificate::FoundAnomalies;
 use crate::Consistency;
-use crate::graph::{Graph, Relations, Stop};
-use crate::{Analysis, Budget, Checker};
+use crate::graph::{Graph, Relations};
+use crate::{Analysis, Budget, Checker, Exhausted};
 
 /// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations.
 /// Each element must be appended to a key at most once.
@@ -41,12 +41,9 @@ impl Checker for ListAppend {
         let level = self.consistency;
         check_with_prefixes(history, level, budget, |history, budget| {
             let mut report = Report::new(self.name(), level, Workload::Append);
-            let lists = match Lists::decode(history, level.allows_dirty_reads(), budget) {
-                Ok(lists) => lists,
-                Err(stop) => return report.not_decoded(history, stop),
-            };
+            let lists = Lists::decode(history, level.allows_dirty_reads());
             let mut found = FoundAnomalies::default();
-            report.record(lists.decide(level, &mut found));
+            report.record(lists.decide(level, &mut found, budget));
             found.add_commit_evidence(&lists.txns, |write| lists.observer(write));
             report.conclude(&lists.txns, found, budget)
         })
@@ -55,13 +52,18 @@ impl Checker for ListAppend {
 
 impl<'h> Lists<'h> {
     /// Adds the history's anomalies to `found`, and says whether that decides `level`.
-    fn decide(&self, level: Consistency, found: &mut FoundAnomalies<'h>) -> Result<Decision, Stop> {
-        let Self { txns, budget, .. } = self;
-        self.scan(found)?;
+    fn decide(
+        &self,
+        level: Consistency,
+        found: &mut FoundAnomalies<'h>,
+        budget: &Budget,
+    ) -> Result<Decision, Exhausted> {
+        let txns = &self.txns;
+        self.scan(found);
         let order = OrderKind::of(level);
-        let graph = self.dependency_graph(order)?;
+        let graph = self.dependency_graph(order);
         let find_reason = |from, relation, to| self.reason(from, relation, to);
-        found.add_cycles(find_cycles(&graph, order, &txns.spans)?, txns, &find_reason);
+        found.add_cycles(find_cycles(&graph, order, &txns.spans, budget)?, txns, &find_reason);
         if found.rules_out(level) {
             return Ok(Decision::Decided);
         }
@@ -72,9 +74,9 @@ impl<'h> Lists<'h> {
             ))));
         }
         match RequiredOrder::of(level) {
-            Some(required) if !self.graph_proves(&graph, required.isolation)? => {
+            Some(required) if !self.graph_proves(&graph, required.isolation) => {
                 let decider =
-                    Decider { txns, facts: &self.facts()?, find_reason: &find_reason, budget };
+                    Decider { txns, facts: &self.facts(), find_reason: &find_reason, budget };
                 Ok(decider.decide(required, found))
             }
             _ => Ok(Decision::Decided),
@@ -82,12 +84,12 @@ impl<'h> Lists<'h> {
     }
 
     /// Whether a graph in which no cycle rules out a level proves that the level's order exists.
-    fn graph_proves(&self, graph: &Graph, isolation: Isolation) -> Result<bool, Stop> {
+    fn graph_proves(&self, graph: &Graph, isolation: Isolation) -> bool {
         if isolation == Isolation::Serial || !self.has_unordered_writers() {
-            return Ok(true);
+            return true;
         }
         // The writers of a tail must not overlap, so the guess at their order must fit too
         // (PROOFS.md, S3 and S4).
-        Ok(Events::new(graph, Relations::ALL)?.graph.is_acyclic(Relations::ALL)?)
+        Events::new(graph, Relations::ALL).graph.is_acyclic()
     }
 }

@@ -11,12 +11,10 @@
 //! | `dirty-update` | `r(x) = [1, 2]`, where 1 failed and 2 was acknowledged |
 //! | `cyclic-versions` | `r(x) = [2, 1]` or `[2]`, but one transaction appended 1 and then 2 |
 
+use index_vec::IndexVec;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::versions::{ListRead, Lists};
-use crate::Exhausted;
-use crate::budget::ReservedVec;
-use crate::id::ReservedIdVec;
 use crate::transactions::direct_anomalies::{check_intermediate, check_origin, find_lost_updates};
 use crate::transactions::txns::{KeyId, Mop, Origin, Read, TxnId, ValueId, Write};
 use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
@@ -40,14 +38,12 @@ struct KeyUse {
 
 impl<'h> Lists<'h> {
     /// Reports the anomalies that are not cycles.
-    pub(super) fn scan(&self, found: &mut FoundAnomalies<'h>) -> Result<(), Exhausted> {
-        let Self { txns, budget, .. } = self;
+    pub(super) fn scan(&self, found: &mut FoundAnomalies<'h>) {
+        let txns = &self.txns;
         // A prefix has the invalid elements of its version order that are within its length.
-        let invalid_in_orders = txns.keys().map(|key| self.first_invalid(self.order(key)));
-        let invalid_in_orders: ReservedIdVec<KeyId, _> =
-            ReservedVec::of(invalid_in_orders, budget)?.into();
-        for txn in budget.pace(txns.acknowledged()) {
-            let txn = txn?;
+        let invalid_in_orders: IndexVec<KeyId, _> =
+            txns.keys().map(|key| self.first_invalid(self.order(key))).collect();
+        for txn in txns.acknowledged() {
             for read in txns.reads(txn) {
                 let elements = self.elements_read(read);
                 let invalid = match read.result {
@@ -65,13 +61,13 @@ impl<'h> Lists<'h> {
                 key: txns.recorded_key(read.key),
             });
         }
-        for key in budget.pace(txns.keys()) {
-            self.check_dirty_updates(key?, found);
+        for key in txns.keys() {
+            self.check_dirty_updates(key, found);
         }
-        for txn in budget.pace(txns.committed()) {
-            self.check_own_order(txn?, found);
+        for txn in txns.committed() {
+            self.check_own_order(txn, found);
         }
-        find_lost_updates(txns, |_| true, budget, found)
+        find_lost_updates(txns, |_| true, found);
     }
 
     fn first_invalid(&self, elements: &[ValueId]) -> FirstInvalid {

@@ -12,13 +12,11 @@
 use std::ops::Range;
 
 use deposed_history::{History, ListRef, ValueRef};
+use index_vec::{IndexVec, index_vec};
 use rustc_hash::FxHashMap;
 
-use crate::budget::{Reservation, ReservedVec};
-use crate::graph::Stop;
-use crate::id::{Id, ReservedIdVec, id_type};
+use crate::id::id_type;
 use crate::transactions::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId, Write};
-use crate::{Budget, Exhausted};
 
 id_type! {
     /// A version of a list: a possibly empty prefix of a key's version order.
@@ -26,12 +24,6 @@ id_type! {
     /// A distinct divergent read.
     pub(super) struct DivergentId;
 }
-
-/// The limit on the total length of the version orders, well within what ids can number.
-const ELEMENTS_MAX: usize = 1 << 31;
-
-/// The memory used to recognize a repeated divergent read, allowing for resizing.
-const BYTES_PER_DIVERGENT_READ: usize = 2 * size_of::<((KeyId, ValueRef<'_>), DivergentId)>();
 
 /// The result of a read of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,73 +80,59 @@ pub(super) struct Append {
 /// A history of list transactions, with the version order of each key.
 pub(super) struct Lists<'h> {
     pub(super) txns: Txns<'h, ListRead>,
-    pub(super) divergent_reads: ReservedIdVec<DivergentId, DivergentRead>,
+    pub(super) divergent_reads: IndexVec<DivergentId, DivergentRead>,
     /// The committed appends that no read observed, sorted.
-    pub(super) tails: ReservedVec<Append>,
-    pub(super) budget: Budget,
-    orders: ReservedIdVec<KeyId, VersionOrder>,
+    pub(super) tails: Vec<Append>,
+    orders: IndexVec<KeyId, VersionOrder>,
     /// The elements of all version orders, by key, and then those of the divergent reads.
-    elements: ReservedVec<ValueId>,
-    sightings: ReservedIdVec<ValueId, Sighting>,
+    elements: Vec<ValueId>,
+    sightings: IndexVec<ValueId, Sighting>,
 }
 
 impl<'h> Lists<'h> {
     /// Decodes a history. An indeterminate transaction counts as committed if one of its appends
     /// was observed, unless `dirty_reads` are allowed.
-    pub(super) fn decode(
-        history: &'h History,
-        dirty_reads: bool,
-        budget: &Budget,
-    ) -> Result<Self, Stop> {
+    pub(super) fn decode(history: &'h History, dirty_reads: bool) -> Self {
         // At first, every read is taken to be a prefix.
-        let mut decoder = Decoder::new(history, "append", budget, |_, _, result| {
-            Ok(match history.view(result) {
-                ValueRef::Nil => Some(ListRead::Prefix(0)),
-                ValueRef::List(list) => u32::try_from(list.len()).ok().map(ListRead::Prefix),
-                _ => None,
-            })
-        })?;
-        let longest = longest_reads(&decoder, budget)?;
-        let mut elements = ReservedVec::new(budget);
-        let mut orders = ReservedIdVec::<KeyId, _>::new(budget);
-        for (key, longest) in longest.entries() {
+        let mut decoder = Decoder::new(history, "append", |_, _, result| match result {
+            ValueRef::Nil => Some(ListRead::Prefix(0)),
+            ValueRef::List(list) => u32::try_from(list.len()).ok().map(ListRead::Prefix),
+            _ => None,
+        });
+        let longest = longest_reads(&decoder);
+        let mut elements = Vec::new();
+        let mut orders = IndexVec::<KeyId, _>::new();
+        for (key, longest) in longest.iter_enumerated() {
             let (reader, list) = longest.unzip();
-            let elements = add_elements(&mut elements, &mut decoder, key, list)?;
-            orders.push(VersionOrder { reader, elements })?;
+            let elements = add_elements(&mut elements, &mut decoder, key, list);
+            orders.push(VersionOrder { reader, elements });
         }
-        if elements.len() > ELEMENTS_MAX {
-            return Err(Stop::TooLarge);
-        }
-        let divergent_reads = mark_divergent_reads(&mut decoder, &longest, &mut elements, budget)?;
-        let txns = decoder.finish(elements.iter().copied().filter(|_| !dirty_reads), budget)?;
+        let divergent_reads = mark_divergent_reads(&mut decoder, &longest, &mut elements);
+        let txns = decoder.finish(elements.iter().copied().filter(|_| !dirty_reads));
 
-        let mut sightings =
-            ReservedIdVec::filled_within(Sighting::Never, txns.value_count(), budget)?;
+        let mut sightings: IndexVec<ValueId, _> = index_vec![Sighting::Never; txns.value_count()];
         let in_orders = orders.iter().flat_map(|order| {
             elements[order.elements.clone()].iter().zip((1..).map(Sighting::Ordinal))
         });
-        let in_divergent_reads = divergent_reads.entries().flat_map(|(id, read)| {
+        let in_divergent_reads = divergent_reads.iter_enumerated().flat_map(|(id, read)| {
             elements[read.elements.clone()]
                 .iter()
                 .map(move |value| (value, Sighting::Divergent(id)))
         });
-        for sighting in budget.pace(in_orders.chain(in_divergent_reads)) {
-            let (&value, sighting) = sighting?;
+        for (&value, sighting) in in_orders.chain(in_divergent_reads) {
             if matches!(sightings[value], Sighting::Never) {
                 sightings[value] = sighting;
             }
         }
-        let mut tails = ReservedVec::new(budget);
-        for writer in budget.pace(txns.committed()) {
-            let writer = writer?;
+        let mut tails = Vec::new();
+        for writer in txns.committed() {
             let writes = txns.unique_writes(writer);
             let unobserved =
                 writes.filter(|write| matches!(sightings[write.value], Sighting::Never));
-            tails.extend(unobserved.map(|Write { key, value }| Append { key, writer, value }))?;
+            tails.extend(unobserved.map(|Write { key, value }| Append { key, writer, value }));
         }
-        tails.sort_by(Ord::cmp)?;
-        let budget = budget.clone();
-        Ok(Self { txns, divergent_reads, tails, budget, orders, elements, sightings })
+        tails.sort_unstable();
+        Self { txns, divergent_reads, tails, orders, elements, sightings }
     }
 
     /// A key's elements in the order they were appended.
@@ -244,21 +222,17 @@ impl<'h> Lists<'h> {
     }
 
     pub(super) fn version_count(&self) -> usize {
-        self.orders.raw.last().map_or(0, |last| last.elements.end) + self.orders.len()
+        self.orders.last().map_or(0, |last| last.elements.end) + self.orders.len()
     }
 }
 
 /// The first of the longest reads of each key, unless all are empty.
-type LongestReads<'h> = ReservedIdVec<KeyId, Option<(TxnId, ListRef<'h>)>>;
+type LongestReads<'h> = IndexVec<KeyId, Option<(TxnId, ListRef<'h>)>>;
 
-fn longest_reads<'h>(
-    decoder: &Decoder<'h, ListRead>,
-    budget: &Budget,
-) -> Result<LongestReads<'h>, Exhausted> {
+fn longest_reads<'h>(decoder: &Decoder<'h, ListRead>) -> LongestReads<'h> {
     let txns = &decoder.txns;
-    let mut longest = LongestReads::filled_within(None, txns.key_count(), budget)?;
-    for txn in budget.pace(txns.acknowledged()) {
-        let txn = txn?;
+    let mut longest: LongestReads<'h> = index_vec![None; txns.key_count()];
+    for txn in txns.acknowledged() {
         for (index, read) in txns.indexed_reads(txn) {
             let length = longest[read.key].map_or(0, |(_, list)| list.len() as u32);
             if read.prefix_length() > Some(length) {
@@ -266,35 +240,32 @@ fn longest_reads<'h>(
             }
         }
     }
-    Ok(longest)
+    longest
 }
 
 /// Appends the ids of a recorded list to `elements`, and returns their range.
 fn add_elements<'h>(
-    elements: &mut ReservedVec<ValueId>,
+    elements: &mut Vec<ValueId>,
     decoder: &mut Decoder<'h, ListRead>,
     key: KeyId,
     list: Option<ListRef<'h>>,
-) -> Result<Range<usize>, Exhausted> {
+) -> Range<usize> {
     let start = elements.len();
-    for element in list.into_iter().flat_map(|list| list.words().iter()) {
-        elements.push(decoder.value_id(key, element)?)?;
+    for element in list.into_iter().flat_map(|list| list.iter()) {
+        elements.push(decoder.value_id(key, element));
     }
-    Ok(start..elements.len())
+    start..elements.len()
 }
 
 /// Finds the reads that are not prefixes of the `longest`, and marks them in the transactions.
 fn mark_divergent_reads<'h>(
     decoder: &mut Decoder<'h, ListRead>,
     longest: &LongestReads<'h>,
-    elements: &mut ReservedVec<ValueId>,
-    budget: &Budget,
-) -> Result<ReservedIdVec<DivergentId, DivergentRead>, Exhausted> {
-    let mut divergent_reads = ReservedIdVec::new(budget);
+    elements: &mut Vec<ValueId>,
+) -> IndexVec<DivergentId, DivergentRead> {
+    let mut divergent_reads = IndexVec::new();
     let mut ids: FxHashMap<(KeyId, ValueRef<'h>), DivergentId> = FxHashMap::default();
-    let mut memory = Reservation::new(budget);
-    for reader in budget.pace(TxnId::range(decoder.txns.len())) {
-        let reader = reader?;
+    for reader in TxnId::range(decoder.txns.len()) {
         for index in 0..decoder.txns.mops(reader).len() {
             if let Some(Read { key, .. }) = decoder.txns.mops(reader)[index].into_read()
                 && let Some((_, order)) = longest[key]
@@ -302,15 +273,14 @@ fn mark_divergent_reads<'h>(
                 && !order.starts_with(list)
             {
                 let id =
-                    *ids.entry((key, ValueRef::List(list))).or_insert(divergent_reads.next_id());
-                if id == divergent_reads.next_id() {
-                    let elements = add_elements(elements, decoder, key, Some(list))?;
-                    divergent_reads.push(DivergentRead { key, reader, elements })?;
-                    memory.hold((ids.len() * BYTES_PER_DIVERGENT_READ) as u64)?;
+                    *ids.entry((key, ValueRef::List(list))).or_insert(divergent_reads.next_idx());
+                if id == divergent_reads.next_idx() {
+                    let elements = add_elements(elements, decoder, key, Some(list));
+                    divergent_reads.push(DivergentRead { key, reader, elements });
                 }
                 decoder.replace_read(reader, index, Read { key, result: ListRead::Divergent(id) });
             }
         }
     }
-    Ok(divergent_reads)
+    divergent_reads
 }

@@ -12,35 +12,32 @@
 use std::collections::BTreeSet;
 
 use deposed_history::Position;
+use index_vec::{IndexVec, index_vec};
 use rustc_hash::FxHashSet;
 
 use super::{Event, EventGraph};
-use crate::Exhausted;
-use crate::budget::{Reservation, ReservedVec, Steps};
-use crate::graph::{Node, Relations};
-use crate::id::{Id, ReservedIdVec};
+use crate::budget::Steps;
+use crate::graph::Node;
 use crate::transactions::dependencies::facts::KeyFacts;
 use crate::transactions::txns::{KeyId, Span, TxnId};
+use crate::{Budget, Exhausted};
 
 /// The number of sets explored per transaction before giving up.
 const SETS_PER_TXN: usize = 16;
 
-/// The memory per entry of a `BTreeSet` of eight-byte entries, whose nodes may be half empty.
-const BYTES_PER_TREE_ENTRY: usize = 24;
-
 /// Whether the events have a valid order, or `None` if the search gives up. The graph must include
 /// real time.
-pub(super) fn exists(events: &EventGraph<'_>) -> Result<Option<bool>, Exhausted> {
-    let budget = &events.graph.budget;
+pub(super) fn exists(events: &EventGraph<'_>, budget: &Budget) -> Result<Option<bool>, Exhausted> {
+    budget.check()?;
     // The search would only find this out by trying every way to reach the cycle.
-    if !events.graph.is_acyclic(Relations::ALL)? {
+    if !events.graph.is_acyclic() {
         return Ok(Some(false));
     }
-    let index = Index::new(events)?;
-    let mut schedule = Schedule::new(events, &index)?;
-    let (mut explored, mut memory) = (FxHashSet::<u128>::default(), Reservation::new(budget));
+    let index = Index::new(events);
+    let mut schedule = Schedule::new(events, &index, budget);
+    let mut explored = FxHashSet::<u128>::default();
     // The alternatives left to try: the length to cut the schedule to, and the event to put next.
-    let mut untried: ReservedVec<(usize, Node)> = ReservedVec::new(budget);
+    let mut untried: Vec<(usize, Node)> = Vec::new();
     loop {
         schedule.push_safe_events()?;
         let length = schedule.scheduled.len();
@@ -52,10 +49,8 @@ pub(super) fn exists(events: &EventGraph<'_>) -> Result<Option<bool>, Exhausted>
             if explored.len() > SETS_PER_TXN * (events.facts.spans.len() + 64) {
                 return Ok(None);
             }
-            memory.hold((2 * explored.capacity() * size_of::<u128>()) as u64)?;
             let ready = schedule.ready.iter().rev().map(|&(_, node)| node);
-            untried
-                .extend(ready.filter(|&node| schedule.may_go_next(node)).map(|n| (length, n)))?;
+            untried.extend(ready.filter(|&node| schedule.may_go_next(node)).map(|n| (length, n)));
         }
         let Some((length, node)) = untried.pop() else { return Ok(Some(false)) };
         while schedule.scheduled.len() > length {
@@ -77,15 +72,15 @@ struct Version {
 
 /// The unordered versions and the reads of them, by transaction.
 struct Index {
-    versions: ReservedVec<Version>,
+    versions: Vec<Version>,
     /// The event and key of each read, sorted.
-    reads: ReservedVec<(Node, KeyId)>,
+    reads: Vec<(Node, KeyId)>,
 }
 
 impl Index {
-    fn new(events: &EventGraph<'_>) -> Result<Self, Exhausted> {
-        let (facts, budget) = (events.facts, &events.graph.budget);
-        let (mut versions, mut all_reads) = (ReservedVec::new(budget), ReservedVec::new(budget));
+    fn new(events: &EventGraph<'_>) -> Self {
+        let facts = events.facts;
+        let (mut versions, mut all_reads) = (Vec::new(), Vec::new());
         for KeyFacts { key, unordered, reads, .. } in facts.by_key() {
             for &writer in unordered {
                 let reads = equal_range(reads, Some(writer), |read| read.writer);
@@ -99,13 +94,13 @@ impl Index {
                     reader_count: reads.len() as u32,
                     last_reader_invocation: last(|span| span.invocation),
                     last_reader_completion: last(|span| span.completion),
-                })?;
-                all_reads.extend(reads.iter().map(|read| (events.start(read.reader), key)))?;
+                });
+                all_reads.extend(reads.iter().map(|read| (events.start(read.reader), key)));
             }
         }
-        versions.sort_by(Ord::cmp)?;
-        all_reads.sort_by(Ord::cmp)?;
-        Ok(Self { versions, reads: all_reads })
+        versions.sort_unstable();
+        all_reads.sort_unstable();
+        Self { versions, reads: all_reads }
     }
 
     fn versions(&self, writer: TxnId) -> &[Version] {
@@ -138,48 +133,41 @@ struct KeyState {
 struct Schedule<'a> {
     events: &'a EventGraph<'a>,
     index: &'a Index,
-    scheduled: ReservedVec<Node>,
+    scheduled: Vec<Node>,
     /// The sum of the [`fingerprint`]s of the scheduled events.
     fingerprint: u128,
-    unscheduled_predecessors: ReservedIdVec<Node, u32>,
+    unscheduled_predecessors: IndexVec<Node, u32>,
     /// The unscheduled events that have none, by their likely position.
     ready: BTreeSet<(Position, Node)>,
-    keys: ReservedIdVec<KeyId, KeyState>,
+    keys: IndexVec<KeyId, KeyState>,
     /// The acknowledged writers of each key whose commit is unscheduled.
     pending_writers: BTreeSet<(KeyId, TxnId)>,
-    _pending_writers_memory: Reservation,
     steps: Steps<'a>,
 }
 
 impl<'a> Schedule<'a> {
-    fn new(events: &'a EventGraph<'a>, index: &'a Index) -> Result<Self, Exhausted> {
-        let (graph, budget) = (&events.graph, &events.graph.budget);
-        let mut predecessors = ReservedIdVec::filled_within(0, graph.node_count(), budget)?;
-        for node in budget.pace(Node::range(graph.node_count())) {
-            graph.successors(node?).for_each(|to| predecessors[to] += 1);
+    fn new(events: &'a EventGraph<'a>, index: &'a Index, budget: &'a Budget) -> Self {
+        let graph = &events.graph;
+        let mut predecessors: IndexVec<Node, u32> = index_vec![0; graph.node_count()];
+        for node in Node::range(graph.node_count()) {
+            graph.successors(node).for_each(|to| predecessors[to] += 1);
         }
-        let sources = predecessors.ids().filter(|&node| predecessors[node] == 0);
+        let sources = predecessors.indices().filter(|&node| predecessors[node] == 0);
         let mut schedule = Self {
             events,
             index,
-            scheduled: ReservedVec::with_capacity(graph.node_count(), budget)?,
+            scheduled: Vec::with_capacity(graph.node_count()),
             fingerprint: 0,
             ready: sources.map(|node| (events.likely_position(node), node)).collect(),
             unscheduled_predecessors: predecessors,
-            keys: ReservedIdVec::filled_within(
-                KeyState::default(),
-                events.facts.key_count(),
-                budget,
-            )?,
+            keys: index_vec![KeyState::default(); events.facts.key_count()],
             pending_writers: BTreeSet::new(),
-            _pending_writers_memory: budget
-                .hold((index.versions.len() * BYTES_PER_TREE_ENTRY) as u64)?,
             steps: budget.steps(),
         };
-        for version in budget.pace(index.versions.iter()) {
-            schedule.add_pending(version?);
+        for version in &index.versions {
+            schedule.add_pending(version);
         }
-        Ok(schedule)
+        schedule
     }
 
     fn span(&self, txn: TxnId) -> Span {
@@ -264,8 +252,7 @@ impl<'a> Schedule<'a> {
     /// Schedules an event that [may go next](Self::may_go_next).
     fn push(&mut self, node: Node) {
         let (events, index) = (self.events, self.index);
-        // The capacity is reserved.
-        Vec::push(&mut self.scheduled, node);
+        self.scheduled.push(node);
         self.fingerprint = self.fingerprint.wrapping_add(fingerprint(node));
         self.ready.remove(&(events.likely_position(node), node));
         for to in events.graph.successors(node) {

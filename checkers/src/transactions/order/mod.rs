@@ -22,9 +22,7 @@ use super::dependencies::events::Events;
 use super::dependencies::facts::{Facts, KeyFacts};
 use super::dependencies::timing::OrderKind;
 use super::txns::TxnId;
-use crate::budget::ReservedVec;
-use crate::graph::{Graph, Node, NodeRange, Relations, Stop};
-use crate::id::Id;
+use crate::graph::{Graph, Node, NodeRange, Relations};
 use crate::{Budget, Exhausted};
 
 /// The kind of order to search for.
@@ -48,21 +46,20 @@ pub(crate) fn exists(
     isolation: Isolation,
     order: OrderKind,
     budget: &Budget,
-) -> Result<bool, Stop> {
+) -> Result<bool, Exhausted> {
     let in_real_time = match order {
         // Replicas often serve read-only transactions from an older state (PROOFS.md, S10).
-        OrderKind::Data => {
-            exists_in_real_time(&facts.with_lagging_reads(budget)?, isolation, budget)
-        }
+        OrderKind::Data => exists_in_real_time(&facts.with_lagging_reads(), isolation, budget),
         OrderKind::Process | OrderKind::RealTime => exists_in_real_time(facts, isolation, budget),
     };
     match in_real_time? {
         Some(true) => Ok(true),
         Some(false) if order == OrderKind::RealTime => Ok(false),
         _ => {
-            let events = EventGraph::new(facts, isolation, order, budget)?;
-            let solver = Polygraph::new(&events.graph, |event| events.likely_position(event))?;
-            Ok(solver.solve(|ranks| events.violated_choices(ranks))?)
+            let events = EventGraph::new(facts, isolation, order);
+            let solver =
+                Polygraph::new(events.graph.clone(), |event| events.likely_position(event), budget);
+            solver.solve(|ranks| events.violated_choices(ranks))
         }
     }
 }
@@ -73,10 +70,10 @@ fn exists_in_real_time(
     facts: &Facts,
     isolation: Isolation,
     budget: &Budget,
-) -> Result<Option<bool>, Stop> {
-    let search = |isolation, budget: &Budget| -> Result<Option<bool>, Stop> {
-        let events = EventGraph::new(facts, isolation, OrderKind::RealTime, budget)?;
-        Ok(linear_extension::exists(&events)?)
+) -> Result<Option<bool>, Exhausted> {
+    let search = |isolation, budget: &Budget| -> Result<Option<bool>, Exhausted> {
+        let events = EventGraph::new(facts, isolation, OrderKind::RealTime);
+        linear_extension::exists(&events, budget)
     };
     // A serial order is also a snapshot order, and is much faster to find.
     let is_serial = || search(Isolation::Serial, &budget.share(SHARE_OF_SERIAL)) == Ok(Some(true));
@@ -104,18 +101,13 @@ struct EventGraph<'f> {
 }
 
 impl<'f> EventGraph<'f> {
-    fn new(
-        facts: &'f Facts,
-        isolation: Isolation,
-        order: OrderKind,
-        budget: &Budget,
-    ) -> Result<Self, Stop> {
-        let graph = facts.graph(order, budget)?;
+    fn new(facts: &'f Facts, isolation: Isolation, order: OrderKind) -> Self {
+        let graph = facts.graph(order);
         if isolation == Isolation::Serial {
-            return Ok(Self { facts, graph, starts: None });
+            return Self { facts, graph, starts: None };
         }
-        let Events { graph, starts } = Events::new(&graph, Relations::ALL)?;
-        Ok(Self { facts, graph, starts: Some(starts) })
+        let Events { graph, starts } = Events::new(&graph, Relations::ALL);
+        Self { facts, graph, starts: Some(starts) }
     }
 
     /// The event at which a transaction reads. It writes at its own node.
@@ -141,22 +133,20 @@ impl<'f> EventGraph<'f> {
     }
 
     /// The ways to repair a topological order of the graph. There are none if it is valid.
-    fn violated_choices(&self, ranks: &Ranks) -> Result<ReservedVec<Choice>, Exhausted> {
+    fn violated_choices(&self, ranks: &Ranks) -> Vec<Choice> {
         let (start, commit) = (|txn| self.start(txn), Node::from);
-        let mut choices = ReservedVec::new(&self.graph.budget);
-        let mut steps = self.graph.budget.steps();
+        let mut choices = Vec::new();
         let mut writers = Vec::new();
         for KeyFacts { unordered, reads, .. } in self.facts.by_key() {
             unordered.clone_into(&mut writers);
             writers.sort_unstable_by_key(|&writer| ranks[commit(writer)]);
             // Of two writers that overlap, one must come first.
             for (&a, &b) in writers.iter().zip(writers.iter().skip(1)) {
-                steps.step()?;
                 if ranks[start(b)] < ranks[commit(a)] {
                     choices.push(Choice {
                         likely: (commit(a), start(b)),
                         other: (commit(b), start(a)),
-                    })?;
+                    });
                 }
             }
             // A writer between a version and its reader must move after the one or before the
@@ -164,7 +154,6 @@ impl<'f> EventGraph<'f> {
             for (source, reader) in
                 reads.iter().filter_map(|read| Some((read.writer?, read.reader)))
             {
-                steps.step()?;
                 let at =
                     writers.binary_search_by_key(&ranks[commit(source)], |&w| ranks[commit(w)]);
                 let later = at.map_or(&[][..], |at| &writers[at + 1..]).iter().copied();
@@ -172,10 +161,10 @@ impl<'f> EventGraph<'f> {
                 choices.extend(intervening.take(INTERVENING_MAX).map(|writer| Choice {
                     likely: (start(reader), commit(writer)),
                     other: (commit(writer), start(source)),
-                }))?;
+                }));
             }
         }
-        Ok(choices)
+        choices
     }
 }
 
@@ -186,14 +175,13 @@ pub(crate) fn minimal_core(
     isolation: Isolation,
     order: OrderKind,
     budget: &Budget,
-) -> Result<Facts, Stop> {
-    let has_order = |facts: &Facts, kept: &[TxnId]| {
-        exists(&facts.restrict(kept, budget)?, isolation, order, budget)
-    };
-    let all = ReservedVec::of(TxnId::range(facts.spans.len()), budget)?;
+) -> Result<Facts, Exhausted> {
+    let has_order =
+        |facts: &Facts, kept: &[TxnId]| exists(&facts.restrict(kept), isolation, order, budget);
+    let all = Vec::from_iter(TxnId::range(facts.spans.len()));
     let end = shortest_failing(all.len(), |length| has_order(facts, &all[..length]))?;
     let length = shortest_failing(end, |length| has_order(facts, &all[end - length..end]))?;
-    let window = facts.restrict(&all[end - length..end], budget)?;
+    let window = facts.restrict(&all[end - length..end]);
 
     let mut kept: Vec<TxnId> = TxnId::range(length).collect();
     let mut chunk = length.div_ceil(2);
@@ -208,14 +196,14 @@ pub(crate) fn minimal_core(
             chunk /= 2;
         }
     }
-    Ok(window.restrict(&kept, budget)?)
+    Ok(window.restrict(&kept))
 }
 
 /// The least length that does not pass a test, given that 0 does and `failing` does not.
 fn shortest_failing(
     mut failing: usize,
-    passes: impl Fn(usize) -> Result<bool, Stop>,
-) -> Result<usize, Stop> {
+    passes: impl Fn(usize) -> Result<bool, Exhausted>,
+) -> Result<usize, Exhausted> {
     let mut passing = 0;
     while passing + 1 < failing {
         let middle = passing.midpoint(failing);

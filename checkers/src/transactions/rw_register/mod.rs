@@ -8,6 +8,7 @@
 mod scan;
 
 use deposed_history::History;
+use index_vec::{IndexVec, index_vec};
 
 use super::decision::{Decider, RequiredOrder};
 use super::dependencies::cycles::find_cycles;
@@ -18,9 +19,7 @@ use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
 use super::witness::certificate::{EdgeReason, FoundAnomalies};
 use crate::Consistency;
-use crate::budget::ReservedVec;
-use crate::graph::{Relation, Stop};
-use crate::id::ReservedIdVec;
+use crate::graph::Relation;
 use crate::{Analysis, Budget, Checker, Exhausted};
 
 /// Checks transactions of `["w", key, value]` and `["r", key, value]` micro-operations. Keys start
@@ -40,12 +39,9 @@ impl Checker for RwRegister {
         let level = self.consistency;
         check_with_prefixes(history, level, budget, |history, budget| {
             let mut report = Report::new(self.name(), level, Workload::Register);
-            let registers = match Registers::decode(history, level.allows_dirty_reads(), budget) {
-                Ok(registers) => registers,
-                Err(stop) => return report.not_decoded(history, stop),
-            };
+            let registers = Registers::decode(history, level.allows_dirty_reads());
             let mut found = FoundAnomalies::default();
-            report.record(registers.decide(level, &mut found));
+            report.record(registers.decide(level, &mut found, budget));
             found.add_commit_evidence(&registers.txns, |write| registers.last_readers[write.value]);
             report.conclude(&registers.txns, found, budget)
         })
@@ -59,36 +55,40 @@ type RegisterRead = Option<ValueId>;
 struct Registers<'h> {
     txns: Txns<'h, RegisterRead>,
     /// The last transaction that read each value.
-    last_readers: ReservedIdVec<ValueId, Option<TxnId>>,
-    budget: Budget,
+    last_readers: IndexVec<ValueId, Option<TxnId>>,
 }
 
 impl<'h> Registers<'h> {
     /// Decodes a history. An indeterminate transaction counts as committed if one of its writes
     /// was observed, unless `dirty_reads` are allowed.
-    fn decode(history: &'h History, dirty_reads: bool, budget: &Budget) -> Result<Self, Stop> {
-        let decoder = Decoder::new(history, "w", budget, |decoder, key, result| {
-            Ok(Some(if result.is_nil() { None } else { Some(decoder.value_id(key, result)?) }))
-        })?;
+    fn decode(history: &'h History, dirty_reads: bool) -> Self {
+        let decoder = Decoder::new(history, "w", |decoder, key, result| {
+            Some(if result.is_nil() { None } else { Some(decoder.value_id(key, result)) })
+        });
         let txns = &decoder.txns;
-        let mut last_readers = ReservedIdVec::filled_within(None, txns.value_count(), budget)?;
-        for txn in budget.pace(txns.acknowledged()) {
-            let txn = txn?;
+        let mut last_readers: IndexVec<ValueId, _> = index_vec![None; txns.value_count()];
+        for txn in txns.acknowledged() {
             for value in txns.reads(txn).filter_map(|read| read.result) {
                 last_readers[value] = Some(txn);
             }
         }
-        let observed = last_readers.ids().filter(|&v| last_readers[v].is_some() && !dirty_reads);
-        let txns = decoder.finish(observed, budget)?;
-        Ok(Self { txns, last_readers, budget: budget.clone() })
+        let observed =
+            last_readers.indices().filter(|&v| last_readers[v].is_some() && !dirty_reads);
+        let txns = decoder.finish(observed);
+        Self { txns, last_readers }
     }
 
     /// Adds the history's anomalies to `found`, and says whether that decides `level`.
-    fn decide(&self, level: Consistency, found: &mut FoundAnomalies<'h>) -> Result<Decision, Stop> {
-        let Self { txns, budget, .. } = self;
-        self.scan(found)?;
-        let (order, facts) = (OrderKind::of(level), self.facts()?);
-        let cycles = find_cycles(&facts.graph(order, budget)?, order, &txns.spans)?;
+    fn decide(
+        &self,
+        level: Consistency,
+        found: &mut FoundAnomalies<'h>,
+        budget: &Budget,
+    ) -> Result<Decision, Exhausted> {
+        let txns = &self.txns;
+        self.scan(found);
+        let (order, facts) = (OrderKind::of(level), self.facts());
+        let cycles = find_cycles(&facts.graph(order), order, &txns.spans, budget)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(cycles, txns, &find_reason);
         let decider = Decider { txns, facts: &facts, find_reason: &find_reason, budget };
@@ -99,13 +99,13 @@ impl<'h> Registers<'h> {
     }
 
     /// Each committed transaction's last write to each key, sorted.
-    fn versions(&self) -> Result<ReservedVec<(KeyId, TxnId, ValueId)>, Exhausted> {
+    fn versions(&self) -> Vec<(KeyId, TxnId, ValueId)> {
         let versions = self.txns.committed().flat_map(|txn| {
             self.txns.final_writes(txn).map(move |write| (write.key, txn, write.value))
         });
-        let mut versions = ReservedVec::of(versions, &self.budget)?;
-        versions.sort_by(Ord::cmp)?;
-        Ok(versions)
+        let mut versions = Vec::from_iter(versions);
+        versions.sort_unstable();
+        versions
     }
 
     /// A transaction's reads of the initial version or of another transaction that is known.
@@ -120,16 +120,16 @@ impl<'h> Registers<'h> {
     }
 
     /// The facts, in which all versions are unordered.
-    fn facts(&self) -> Result<Facts, Exhausted> {
-        let mut facts = Facts::new(&self.txns.spans, &self.budget)?;
-        let versions = self.versions()?;
+    fn facts(&self) -> Facts {
+        let mut facts = Facts::new(self.txns.spans.clone());
+        let versions = self.versions();
         let mut versions = versions.iter().peekable();
         for key in self.txns.keys() {
             let on_key = std::iter::from_fn(|| versions.next_if(|version| version.0 == key));
-            facts.add_key([], on_key.map(|&(_, writer, _)| writer))?;
+            facts.add_key([], on_key.map(|&(_, writer, _)| writer));
         }
-        facts.add_reads(self.txns.acknowledged().flat_map(|txn| self.external_reads(txn)))?;
-        Ok(facts)
+        facts.add_reads(self.txns.acknowledged().flat_map(|txn| self.external_reads(txn)));
+        facts
     }
 
     /// The reads and writes behind a wr edge, or an rw edge from a read of nil.

@@ -7,22 +7,22 @@
 //! | `internal` | `w(x, 1), r(x) = 2` or `r(x) = 1, r(x) = 2` in one transaction |
 //! | `future-read` | `r(x) = 1, w(x, 1)` in one transaction |
 
+use index_vec::{IndexVec, index_vec};
+use rustc_hash::FxHashMap;
+
 use super::Registers;
-use crate::Exhausted;
-use crate::id::ReservedIdVec;
 use crate::transactions::direct_anomalies::{check_intermediate, check_origin, find_lost_updates};
-use crate::transactions::txns::{KeyMap, Mop, Origin, Read, Write};
+use crate::transactions::txns::{Mop, Origin, Read, ValueId, Write};
 use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
 
 impl<'h> Registers<'h> {
     /// Reports the anomalies that are not cycles.
-    pub(super) fn scan(&self, found: &mut FoundAnomalies<'h>) -> Result<(), Exhausted> {
-        let Self { txns, budget, .. } = self;
+    pub(super) fn scan(&self, found: &mut FoundAnomalies<'h>) {
+        let txns = &self.txns;
         // What the current transaction last read from or wrote to each key.
-        let mut expected = KeyMap::new(txns.key_count(), budget)?;
-        let mut is_written_yet = ReservedIdVec::filled_within(false, txns.value_count(), budget)?;
-        for reader in budget.pace(txns.acknowledged()) {
-            let reader = reader?;
+        let mut expected = FxHashMap::default();
+        let mut is_written_yet: IndexVec<ValueId, _> = index_vec![false; txns.value_count()];
+        for reader in txns.acknowledged() {
             let (txn, mut internal) = (txns.invocation(reader), None);
             expected.clear();
             for (index, &mop) in txns.mops(reader).iter().enumerate() {
@@ -57,6 +57,6 @@ impl<'h> Registers<'h> {
         // A value written twice does not identify a version.
         let is_one_version =
             |read: Option<_>| read.is_none_or(|v| txns.origin(v) != Origin::Ambiguous);
-        find_lost_updates(txns, is_one_version, budget, found)
+        find_lost_updates(txns, is_one_version, found);
     }
 }

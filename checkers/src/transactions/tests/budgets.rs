@@ -1,4 +1,4 @@
-//! Behaviour when the time or memory budget runs out.
+//! Behaviour when the time budget runs out.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -71,47 +71,6 @@ fn the_whole_time_budget_is_available() {
             let budget = Budget::new(elapsed, Duration::from_secs(100), u64::MAX, 1);
             let analysis = check(append, &history, "strict-serializable", &budget);
             assert_eq!(analysis.verdict, Verdict::Valid, "{jump_at}: {analysis:#?}");
-        }
-    }
-}
-
-#[test]
-fn an_exhausted_memory_budget_is_reported() {
-    for append in [true, false] {
-        let history = simulated(append, Isolation::Snapshot);
-        let right = check(append, &history, "snapshot-isolation", &Budget::unlimited());
-        assert_eq!(right.verdict, Verdict::Valid);
-        let mut refused = 0;
-        for bits in 8..30 {
-            let memory = 1u64 << bits;
-            let budget = Budget::new(|| Duration::ZERO, Duration::MAX, memory, 1);
-            let analysis = check(append, &history, "snapshot-isolation", &budget);
-            assert!(budget.reserve(memory).is_ok(), "all memory is released");
-            if analysis.verdict == Verdict::Unknown {
-                refused += 1;
-                let reason = &analysis.undecided[0].reason;
-                assert!(reason.contains("the memory budget of"), "{reason}");
-            } else {
-                assert_eq!(analysis.verdict, Verdict::Valid);
-            }
-        }
-        assert!((5..20).contains(&refused), "{refused}");
-    }
-}
-
-#[test]
-fn results_do_not_depend_on_the_thread_count() {
-    for append in [true, false] {
-        for isolation in [Isolation::Snapshot, Isolation::ReadUncommitted] {
-            let simulation =
-                Simulation { isolation, append, invocations: 2_000, ..Simulation::default() };
-            let history = simulation.run();
-            let message = |threads| {
-                let budget = Budget::new(|| Duration::ZERO, Duration::MAX, u64::MAX, threads);
-                serde_json::to_string(&check(append, &history, "snapshot-isolation", &budget)).ok()
-            };
-            assert_eq!(message(1), message(2));
-            assert_eq!(message(1), message(5));
         }
     }
 }

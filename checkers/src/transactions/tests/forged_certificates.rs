@@ -27,8 +27,7 @@ fn analyze(
 ) -> Analysis {
     // Only the full history yields the certificates, not its prefixes.
     let analyze = |shown: &History, budget: &Budget| {
-        let reading = Decoder::new(shown, workload(small).write(), budget, |_, _, _| Ok(Some(())));
-        let txns = reading.unwrap_or_else(|stop| panic!("{stop}")).txns;
+        let txns = Decoder::new(shown, workload(small).write(), |_, _, _| Some(())).txns;
         let mut found = FoundAnomalies::default();
         let whole = shown.len() == history.len();
         for Certificate { name, proof, commit_evidence } in forgeries.iter().filter(|_| whole) {

@@ -1,37 +1,26 @@
 //! Decoding transactions and giving ids to their keys and values.
 
-use deposed_history::{Call, History, ListRef, Outcome, Position, Word};
+use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef};
+use index_vec::IndexVec;
+use indexmap::{IndexMap, IndexSet};
 
-use super::format::{Names, recorded_mops};
+use super::format::{parse_mop, recorded_mops, transactions};
 use super::{
     InputProblems, KeyId, Mop, MopId, Origin, Read, Span, TxnId, TxnInfo, Txns, ValueId, ValueInfo,
     Write,
 };
-use crate::budget::Reservation;
-use crate::graph::Stop;
-use crate::id::{Id, ReservedIdVec};
-use crate::interner::Interner;
-use crate::{Budget, Exhausted};
 
 /// The number of malformed transactions reported individually.
 const MALFORMED_MAX: usize = 8;
-
-/// The limit on micro-operations and on keys, well within what ids can number.
-const IDS_MAX: usize = 1 << 31;
 
 /// Decoded transactions, of which it is not yet known which indeterminate ones committed.
 pub(crate) struct Decoder<'h, R> {
     /// The transactions. Until [`Self::finish`], only the acknowledged ones count as committed.
     pub(crate) txns: Txns<'h, R>,
-    names: Names,
-    key_ids: Interner<'h, KeyId>,
-    value_ids: ReservedIdVec<KeyId, Interner<'h, ValueId>>,
-    /// The size of the tables in `value_ids`.
-    value_bytes: usize,
+    /// The name of the micro-operation that writes.
+    write: &'static str,
     /// The latest write to each key.
-    last_writes: ReservedIdVec<KeyId, Option<(TxnId, ValueId)>>,
-    /// The reservation for `key_ids` and `value_ids`.
-    memory: Reservation,
+    last_writes: IndexVec<KeyId, Option<(TxnId, ValueId)>>,
 }
 
 impl<'h, R: Copy> Decoder<'h, R> {
@@ -39,59 +28,47 @@ impl<'h, R: Copy> Decoder<'h, R> {
     /// recorded result of each acknowledged read, and returns `None` if that has the wrong type.
     pub(crate) fn new(
         history: &'h History,
-        write: &str,
-        budget: &Budget,
-        decode_read: impl Fn(&mut Self, KeyId, Word) -> Result<Option<R>, Exhausted>,
-    ) -> Result<Self, Stop> {
+        write: &'static str,
+        decode_read: impl Fn(&mut Self, KeyId, ValueRef<'h>) -> Option<R>,
+    ) -> Self {
         let mut decoder = Self {
             txns: Txns {
                 history,
-                spans: ReservedIdVec::new(budget),
+                spans: IndexVec::new(),
                 problems: InputProblems::default(),
-                txns: ReservedIdVec::new(budget),
-                mops: ReservedIdVec::new(budget),
-                keys: ReservedIdVec::new(budget),
-                values: ReservedIdVec::new(budget),
+                txns: IndexVec::new(),
+                mops: IndexVec::new(),
+                keys: IndexSet::default(),
+                values: IndexMap::default(),
             },
-            names: Names::look_up(history, write),
-            key_ids: Interner::default(),
-            value_ids: ReservedIdVec::new(budget),
-            value_bytes: 0,
-            last_writes: ReservedIdVec::new(budget),
-            memory: Reservation::new(budget),
+            write,
+            last_writes: IndexVec::new(),
         };
-        for call in budget.pace(history.calls()) {
-            let call = *call?;
-            if !decoder.names.is_txn(history, call) {
-                continue;
-            }
-            let txn = decoder.add_txn(call)?;
-            if let Some(problem) = decoder.add_mops(call, txn, write, &decode_read)? {
+        for call in transactions(history, write) {
+            let txn = decoder.add_txn(call);
+            if let Some(problem) = decoder.add_mops(call, txn, &decode_read) {
                 let problems = &mut decoder.txns.problems;
                 problems.malformed_count += 1;
                 if problems.malformed.len() < MALFORMED_MAX {
                     problems.malformed.push((call.invocation(), problem));
                 }
             }
-            if decoder.txns.mops.len().max(decoder.txns.key_count()) > IDS_MAX {
-                return Err(Stop::TooLarge);
-            }
         }
-        Ok(decoder)
+        decoder
     }
 
     /// Adds a transaction without micro-operations, unless it failed.
-    fn add_txn(&mut self, call: Call) -> Result<Option<TxnId>, Exhausted> {
+    fn add_txn(&mut self, call: Call) -> Option<TxnId> {
         let Txns { history, spans, txns, mops, .. } = &mut self.txns;
         if call.outcome() == Outcome::Fail {
-            return Ok(None);
+            return None;
         }
         let is_committed = call.outcome() == Outcome::Ok;
         let invocation = call.invocation();
         let completion = call.completion().filter(|_| is_committed).unwrap_or(Position::NEVER);
         let client = history.op(invocation).process().client_id().expect("clients make all calls");
-        spans.push(Span { invocation, completion, client })?;
-        txns.push(TxnInfo { first_mop: mops.next_id(), is_committed }).map(Some)
+        spans.push(Span { invocation, completion, client });
+        Some(txns.push(TxnInfo { first_mop: mops.next_idx(), is_committed }))
     }
 
     /// Adds the micro-operations of `txn`, or only checks them if it failed. Stops at the first
@@ -100,63 +77,60 @@ impl<'h, R: Copy> Decoder<'h, R> {
         &mut self,
         call: Call,
         txn: Option<TxnId>,
-        write: &str,
-        decode_read: &impl Fn(&mut Self, KeyId, Word) -> Result<Option<R>, Exhausted>,
-    ) -> Result<Option<String>, Exhausted> {
-        let (history, names) = (self.txns.history, self.names);
+        decode_read: &impl Fn(&mut Self, KeyId, ValueRef<'h>) -> Option<R>,
+    ) -> Option<String> {
+        let (history, write) = (self.txns.history, self.write);
         let is_acknowledged = call.outcome() == Outcome::Ok;
-        let word = recorded_mops(history, call);
-        let Some(mops) = history.word_list(word) else {
-            return Ok(Some(format!("{} is not a list of micro-operations", history.view(word))));
+        let recorded = recorded_mops(history, call);
+        let Some(mops) = recorded.as_list() else {
+            return Some(format!("{recorded} is not a list of micro-operations"));
         };
-        let invoked = history.word_list(history.op(call.invocation()).word());
+        let invoked = history.op(call.invocation()).value().as_list();
         let (completed, invoked) = (mops.len(), invoked.map_or(0, |mops| mops.len()));
         if is_acknowledged && completed < invoked {
             let problem =
                 format!("it succeeded with {completed} of its {invoked} micro-operations");
-            return Ok(Some(problem));
+            return Some(problem);
         }
         for mop in mops.iter() {
-            let malformed = |problem: &str| Ok(Some(format!("{} {problem}", history.view(mop))));
-            let parts = history.word_list(mop).filter(|parts| (2..=3).contains(&parts.len()));
-            let Some((name, key)) = parts.and_then(|p| p.get(0)?.symbol().zip(p.get(1))) else {
+            let malformed = |problem: &str| Some(format!("{mop} {problem}"));
+            let Some((name, key, value)) = parse_mop(mop) else {
                 return malformed("is not a micro-operation");
             };
-            let value = parts.and_then(|parts| parts.get(2)).unwrap_or(Word::NIL);
-            if Some(name) == names.write {
+            if name == write {
                 if value.is_nil() {
                     return malformed("writes nil, which is reserved for the initial value");
                 }
-                let key = self.key_id(key)?;
+                let key = self.key_id(key);
                 if let Some(txn) = txn {
-                    self.add_write(txn, key, value)?;
+                    self.add_write(txn, key, value);
                 }
-            } else if Some(name) != names.read {
-                let hint = match history.text(name) {
+            } else if name != "r" {
+                let hint = match name {
                     "append" => "; try the list-append model",
                     "w" => "; try the rw-register model",
                     _ => "",
                 };
                 return malformed(&format!("is neither a read (r) nor a write ({write}){hint}"));
             } else if is_acknowledged {
-                let is_empty = |completion| history.op(completion).word().is_nil();
+                let is_empty = |completion| history.op(completion).value().is_nil();
                 if value.is_nil() && call.completion().is_some_and(is_empty) {
                     return malformed("succeeded, but the completion does not include its result");
                 }
-                let key = self.key_id(key)?;
-                let Some(result) = decode_read(self, key, value)? else {
+                let key = self.key_id(key);
+                let Some(result) = decode_read(self, key, value) else {
                     return malformed("read a value of the wrong type");
                 };
-                self.txns.mops.push(Mop::Read(Read { key, result }))?;
+                self.txns.mops.push(Mop::Read(Read { key, result }));
             }
         }
-        Ok(None)
+        None
     }
 
-    fn add_write(&mut self, txn: TxnId, key: KeyId, recorded: Word) -> Result<(), Exhausted> {
-        let value = self.value_id(key, recorded)?;
+    fn add_write(&mut self, txn: TxnId, key: KeyId, recorded: ValueRef<'h>) {
+        let value = self.value_id(key, recorded);
         let Txns { values, mops, problems, .. } = &mut self.txns;
-        let origin = &mut values[value].origin;
+        let origin = &mut values[value.index()].origin;
         if let Origin::Unique(first) = *origin {
             problems.repeated_write.get_or_insert((value, first, txn));
         }
@@ -165,48 +139,33 @@ impl<'h, R: Copy> Decoder<'h, R> {
         if let Some((writer, previous)) = self.last_writes[key].replace((txn, value))
             && writer == txn
         {
-            values[previous].overwritten_by = Some(value);
+            values[previous.index()].overwritten_by = Some(value);
         }
-        mops.push(Mop::Write(Write { key, value })).map(drop)
+        mops.push(Mop::Write(Write { key, value }));
     }
 
     /// The id of a recorded key, which is assigned on first use.
-    fn key_id(&mut self, recorded: Word) -> Result<KeyId, Exhausted> {
-        let Txns { history, keys, .. } = &mut self.txns;
-        if let Some(key) = self.key_ids.find(history, recorded) {
-            return Ok(key);
+    fn key_id(&mut self, recorded: ValueRef<'h>) -> KeyId {
+        let (index, is_new) = self.txns.keys.insert_full(recorded);
+        if is_new {
+            self.last_writes.push(None);
         }
-        let key = keys.push(recorded)?;
-        self.key_ids.insert(history, recorded, key);
-        self.value_ids.push(Interner::default())?;
-        self.last_writes.push(None)?;
-        self.charge_interners().map(|()| key)
+        KeyId::new(index)
     }
 
     /// The id of a recorded value of a key, which is assigned on first use.
-    pub(crate) fn value_id(&mut self, key: KeyId, recorded: Word) -> Result<ValueId, Exhausted> {
-        let ids = &mut self.value_ids[key];
-        if let Some(value) = ids.find(self.txns.history, recorded) {
-            return Ok(value);
-        }
-        let info = ValueInfo { key, recorded, origin: Origin::Nobody, overwritten_by: None };
-        let value = self.txns.values.push(info)?;
-        self.value_bytes -= ids.bytes();
-        ids.insert(self.txns.history, recorded, value);
-        self.value_bytes += ids.bytes();
-        self.charge_interners().map(|()| value)
-    }
-
-    fn charge_interners(&mut self) -> Result<(), Exhausted> {
-        // A growing table briefly exists beside its predecessor.
-        self.memory.hold((self.key_ids.bytes() + self.value_bytes) as u64 * 3 / 2)
+    pub(crate) fn value_id(&mut self, key: KeyId, recorded: ValueRef<'h>) -> ValueId {
+        let entry = self.txns.values.entry((key, recorded));
+        let value = ValueId::new(entry.index());
+        entry.or_insert(ValueInfo { origin: Origin::Nobody, overwritten_by: None });
+        value
     }
 
     /// The list that the read at `index` in a transaction returned, as recorded in the history.
     pub(crate) fn recorded_list(&self, txn: TxnId, index: usize) -> Option<ListRef<'h>> {
         let history = self.txns.history;
         let mops = recorded_mops(history, history.call_at(self.txns.invocation(txn))?);
-        history.view(mops).as_list()?.get(index)?.as_list()?.get(2)?.as_list()
+        mops.as_list()?.get(index)?.as_list()?.get(2)?.as_list()
     }
 
     /// Replaces the read at `index` in a transaction.
@@ -217,32 +176,26 @@ impl<'h, R: Copy> Decoder<'h, R> {
 
     /// Returns the transactions, with the writers of the `observed` values marked as committed
     /// (PROOFS.md, S5).
-    pub(crate) fn finish(
-        mut self,
-        observed: impl Iterator<Item = ValueId>,
-        budget: &Budget,
-    ) -> Result<Txns<'h, R>, Exhausted> {
-        for value in budget.pace(observed) {
-            if let Origin::Unique(writer) = self.txns.origin(value?) {
+    pub(crate) fn finish(mut self, observed: impl Iterator<Item = ValueId>) -> Txns<'h, R> {
+        for value in observed {
+            if let Origin::Unique(writer) = self.txns.origin(value) {
                 self.txns.txns[writer].is_committed = true;
             }
         }
         // Values that only failed transactions wrote have an id if they were read.
-        let history = self.txns.history;
-        for call in budget.pace(history.calls()) {
-            let call = *call?;
-            if call.outcome() != Outcome::Fail || !self.names.is_txn(history, call) {
-                continue;
-            }
-            for (key, value) in self.names.writes(history, call) {
-                let key = self.key_ids.find(history, key);
-                if let Some(value) = key.and_then(|key| self.value_ids[key].find(history, value))
-                    && matches!(self.txns.origin(value), Origin::Nobody | Origin::Failed(_))
+        let Txns { history, keys, values, .. } = &mut self.txns;
+        for call in transactions(history, self.write).filter(|call| call.outcome() == Outcome::Fail)
+        {
+            let mops = recorded_mops(history, call).as_list().into_iter().flat_map(ListRef::iter);
+            for (_, key, value) in mops.filter_map(parse_mop).filter(|mop| mop.0 == self.write) {
+                let key = keys.get_index_of(&key).map(KeyId::new);
+                if let Some(info) = key.and_then(|key| values.get_mut(&(key, value)))
+                    && matches!(info.origin, Origin::Nobody | Origin::Failed(_))
                 {
-                    self.txns.values[value].origin = Origin::Failed(call.invocation());
+                    info.origin = Origin::Failed(call.invocation());
                 }
             }
         }
-        Ok(self.txns)
+        self.txns
     }
 }

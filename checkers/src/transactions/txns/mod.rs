@@ -6,14 +6,15 @@
 
 mod decoder;
 mod format;
-mod key_map;
 
-use deposed_history::{ClientId, History, Position, ValueRef, Word};
+use deposed_history::{ClientId, History, Position, ValueRef};
+use index_vec::IndexVec;
+use indexmap::{IndexMap, IndexSet};
+use rustc_hash::FxBuildHasher;
 
 use crate::graph::Node;
-use crate::id::{Id, ReservedIdVec, id_type};
+use crate::id::id_type;
 pub(crate) use decoder::Decoder;
-pub(crate) use key_map::KeyMap;
 
 id_type! {
     /// A transaction that did not fail. Ids ascend in invocation order.
@@ -98,7 +99,7 @@ impl Span {
 }
 
 /// The spans of transactions, in invocation order.
-pub(crate) type Spans = ReservedIdVec<TxnId, Span>;
+pub(crate) type Spans = IndexVec<TxnId, Span>;
 
 /// The writer of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,8 +116,6 @@ pub(crate) enum Origin {
 
 #[derive(Debug, Clone, Copy)]
 struct ValueInfo {
-    key: KeyId,
-    recorded: Word,
     origin: Origin,
     /// The next value that the writer wrote to the same key.
     overwritten_by: Option<ValueId>,
@@ -145,10 +144,12 @@ pub(crate) struct Txns<'h, R> {
     pub(crate) history: &'h History,
     pub(crate) spans: Spans,
     pub(crate) problems: InputProblems,
-    txns: ReservedIdVec<TxnId, TxnInfo>,
-    mops: ReservedIdVec<MopId, Mop<R>>,
-    keys: ReservedIdVec<KeyId, Word>,
-    values: ReservedIdVec<ValueId, ValueInfo>,
+    txns: IndexVec<TxnId, TxnInfo>,
+    mops: IndexVec<MopId, Mop<R>>,
+    /// The keys as recorded. The index of each is its id.
+    keys: IndexSet<ValueRef<'h>, FxBuildHasher>,
+    /// The values as recorded. The index of each is its id.
+    values: IndexMap<(KeyId, ValueRef<'h>), ValueInfo, FxBuildHasher>,
 }
 
 impl<'h, R: Copy> Txns<'h, R> {
@@ -170,12 +171,12 @@ impl<'h, R: Copy> Txns<'h, R> {
 
     /// The transactions that were acknowledged or of which a write was observed.
     pub(crate) fn committed(&self) -> impl Iterator<Item = TxnId> + Clone {
-        self.txns.ids().filter(|&txn| self.txns[txn].is_committed)
+        self.txns.indices().filter(|&txn| self.txns[txn].is_committed)
     }
 
     /// The transactions that completed with `ok`.
     pub(crate) fn acknowledged(&self) -> impl Iterator<Item = TxnId> + Clone {
-        self.txns.ids().filter(|&txn| self.spans[txn].is_acknowledged())
+        self.txns.indices().filter(|&txn| self.spans[txn].is_acknowledged())
     }
 
     pub(crate) fn invocation(&self, txn: TxnId) -> Position {
@@ -218,7 +219,7 @@ impl<'h, R: Copy> Txns<'h, R> {
     }
 
     pub(crate) fn origin(&self, value: ValueId) -> Origin {
-        self.values[value].origin
+        self.values[value.index()].origin
     }
 
     /// A value's writer, if it is unique and committed.
@@ -231,7 +232,7 @@ impl<'h, R: Copy> Txns<'h, R> {
 
     /// The next value that the writer of `value` wrote to the same key.
     pub(crate) fn overwritten_by(&self, value: ValueId) -> Option<ValueId> {
-        self.values[value].overwritten_by
+        self.values[value.index()].overwritten_by
     }
 
     /// Whether a value has a [writer](Self::writer), which did not overwrite it.
@@ -241,16 +242,17 @@ impl<'h, R: Copy> Txns<'h, R> {
 
     /// A key as recorded in the history.
     pub(crate) fn recorded_key(&self, key: KeyId) -> ValueRef<'h> {
-        self.history.view(self.keys[key])
+        self.keys[key.index()]
     }
 
     /// A value as recorded in the history.
     pub(crate) fn recorded_value(&self, value: ValueId) -> ValueRef<'h> {
-        self.history.view(self.values[value].recorded)
+        self.recorded_pair(value).1
     }
 
     /// The key of a value and the value itself, as recorded in the history.
     pub(crate) fn recorded_pair(&self, value: ValueId) -> (ValueRef<'h>, ValueRef<'h>) {
-        (self.recorded_key(self.values[value].key), self.recorded_value(value))
+        let (key, value) = self.values.keys()[value.index()];
+        (self.recorded_key(key), value)
     }
 }

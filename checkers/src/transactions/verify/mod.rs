@@ -17,7 +17,7 @@ use self::replay::RawTxn;
 use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
 use super::witness::certificate::{Certificate, EdgeReason, Proof, Step};
-use crate::{Budget, Exhausted};
+use crate::Budget;
 use raw::{Pair, Raw, RawMop, ensure};
 
 pub(crate) use raw::{Rejection, Workload};
@@ -30,9 +30,9 @@ pub(crate) fn verify<'h>(
     dirty_reads: bool,
     certificates: &[Certificate<'h>],
     budget: &Budget,
-) -> Result<Vec<Result<(), Rejection>>, Exhausted> {
+) -> Vec<Result<(), Rejection>> {
     if certificates.is_empty() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
     let mut raw = Raw {
         history,
@@ -45,9 +45,9 @@ pub(crate) fn verify<'h>(
     let pairs: FxHashSet<Pair<'h>> =
         certificates.iter().flat_map(pairs).chain(versions_read).collect();
     let unseen: FxHashSet<Pair<'h>> = certificates.iter().flat_map(Raw::claimed_unseen).collect();
-    raw.collect(&pairs, &unseen, budget)?;
+    raw.collect(&pairs, &unseen);
     let verify = |certificate| raw.verify(certificate, budget).and(raw.has_no_retry(certificate));
-    Ok(certificates.iter().map(verify).collect())
+    certificates.iter().map(verify).collect()
 }
 
 /// The pairs whose writers matter to a certificate.

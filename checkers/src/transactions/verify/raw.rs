@@ -1,9 +1,7 @@
 //! The verifier's queries on the raw history.
 
-use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef, Word};
+use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
-
-use crate::{Budget, Exhausted};
 
 /// The data type that the transactions operate on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,18 +95,15 @@ impl<'h> Raw<'h> {
 
     /// A transaction's micro-operations, from its successful completion or else from its
     /// invocation.
-    fn recorded_mops(&self, call: &Call) -> Word {
-        let completed = call.acknowledgement();
-        let recorded_mops = self.history.op(completed.unwrap_or(call.invocation())).word();
-        if recorded_mops.is_nil() {
-            self.history.op(call.invocation()).word()
-        } else {
-            recorded_mops
-        }
+    fn recorded_mops(&self, call: &Call) -> ValueRef<'h> {
+        let completed = call.acknowledgement().map(|at| self.history.op(at).value());
+        completed
+            .filter(|mops| !mops.is_nil())
+            .unwrap_or(self.history.op(call.invocation()).value())
     }
 
     pub(super) fn each_mop(&self, call: &Call) -> impl Iterator<Item = RawMop<'h>> + use<'h> {
-        let value = self.history.view(self.recorded_mops(call));
+        let value = self.recorded_mops(call);
         let mop = |mop: ValueRef<'h>| {
             let parts = mop.as_list()?;
             Some((parts.get(0)?.as_str()?, parts.get(1)?, parts.get(2).unwrap_or(ValueRef::Nil)))
@@ -117,16 +112,10 @@ impl<'h> Raw<'h> {
     }
 
     /// Scans the history for the writers of `pairs` and for reads of `unseen`.
-    pub(super) fn collect(
-        &mut self,
-        pairs: &FxHashSet<Pair<'h>>,
-        unseen: &FxHashSet<Pair<'h>>,
-        budget: &Budget,
-    ) -> Result<(), Exhausted> {
+    pub(super) fn collect(&mut self, pairs: &FxHashSet<Pair<'h>>, unseen: &FxHashSet<Pair<'h>>) {
         let keys: FxHashSet<ValueRef<'h>> = pairs.iter().map(|&(key, _)| key).collect();
         let doubted: FxHashSet<ValueRef<'h>> = unseen.iter().map(|&(key, _)| key).collect();
-        for call in budget.pace(self.history.calls()) {
-            let call = call?;
+        for call in self.history.calls() {
             for (f, key, value) in self.each_mop(call).filter(|(_, key, _)| keys.contains(key)) {
                 if f == self.workload.write() && pairs.contains(&(key, value)) {
                     self.writers
@@ -139,7 +128,6 @@ impl<'h> Raw<'h> {
                 }
             }
         }
-        Ok(())
     }
 
     /// The invocation and outcome of each write of a value that a certificate mentions.

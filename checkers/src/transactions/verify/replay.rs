@@ -8,11 +8,12 @@
 //! Values written by transactions outside the set are ignored.
 
 use deposed_history::{Position, Process, ValueRef};
+use index_vec::{IndexVec, index_vec};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::raw::{RawMop, Workload};
 use crate::budget::Reservation;
-use crate::id::{Id, IdVec, id_type};
+use crate::id::id_type;
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::Isolation;
 use crate::{Budget, Exhausted};
@@ -47,7 +48,7 @@ id_type! {
 }
 
 /// Each key's values, oldest first. A register holds at most one.
-type State = IdVec<Key, Vec<Value>>;
+type State = IndexVec<Key, Vec<Value>>;
 
 /// A transaction with ids in place of its keys and values.
 struct ReplayTxn {
@@ -80,7 +81,7 @@ pub(crate) fn is_explained(
         }
     }
     let overlap = isolation == Isolation::Snapshot;
-    let start = (0u64, 0u64, State::filled(Vec::new(), keys));
+    let start = (0u64, 0u64, index_vec![Vec::new(); keys]);
     // A state is stored at most twice: in `seen` and in `next`.
     let bytes_of = |state: &State| {
         let values = state.iter().map(|held| size_of_val(held) + size_of_val(&held[..]));
