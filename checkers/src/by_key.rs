@@ -7,7 +7,6 @@ use deposed_history::{History, Outcome, Position};
 
 use crate::analysis::counted;
 use crate::linearizable::{CallId, Object, Objects, split, without_key};
-use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Figures, Undecided, Verdict};
 
 /// The number of keys whose findings are listed, worst first. All are counted.
@@ -29,18 +28,6 @@ impl<C: Checker> Checker for ByKey<C> {
         if !self.keyed && !history.header().keyed {
             return self.checker.check(history, budget);
         }
-        with_prefix(
-            history,
-            "are valid",
-            PrefixViolation::Provisional,
-            budget,
-            |history, budget| self.analyze_keys(history, budget),
-        )
-    }
-}
-
-impl<C: Checker> ByKey<C> {
-    fn analyze_keys(&self, history: &History, budget: &Budget) -> Analysis {
         let Objects { mut objects, keyless } = split(history, true);
         let has_succeeded = |id: &CallId| id.call(history).outcome() == Outcome::Ok;
         objects.retain(|object| object.calls.iter().any(has_succeeded));

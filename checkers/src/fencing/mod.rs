@@ -49,7 +49,6 @@ use crate::AnomalyKind::{
     UseAfterRelease,
 };
 use crate::analysis::{CHECKER_BUG, counted};
-use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{
     Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Figures, Guarantees,
     Occurrences, Undecided,
@@ -95,9 +94,7 @@ impl Checker for Fencing {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let analyze =
-            |history: &History, budget: &Budget| self.conclude(history, self.find(history), budget);
-        with_prefix(history, "break no guarantee", PrefixViolation::Provisional, budget, analyze)
+        self.conclude(history, self.find(history), budget)
     }
 }
 

@@ -49,8 +49,7 @@ impl Checker for CounterBounds {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let property = "are within the bounds";
-        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
+        with_prefix(history, PrefixViolation::Final, |history| {
             let result = self.analyze(history, budget);
             Checked::by_functions(self.name(), &["add", "read"], history, result)
         })

@@ -107,8 +107,7 @@ impl Checker for LeaseExpiry {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let property = "end their leases in time";
-        with_prefix(history, property, PrefixViolation::Provisional, budget, |history, budget| {
+        with_prefix(history, PrefixViolation::Provisional, |history| {
             let result = self.analyze(history, budget);
             Checked::by_functions(self.name(), &["put-leased", "read"], history, result)
         })

@@ -55,9 +55,8 @@ impl Checker for QueueOrder {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let property = "deliver elements in order";
         // A later enqueue of the same element would remove it from the check.
-        with_prefix(history, property, PrefixViolation::Provisional, budget, |history, budget| {
+        with_prefix(history, PrefixViolation::Provisional, |history| {
             let result = self.analyze(history, budget);
             Checked::by_functions(self.name(), &["enqueue", "dequeue"], history, result)
         })

@@ -102,8 +102,8 @@ impl Checker for SetFull {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let (property, whole) = ("show only what was added", history.len());
-        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
+        let whole = history.len();
+        with_prefix(history, PrefixViolation::Final, |history| {
             let result = self.analyze(history, history.len() == whole, budget);
             Checked::by_functions(self.name(), &["add", "read"], history, result)
         })

@@ -77,9 +77,8 @@ impl Checker for TotalQueue {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let property = "dequeue only enqueued elements";
         let whole = history.len();
-        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
+        with_prefix(history, PrefixViolation::Final, |history| {
             // An element missing from a prefix may be dequeued later.
             let result = self.analyze(history, history.len() == whole, budget);
             Checked::by_functions(self.name(), &["enqueue", "dequeue", "drain"], history, result)

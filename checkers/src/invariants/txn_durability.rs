@@ -33,36 +33,6 @@ impl Checker for TxnDurability {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        self.analyze(history, budget)
-    }
-}
-
-/// Returns the function, key and value of each step of a transaction, if it committed.
-fn committed_steps<'h>(
-    history: &'h History,
-    call: &Call,
-) -> Vec<(&'h str, ValueRef<'h>, ValueRef<'h>)> {
-    let completion = call.acknowledgement();
-    let steps = completion.and_then(|at| history.op(at).value().as_list());
-    let decode = |step: ValueRef<'h>| {
-        let mut parts = step.as_list()?.iter();
-        Some((parts.next()?.as_str()?, parts.next()?, parts.next()?))
-    };
-    steps.into_iter().flat_map(|steps| steps.iter()).filter_map(decode).collect()
-}
-
-/// Returns `(key, old, new)` for each register value that a transaction read or wrote before it wrote
-/// its last value of that key.
-fn overwrites<'h>(steps: &[(&str, ValueRef<'h>, ValueRef<'h>)]) -> Vec<[ValueRef<'h>; 3]> {
-    let overwrite = |(at, &(_, key, old)): (usize, &(&str, ValueRef<'h>, ValueRef<'h>))| {
-        let &(.., new) = steps[at + 1..].iter().rfind(|later| (later.0, later.1) == ("w", key))?;
-        (!old.is_nil() && old != new).then_some([key, old, new])
-    };
-    steps.iter().enumerate().filter_map(overwrite).collect()
-}
-
-impl TxnDurability {
-    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         let start = final_phase(history).unwrap_or(Position::NEVER);
         let (load, finals) = history
             .calls()
@@ -157,6 +127,30 @@ impl TxnDurability {
             .verified(history, budget, |anomaly| verify::lost_transaction(history, anomaly));
         classify_loss(analysis, lost, self.permits_loss)
     }
+}
+
+/// Returns the function, key and value of each step of a transaction, if it committed.
+fn committed_steps<'h>(
+    history: &'h History,
+    call: &Call,
+) -> Vec<(&'h str, ValueRef<'h>, ValueRef<'h>)> {
+    let completion = call.acknowledgement();
+    let steps = completion.and_then(|at| history.op(at).value().as_list());
+    let decode = |step: ValueRef<'h>| {
+        let mut parts = step.as_list()?.iter();
+        Some((parts.next()?.as_str()?, parts.next()?, parts.next()?))
+    };
+    steps.into_iter().flat_map(|steps| steps.iter()).filter_map(decode).collect()
+}
+
+/// Returns `(key, old, new)` for each register value that a transaction read or wrote before it wrote
+/// its last value of that key.
+fn overwrites<'h>(steps: &[(&str, ValueRef<'h>, ValueRef<'h>)]) -> Vec<[ValueRef<'h>; 3]> {
+    let overwrite = |(at, &(_, key, old)): (usize, &(&str, ValueRef<'h>, ValueRef<'h>))| {
+        let &(.., new) = steps[at + 1..].iter().rfind(|later| (later.0, later.1) == ("w", key))?;
+        (!old.is_nil() && old != new).then_some([key, old, new])
+    };
+    steps.iter().enumerate().filter_map(overwrite).collect()
 }
 
 fn explain(

@@ -5,7 +5,6 @@ use deposed_history::{History, Position, ValueRef};
 
 use super::{ByValue, LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
-use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided};
 
 /// Checks that no two `generate` operations return the same id.
@@ -18,15 +17,6 @@ impl Checker for UniqueIds {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let property = "return different ids";
-        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
-            self.analyze(history, budget)
-        })
-    }
-}
-
-impl UniqueIds {
-    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         let is_generate = is_f(history, "generate");
         let mut first: ByValue<'_, Option<Position>> = ByValue::default();
         let mut anomalies = Vec::new();

@@ -13,7 +13,6 @@ use super::search_checker::{LockChecker, SearchChecker};
 use super::time::Time;
 use super::unique_queue;
 use crate::analysis::counted;
-use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Undecided};
 
 /// The maximum number of violations listed; the rest are only counted.
@@ -138,12 +137,7 @@ impl Checker for Linearizable {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let keyed = self.keyed || history.header().keyed;
-        let analyze = |history: &History| {
-            let legal = "have a legal order";
-            with_prefix(history, legal, PrefixViolation::Final, budget, |history, budget| {
-                self.analyze(history, keyed, budget)
-            })
-        };
+        let analyze = |history: &History| self.analyze(history, keyed, budget);
         if !self.checker.has_versions() {
             return analyze(history);
         }

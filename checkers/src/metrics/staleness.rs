@@ -11,7 +11,6 @@ use crate::linearizable::{
     Effort, GaveUp, Lag, LagSearch, Object, Objects, Scope, easy_keys_first, split, vacuous,
     without_key, without_versions,
 };
-use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Budget, Checker, Distribution, Figures, Undecided};
 
 /// Measures how far reads lag. It reports no violations; the linearizability checker does that.
@@ -27,15 +26,7 @@ impl Checker for Staleness {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let analyze = |history: &History| {
-            with_prefix(
-                history,
-                "can be measured",
-                PrefixViolation::Provisional,
-                budget,
-                |history, budget| self.analyze(history, budget),
-            )
-        };
+        let analyze = |history: &History| self.analyze(history, budget);
         // Without times nothing can be measured, whatever the values are.
         if !history.is_timed() {
             return analyze(history);
@@ -320,8 +311,6 @@ mod tests {
         let undecided = &analysis.undecided[0];
         assert_eq!(undecided.key.as_deref(), Some("\"hard\""));
         assert_eq!(undecided.reason, "the memory budget of 8 MiB would be exceeded");
-        let known = "the 3 operations that succeeded before op 0, taken alone, can be measured";
-        assert_eq!(undecided.known.as_deref(), Some(known));
         assert_eq!(undecided.window, (Position::new(6), Position::new(87)));
     }
 

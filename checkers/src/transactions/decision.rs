@@ -8,11 +8,10 @@ use crate::graph::Relation;
 use crate::transactions::dependencies::facts::{Facts, KeyFacts};
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::{self, Isolation};
-use crate::transactions::report::{Decision, OpenQuestion};
 use crate::transactions::txns::{TxnId, Txns};
 use crate::transactions::witness::build::FindReason;
 use crate::transactions::witness::certificate::{EdgeReason, FoundAnomalies, Proof};
-use crate::{Consistency, Exhausted};
+use crate::{Consistency, Exhausted, Undecided};
 
 /// The order of transactions that a level requires.
 #[derive(Debug, Clone, Copy)]
@@ -56,30 +55,34 @@ pub(crate) struct Decider<'a, 'h, R> {
 }
 
 impl<'h, R: Copy> Decider<'_, 'h, R> {
-    /// Searches for the `required` order, and adds an anomaly if there is none.
+    /// Searches for the `required` order, and adds an anomaly if there is none. Returns the reason
+    /// if that was not decided.
     pub(crate) fn decide(
         &self,
         required: RequiredOrder,
         found: &mut FoundAnomalies<'h>,
-    ) -> Decision {
+    ) -> Option<Undecided> {
         let RequiredOrder { isolation, order, anomaly } = required;
         let proof = match order::exists(self.facts, isolation, order, self.budget) {
-            Ok(true) => return Decision::Decided,
+            Ok(true) => return None,
             Ok(false) => self.no_order_proof(isolation, order),
             Err(stop) => {
                 let reason =
                     format!("{stop} during the search for an order that explains all reads");
-                return Decision::Open(OpenQuestion::new(reason));
+                return Some(Undecided::whole(self.txns.history, reason));
             }
         };
         match proof {
             Ok(proof) => {
                 found.add(anomaly, || proof);
-                Decision::Decided
+                None
             }
-            Err(stop) => Decision::Open(OpenQuestion {
+            Err(stop) => Some(Undecided {
                 known: Some("the search found no order that explains all reads".into()),
-                ..OpenQuestion::new(format!("{stop} while minimizing a witness for verification"))
+                ..Undecided::whole(
+                    self.txns.history,
+                    format!("{stop} while minimizing a witness for verification"),
+                )
             }),
         }
     }

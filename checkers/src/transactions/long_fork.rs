@@ -46,13 +46,7 @@ impl Checker for LongFork {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_prefix(
-            history,
-            "contain no long fork",
-            PrefixViolation::Final,
-            budget,
-            |history, budget| self.analyze(history, budget),
-        )
+        with_prefix(history, PrefixViolation::Final, |history| self.analyze(history, budget))
     }
 }
 

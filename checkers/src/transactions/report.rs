@@ -15,76 +15,51 @@ use crate::consistency::{self, Consistency};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Exhausted, Figures, Occurrences, Undecided};
 
-/// The result of trying to decide a level.
-#[derive(Debug)]
-pub(crate) enum Decision {
-    /// The level holds, or the findings rule it out.
-    Decided,
-    Open(OpenQuestion),
-}
-
-/// A reason why the history is undecided.
-#[derive(Debug)]
-pub(crate) struct OpenQuestion {
-    pub(crate) reason: String,
-    /// The position at which the undecided part begins.
-    pub(crate) since: Position,
-    /// A partial result, if there is one.
-    pub(crate) known: Option<String>,
-}
-
-impl OpenQuestion {
-    /// Leaves the whole history undecided.
-    pub(crate) const fn new(reason: String) -> Self {
-        Self { reason, since: Position::FIRST, known: None }
-    }
-
-    fn into_undecided(self, history: &History) -> Undecided {
-        Undecided { known: self.known, ..Undecided::since(history, self.since, self.reason) }
-    }
-}
-
-/// Checks a history with `analyze`, and prefixes of it if the whole is undecided.
+/// Checks a history with `analyze`, and a prefix of it if the whole is undecided.
 pub(crate) fn check_with_prefixes(
     history: &History,
     consistency: Consistency,
-    budget: &Budget,
-    analyze: impl Fn(&History, &Budget) -> Checked,
+    analyze: impl Fn(&History) -> Checked,
 ) -> Analysis {
     // At levels that allow reading a later write, the rest of the history may explain a violation.
     let is_final = OrderKind::of(consistency) == OrderKind::RealTime;
     let in_prefix = if is_final { PrefixViolation::Final } else { PrefixViolation::Provisional };
-    with_prefix(history, format!("satisfy {consistency}"), in_prefix, budget, analyze)
+    with_prefix(history, in_prefix, analyze)
 }
 
 /// A builder for a transaction checker's analysis.
-pub(crate) struct Report {
+pub(crate) struct Report<'h> {
+    history: &'h History,
     checker: String,
     consistency: Consistency,
     workload: Workload,
-    undecided: Vec<OpenQuestion>,
+    undecided: Vec<Undecided>,
 }
 
-impl Report {
-    pub(crate) fn new(checker: &str, consistency: Consistency, workload: Workload) -> Self {
-        Self { checker: checker.into(), consistency, workload, undecided: Vec::new() }
+impl<'h> Report<'h> {
+    pub(crate) fn new(
+        history: &'h History,
+        checker: &str,
+        consistency: Consistency,
+        workload: Workload,
+    ) -> Self {
+        Self { history, checker: checker.into(), consistency, workload, undecided: Vec::new() }
     }
 
-    /// Records how the attempt to decide the level ended.
-    pub(crate) fn record(&mut self, decision: Result<Decision, Exhausted>) {
+    /// Records what the attempt to decide the level left undecided.
+    pub(crate) fn record(&mut self, decision: Result<Option<Undecided>, Exhausted>) {
         match decision {
-            Ok(Decision::Decided) => {}
-            Ok(Decision::Open(open)) => self.undecided.push(open),
+            Ok(open) => self.undecided.extend(open),
             Err(stop) => self.leave_open(format!("{stop} before {} was decided", self.consistency)),
         }
     }
 
     fn leave_open(&mut self, reason: String) {
-        self.undecided.push(OpenQuestion::new(reason));
+        self.undecided.push(Undecided::whole(self.history, reason));
     }
 
     fn leave_open_since(&mut self, since: Position, reason: String) {
-        self.undecided.push(OpenQuestion { reason, since, known: None });
+        self.undecided.push(Undecided::since(self.history, since, reason));
     }
 
     /// Verifies the certificates against the raw history, and reports only those that pass.
@@ -193,8 +168,7 @@ impl Report {
             }
         }
         let history = txns.history;
-        let mut undecided: Vec<Undecided> =
-            self.undecided.into_iter().map(|open| open.into_undecided(history)).collect();
+        let mut undecided = self.undecided;
         let succeeded = txns.acknowledged().count();
         if succeeded == 0 && anomalies.is_empty() && undecided.is_empty() {
             let succeeded = history.calls().iter().any(|call| call.outcome() == Outcome::Ok);

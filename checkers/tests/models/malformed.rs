@@ -82,14 +82,16 @@ fn transactions_are_checked_up_to_the_malformed_op() {
         assert_eq!(analysis.verdict, Verdict::Unknown, "{analysis:#?}");
         for open in &analysis.undecided {
             assert_eq!(open.window, (Position::new(4), Position::new(7)), "{open:?}");
-            let known = "the 2 operations that succeeded before op 4, taken alone, satisfy \
-                         strict-serializable";
-            assert_eq!(open.known.as_deref(), Some(known));
         }
         // The history is undecided from the second write of a value.
         let twice = [mop(word, Value::Int(1)), mop("r", seen(&[1])), mop(word, Value::Int(1))];
         let analysis = checker.check(&history(&twice.concat()), &Budget::unlimited());
         assert!(analysis.summary.ends_with("strict-serializable not decided"), "{analysis:#?}");
         assert_eq!(undecided(&analysis).window.0.index(), 4, "{analysis:#?}");
+        // A stale read before the second write stands, although that makes the value ambiguous.
+        let nothing = if append { list(&[]) } else { Value::Nil };
+        let stale = [mop(word, Value::Int(1)), mop("r", nothing), mop(word, Value::Int(1))];
+        let analysis = checker.check(&history(&stale.concat()), &Budget::unlimited());
+        assert_eq!(analysis.verdict, Verdict::Invalid, "{analysis:#?}");
     }
 }

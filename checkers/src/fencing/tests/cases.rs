@@ -467,8 +467,6 @@ fn a_malformed_event_is_undecided() {
     assert_eq!(analysis.verdict, Verdict::Unknown);
     assert!(analysis.undecided[0].reason.contains("unexpected shape"));
     assert_eq!(analysis.undecided[0].window.0.index(), 2);
-    let known = "the 1 operations that succeeded before op 2, taken alone, break no guarantee";
-    assert_eq!(analysis.undecided[0].known.as_deref(), Some(known));
 }
 
 #[test]

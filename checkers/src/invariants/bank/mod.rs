@@ -54,8 +54,7 @@ impl Checker for Bank {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let property = "preserve the total";
-        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
+        with_prefix(history, PrefixViolation::Final, |history| {
             let result = self.analyze(history, budget);
             Checked::by_functions(self.name(), &["read", "transfer"], history, result)
         })

@@ -350,23 +350,17 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     assert_eq!(analyze(bounds, &[frobnicated]), open("no read succeeded"));
     let unreported = open("the read of op 4 did not return a list");
     assert_eq!(analyze(set, &[one.clone(), read(ints(&[])), malformed_read.clone()]), unreported);
-    // The prefix before the malformed operation is still checked.
+    // The undecided window begins with the malformed operation.
     let known = |checker: &dyn Checker, calls: &[[Event; 2]]| {
         let undecided = check(checker, &calls.concat()).undecided.remove(0);
         ((undecided.window.0.index(), undecided.window.1.index()), undecided.known)
     };
-    let property =
-        |what| Some(format!("the 2 operations that succeeded before op 4, taken alone, {what}"));
     let (sum, seen) = (read(1.into()), read(ints(&[1])));
-    let (within, kept) = (property("are within the bounds"), property("show only what was added"));
-    assert_eq!(
-        known(bounds, &[one.clone(), sum.clone(), malformed.clone(), sum]),
-        ((4, 7), within)
-    );
-    assert_eq!(known(set, &[one.clone(), seen, malformed_read.clone()]), ((4, 5), kept.clone()));
+    assert_eq!(known(bounds, &[one.clone(), sum.clone(), malformed.clone(), sum]), ((4, 7), None));
+    assert_eq!(known(set, &[one.clone(), seen, malformed_read.clone()]), ((4, 5), None));
     // An element missing from a prefix may be seen later.
     let missed = [one.clone(), read(ints(&[])), malformed_read.clone()];
-    assert_eq!(known(set, &missed), ((4, 5), kept));
+    assert_eq!(known(set, &missed), ((4, 5), None));
     assert_eq!(analyze(set, &[one, malformed_read, read(ints(&[]))]).0, Verdict::Invalid);
     let put = |n: i64| call("enqueue", n.into(), n.into());
     let (take, drain) =

@@ -17,12 +17,12 @@ use super::dependencies::cycles::find_cycles;
 use super::dependencies::events::Events;
 use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
-use super::report::{Decision, OpenQuestion, Report, check_with_prefixes};
+use super::report::{Report, check_with_prefixes};
 use super::verify::Workload;
 use super::witness::certificate::FoundAnomalies;
 use crate::Consistency;
 use crate::graph::{Graph, Relations};
-use crate::{Analysis, Budget, Checker, Exhausted};
+use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 
 /// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations.
 /// Each element must be appended to a key at most once.
@@ -39,8 +39,8 @@ impl Checker for ListAppend {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let level = self.consistency;
-        check_with_prefixes(history, level, budget, |history, budget| {
-            let mut report = Report::new(self.name(), level, Workload::Append);
+        check_with_prefixes(history, level, |history| {
+            let mut report = Report::new(history, self.name(), level, Workload::Append);
             let lists = Lists::decode(history, level.allows_dirty_reads());
             let mut found = FoundAnomalies::default();
             report.record(lists.decide(level, &mut found, budget));
@@ -51,13 +51,13 @@ impl Checker for ListAppend {
 }
 
 impl<'h> Lists<'h> {
-    /// Adds the history's anomalies to `found`, and says whether that decides `level`.
+    /// Adds the history's anomalies to `found`, and returns the reason if `level` stays undecided.
     fn decide(
         &self,
         level: Consistency,
         found: &mut FoundAnomalies<'h>,
         budget: &Budget,
-    ) -> Result<Decision, Exhausted> {
+    ) -> Result<Option<Undecided>, Exhausted> {
         let txns = &self.txns;
         self.scan(found);
         let order = OrderKind::of(level);
@@ -65,13 +65,16 @@ impl<'h> Lists<'h> {
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(find_cycles(&graph, order, &txns.spans, budget)?, txns, &find_reason);
         if found.rules_out(level) {
-            return Ok(Decision::Decided);
+            return Ok(None);
         }
         if level.allows_dirty_reads() && !self.divergent_reads.is_empty() {
-            return Ok(Decision::Open(OpenQuestion::new(format!(
-                "reads disagree about the order of appends: {level} allows that, because reads may \
+            return Ok(Some(Undecided::whole(
+                txns.history,
+                format!(
+                    "reads disagree about the order of appends: {level} allows that, because reads may \
                  see uncommitted data, but the committed order is then unknown"
-            ))));
+                ),
+            )));
         }
         match RequiredOrder::of(level) {
             Some(required) if !self.graph_proves(&graph, required.isolation) => {
@@ -79,7 +82,7 @@ impl<'h> Lists<'h> {
                     Decider { txns, facts: &self.facts(), find_reason: &find_reason, budget };
                 Ok(decider.decide(required, found))
             }
-            _ => Ok(Decision::Decided),
+            _ => Ok(None),
         }
     }
 

@@ -14,13 +14,13 @@ use super::decision::{Decider, RequiredOrder};
 use super::dependencies::cycles::find_cycles;
 use super::dependencies::facts::{ExternalRead, Facts};
 use super::dependencies::timing::OrderKind;
-use super::report::{Decision, Report, check_with_prefixes};
+use super::report::{Report, check_with_prefixes};
 use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
 use super::witness::certificate::{EdgeReason, FoundAnomalies};
 use crate::Consistency;
 use crate::graph::Relation;
-use crate::{Analysis, Budget, Checker, Exhausted};
+use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 
 /// Checks transactions of `["w", key, value]` and `["r", key, value]` micro-operations. Keys start
 /// as nil, and each value must be written to a key at most once.
@@ -37,8 +37,8 @@ impl Checker for RwRegister {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let level = self.consistency;
-        check_with_prefixes(history, level, budget, |history, budget| {
-            let mut report = Report::new(self.name(), level, Workload::Register);
+        check_with_prefixes(history, level, |history| {
+            let mut report = Report::new(history, self.name(), level, Workload::Register);
             let registers = Registers::decode(history, level.allows_dirty_reads());
             let mut found = FoundAnomalies::default();
             report.record(registers.decide(level, &mut found, budget));
@@ -78,13 +78,13 @@ impl<'h> Registers<'h> {
         Self { txns, last_readers }
     }
 
-    /// Adds the history's anomalies to `found`, and says whether that decides `level`.
+    /// Adds the history's anomalies to `found`, and returns the reason if `level` stays undecided.
     fn decide(
         &self,
         level: Consistency,
         found: &mut FoundAnomalies<'h>,
         budget: &Budget,
-    ) -> Result<Decision, Exhausted> {
+    ) -> Result<Option<Undecided>, Exhausted> {
         let txns = &self.txns;
         self.scan(found);
         let (order, facts) = (OrderKind::of(level), self.facts());
@@ -94,7 +94,7 @@ impl<'h> Registers<'h> {
         let decider = Decider { txns, facts: &facts, find_reason: &find_reason, budget };
         Ok(match RequiredOrder::of(level) {
             Some(required) if !found.rules_out(level) => decider.decide(required, found),
-            _ => Decision::Decided,
+            _ => None,
         })
     }
 

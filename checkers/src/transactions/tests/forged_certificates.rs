@@ -6,7 +6,6 @@ use super::every_level::{self, OracleVerdicts};
 use super::oracle::SmallHistory;
 use super::{fuzz, level};
 use crate::analysis::CHECKER_BUG;
-use crate::prefix::{PrefixViolation, with_prefix};
 use crate::random::Random;
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::Isolation;
@@ -25,26 +24,16 @@ fn analyze(
     name: &str,
     forgeries: &[Certificate<'_>],
 ) -> Analysis {
-    // Only the full history yields the certificates, not its prefixes.
-    let analyze = |shown: &History, budget: &Budget| {
-        let txns = Decoder::new(shown, workload(small).write(), |_, _, _| Some(())).txns;
-        let mut found = FoundAnomalies::default();
-        let whole = shown.len() == history.len();
-        for Certificate { name, proof, commit_evidence } in forgeries.iter().filter(|_| whole) {
-            found.add(name, || proof.clone());
-            for shown in found.shown.get_mut(name).into_iter().flat_map(|all| all.last_mut()) {
-                shown.commit_evidence.clone_from(commit_evidence);
-            }
+    let txns = Decoder::new(history, workload(small).write(), |_, _, _| Some(())).txns;
+    let mut found = FoundAnomalies::default();
+    for Certificate { name, proof, commit_evidence } in forgeries {
+        found.add(name, || proof.clone());
+        for shown in found.shown.get_mut(name).into_iter().flat_map(|all| all.last_mut()) {
+            shown.commit_evidence.clone_from(commit_evidence);
         }
-        Report::new("liar", level(name), workload(small)).conclude(&txns, found, budget).analysis
-    };
-    with_prefix(
-        history,
-        format!("satisfy {}", level(name)),
-        PrefixViolation::Provisional,
-        &Budget::unlimited(),
-        analyze,
-    )
+    }
+    let report = Report::new(history, "liar", level(name), workload(small));
+    report.conclude(&txns, found, &Budget::unlimited()).analysis
 }
 
 const fn workload(small: &SmallHistory) -> Workload {
@@ -231,7 +220,7 @@ fn no_forgery_rules_out_a_level_that_holds() {
     }
 }
 
-/// The report gives the reason and the valid prefix, and still includes any genuine witness.
+/// The report gives the reason, and still includes any genuine witness.
 #[test]
 fn a_rejected_witness_is_reported_as_a_checker_bug() {
     use super::register_examples::{r, w};
@@ -253,9 +242,6 @@ fn a_rejected_witness_is_reported_as_a_checker_bug() {
             )
         );
         assert_eq!(open.window, (Position::new(2), Position::new(3)));
-        let known = open.known.as_deref().unwrap_or_default();
-        assert!(known.starts_with("the 1 ") && known.contains("before op"), "{open:?}");
-        assert!(known.ends_with("taken alone, satisfy serializable"), "{open:?}");
         // This certificate is genuine only if 7 was read.
         let proof = Proof::Garbage { reader: Position::new(2), key, value: ValueRef::Int(7) };
         let other = Certificate { name: "garbage-read", proof, commit_evidence: Vec::new() };
