@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::diagnostic::Location;
 use crate::storage::arena::Arena;
-use crate::storage::columns::{Columns, Event};
-use crate::storage::word::Word;
+use crate::storage::event::{EVENTS_MAX, Event};
+use crate::storage::strings::Symbol;
 use crate::{Call, ClientId, Header, Op, OpType, Outcome, Position, Process, Value, ValueRef};
 
 /// All events of a run, in order.
@@ -16,8 +17,9 @@ use crate::{Call, ClientId, Header, Op, OpType, Outcome, Position, Process, Valu
 pub struct History {
     header: Header,
     arena: Arc<Arena>,
-    columns: Arc<Columns>,
-    /// The number of visible events, which for a prefix is less than the columns hold.
+    events: Arc<Vec<Event>>,
+    is_timed: bool,
+    /// The number of visible events, which for a prefix is less than `events` holds.
     len: usize,
     calls: Vec<Call>,
 }
@@ -27,7 +29,9 @@ pub struct History {
 pub struct HistoryBuilder {
     pub(crate) header: Header,
     pub(crate) arena: Arena,
-    pub(crate) columns: Columns,
+    pub(crate) events: Vec<Event>,
+    /// Whether any event had a time.
+    pub(crate) is_timed: bool,
     calls: Vec<Call>,
     /// The outstanding operation of each client, as an index into `calls`.
     outstanding: FxHashMap<ClientId, usize>,
@@ -59,23 +63,30 @@ impl HistoryBuilder {
         let event = Event {
             kind: op.kind,
             process: op.process,
-            f: Some(arena.strings.intern(&op.f)),
+            f: arena.strings.intern(&op.f),
             value: arena.pack(&op.value),
             error: arena.pack(&op.error),
-            time: timed.then_some(op.time),
+            time: if timed { op.time } else { 0 },
             wall: op.wall,
-            index: Some(op.index),
+            index: op.index,
             node: op.node.as_ref().map(|node| arena.strings.intern(node)),
             server: arena.pack(&op.server),
-            location: None,
+            location: (0, 0),
         };
-        self.push_event(&event);
+        self.is_timed |= timed;
+        self.push_event(event);
+    }
+
+    /// The function of the operation that a process has invoked and not completed.
+    pub(crate) fn outstanding_function(&self, process: Process) -> Option<Symbol> {
+        let &call = self.outstanding.get(&process.client_id()?)?;
+        Some(self.events[self.calls[call].invocation().index()].f)
     }
 
     /// Appends an event. A completion is paired with the latest invocation of its process.
-    pub(crate) fn push_event(&mut self, event: &Event) {
-        let position = Position::new(self.columns.len());
-        let mut f = event.f;
+    pub(crate) fn push_event(&mut self, event: Event) {
+        assert!(self.events.len() < EVENTS_MAX, "fewer than 2^30 events");
+        let position = Position::new(self.events.len());
         if let Some(client) = event.process.client_id() {
             if event.kind == OpType::Invoke {
                 self.outstanding.insert(client, self.calls.len());
@@ -88,22 +99,21 @@ impl HistoryBuilder {
                 };
                 let invocation = self.calls[call].invocation();
                 self.calls[call] = Call::completed(invocation, position, outcome);
-                f = f.or(Some(self.columns.f[invocation.index()]));
             }
         }
-        // Elle's examples omit the function of transactions.
-        self.columns.push(event, f.unwrap_or_else(|| self.arena.strings.intern("txn")));
+        self.events.push(event);
     }
 
     /// Returns the finished history.
     pub fn finish(self) -> History {
-        let Self { header, mut arena, columns, calls, .. } = self;
+        let Self { header, mut arena, events, is_timed, calls, .. } = self;
         arena.shrink();
         History {
             header,
             arena: Arc::new(arena),
-            len: columns.len(),
-            columns: Arc::new(columns),
+            len: events.len(),
+            events: Arc::new(events),
+            is_timed,
             calls,
         }
     }
@@ -131,7 +141,8 @@ impl History {
         Self {
             header: self.header.clone(),
             arena: self.arena.clone(),
-            columns: self.columns.clone(),
+            events: self.events.clone(),
+            is_timed: self.is_timed,
             len: self.len.min(end.index()),
             calls: self.calls[..begun].iter().map(cut).collect(),
         }
@@ -187,7 +198,7 @@ impl History {
             for op in self.ops() {
                 let (kind, time) =
                     if begins { (OpType::Invoke, start) } else { (op.kind(), op.time()) };
-                let index = builder.columns.len() as u64;
+                let index = builder.events.len() as u64;
                 let process = Process::Client(op.position().index() as u32);
                 let op = Op { kind, process, index, time, ..op.to_op() };
                 builder.push_op(&op, self.is_timed());
@@ -249,17 +260,17 @@ impl History {
 
     /// Whether any event came with a time. If none did, all times are 0.
     pub fn is_timed(&self) -> bool {
-        self.columns.timed
+        self.is_timed
     }
 
-    pub(crate) fn columns(&self) -> &Columns {
-        &self.columns
+    pub(crate) fn events(&self) -> &[Event] {
+        &self.events[..self.len]
     }
 }
 
 impl<'h> OpRef<'h> {
-    const fn at(self) -> usize {
-        self.position.index()
+    fn event(self) -> &'h Event {
+        &self.history.events[self.position.index()]
     }
 
     /// The event's position in this history, from 0.
@@ -269,35 +280,35 @@ impl<'h> OpRef<'h> {
 
     /// The recorded index, or an unused number if the file gave none.
     pub fn index(self) -> u64 {
-        self.history.columns.index(self.at())
+        self.event().index
     }
 
-    /// The event's line and column, both from 1; `None` if it was not read from a file.
-    pub fn location(self) -> Option<(u64, u64)> {
-        self.history.columns.location(self.at())
+    /// The event's line and column, both from 1. The line is 0 if it was not read from a file.
+    pub(crate) fn location(self) -> Location {
+        self.event().location
     }
 
     /// Nanoseconds since the start of the run. An event without a time inherits the previous one's.
     #[inline]
     pub fn time(self) -> u64 {
-        self.history.columns.time[self.at()]
+        self.event().time
     }
 
     /// Wall clock, nanoseconds since the Unix epoch.
     pub fn wall(self) -> Option<i64> {
-        self.history.columns.wall.get(self.at())
+        self.event().wall
     }
 
     /// Invocation or completion.
     #[inline]
     pub fn kind(self) -> OpType {
-        self.history.columns.kind[self.at()]
+        self.event().kind
     }
 
     /// The process that performed the operation.
     #[inline]
     pub fn process(self) -> Process {
-        self.history.columns.process[self.at()]
+        self.event().process
     }
 
     /// The workload of a client's event, if the history has several.
@@ -313,13 +324,13 @@ impl<'h> OpRef<'h> {
 
     /// The function name.
     pub fn f(self) -> &'h str {
-        self.history.arena.strings.get(self.history.columns.f[self.at()])
+        self.history.arena.strings.get(self.event().f)
     }
 
     /// The argument or result.
     #[inline]
     pub fn value(self) -> ValueRef<'h> {
-        self.history.arena.view(self.history.columns.value[self.at()])
+        self.history.arena.view(self.event().value)
     }
 
     /// The two elements of its value, if that is a list of two: `[key, value]` in a keyed history,
@@ -331,17 +342,17 @@ impl<'h> OpRef<'h> {
 
     /// The reason for a `fail` or `info`, or nil.
     pub fn error(self) -> ValueRef<'h> {
-        self.history.arena.view(self.history.columns.error.get(self.at()).unwrap_or(Word::NIL))
+        self.history.arena.view(self.event().error)
     }
 
     /// The node the client was talking to.
     pub fn node(self) -> Option<&'h str> {
-        self.history.columns.node.get(self.at()).map(|node| self.history.arena.strings.get(node))
+        self.event().node.map(|node| self.history.arena.strings.get(node))
     }
 
     /// The undecoded [`Server`](crate::Server) that the reply names, or nil.
     pub(crate) fn server(self) -> ValueRef<'h> {
-        self.history.arena.view(self.history.columns.server.get(self.at()).unwrap_or(Word::NIL))
+        self.history.arena.view(self.event().server)
     }
 
     /// An owned copy.

@@ -53,5 +53,4 @@ pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples}
 pub use payload::stall::{Stall, StallCause, stalls};
 pub use payload::upgrade::{Build, StopFigures, UPGRADE_FAULT, UpgradeStep};
 pub use storage::view::{ListRef, MapRef, ValueRef};
-pub use validate::{Rules, validate};
 pub use value::Value;

@@ -36,7 +36,7 @@ pub(crate) fn sort_by_time(history: &History) -> Result<Option<History>, Diagnos
             op.process()
         );
         let hint = "correct the times, or remove them if the lines are in the order of events";
-        return Err(Diagnostic::at(op.location().unwrap_or_default(), message, hint));
+        return Err(Diagnostic::at(op.location(), message, hint));
     }
     keys.sort_unstable();
     let mut builder = HistoryBuilder::new(history.header().clone());

@@ -2,13 +2,14 @@
 
 use rustc_hash::FxHashMap;
 
+use crate::storage::event::{Event, repeated_indices};
 use crate::{
     ClientId, Diagnostic, Diagnostics, History, OpRef, OpType, Position, Process, ValueRef,
 };
 
 /// The strictness of validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rules {
+pub(crate) enum Rules {
     /// For histories that deposed recorded, where any irregularity means a bug or a corrupt file.
     Own,
     /// For histories from other tools. Irregular times and indices, and a process reused after
@@ -24,13 +25,10 @@ pub enum Rules {
 /// - No index is repeated or missing.
 /// - In a keyed history, values are `[key, value]` and a completion keeps the key of its
 ///   invocation.
-pub fn validate(history: &History, rules: Rules) -> (Diagnostics, Diagnostics) {
-    validate_with_gaps(history, rules, &[])
-}
-
-/// Like [`validate()`], but omits errors that an unreadable event could explain. `gaps` lists, in
-/// ascending order, the positions before which such events were skipped.
-pub(crate) fn validate_with_gaps(
+///
+/// Errors that an unreadable event could explain are omitted. `gaps` lists, in ascending order, the
+/// positions before which such events were skipped.
+pub(crate) fn validate(
     history: &History,
     rules: Rules,
     gaps: &[Position],
@@ -56,18 +54,15 @@ struct Validator<'g> {
 }
 
 fn diagnostic(op: OpRef<'_>, message: String, hint: &str) -> Diagnostic {
-    match op.location() {
-        Some(location) => Diagnostic::at(location, message, hint),
-        None => Diagnostic::at_line(0, message, hint),
-    }
+    Diagnostic::at(op.location(), message, hint)
 }
 
 /// "line 7", and the column unless it is the first; or "event 6" if there are no lines.
 fn location(op: OpRef<'_>) -> String {
     match op.location() {
-        Some((line, 1)) => format!("line {line}"),
-        Some((line, column)) => format!("line {line}, column {column}"),
-        None => format!("event {}", op.position()),
+        (0, _) => format!("event {}", op.position()),
+        (line, 1) => format!("line {line}"),
+        (line, column) => format!("line {line}, column {column}"),
     }
 }
 
@@ -122,14 +117,10 @@ impl Validator<'_> {
     }
 
     fn times(&mut self, history: &History) {
-        if !history.is_timed() {
-            return;
-        }
-        let columns = history.columns();
-        let mut positions =
-            (1..history.len()).filter(|&at| columns.time[at] < columns.time[at - 1]);
+        let events = history.events();
+        let mut positions = (1..history.len()).filter(|&at| events[at].time < events[at - 1].time);
         let Some(first) = positions.next() else { return };
-        let (before, time) = (columns.time[first - 1], columns.time[first]);
+        let (before, time) = (events[first - 1].time, events[first].time);
         let again = again(positions.count());
         let message = format!("the time goes backwards from {before} to {time} here{again}");
         let hint = "list events in the order in which they happened";
@@ -138,17 +129,13 @@ impl Validator<'_> {
 
     /// Reports holes in ascending indices, which are the only sign that whole lines were lost.
     fn missing_indices(&mut self, history: &History) {
-        let columns = history.columns();
-        // Consecutive indices can only be missing at the start.
-        let len =
-            if columns.has_consecutive_indices() { history.len().min(1) } else { history.len() };
+        let events = history.events();
         let mut next = match self.rules {
             Rules::Own => 0,
             Rules::Foreign => history.ops().next().map_or(0, OpRef::index),
         };
         let (mut first, mut missing) = (None, 0_u64);
-        for at in 0..len {
-            let index = columns.index(at);
+        for (at, &Event { index, .. }) in events.iter().enumerate() {
             if index < next {
                 return;
             }
@@ -180,16 +167,13 @@ impl Validator<'_> {
     }
 
     fn indices(&mut self, history: &History) {
-        let columns = history.columns();
-        if columns.has_consecutive_indices() {
-            return;
-        }
+        let events = history.events();
         self.order_of_indices(history);
         if self.rules == Rules::Foreign {
             return;
         }
-        for (at, before) in columns.repeated_indices() {
-            let (index, before) = (columns.index(at), location(history.op(Position::new(before))));
+        for (at, before) in repeated_indices(events) {
+            let (index, before) = (events[at].index, location(history.op(Position::new(before))));
             let message = format!("index {index} was used before, on {before}");
             let hint = "number the events, or leave indices out";
             self.errors.push(diagnostic(history.op(Position::new(at)), message, hint));
@@ -198,15 +182,15 @@ impl Validator<'_> {
 
     /// Warns if the indices of client events contradict file order.
     fn order_of_indices(&mut self, history: &History) {
-        let columns = history.columns();
-        let of_client = |at: &usize| matches!(columns.process[*at], Process::Client(_));
+        let events = history.events();
+        let of_client = |at: &usize| matches!(events[*at].process, Process::Client(_));
         let mut last = 0;
         let mut positions = (0..history.len()).filter(of_client).filter_map(|at| {
-            let before = std::mem::replace(&mut last, columns.index(at));
-            (columns.index(at) < before).then_some((at, before))
+            let before = std::mem::replace(&mut last, events[at].index);
+            (events[at].index < before).then_some((at, before))
         });
         let Some((first, before)) = positions.next() else { return };
-        let (index, again) = (columns.index(first), again(positions.count()));
+        let (index, again) = (events[first].index, again(positions.count()));
         let message = format!(
             "the index goes backwards from {before} to {index} here{again}: file order is used"
         );

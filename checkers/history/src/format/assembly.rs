@@ -1,14 +1,16 @@
 //! Assembles parsed events into one validated history.
 
+use rustc_hash::FxHashSet;
+
 use super::block::Block;
 use super::event::Fields;
 use super::layout::{Format, Layout};
 use crate::diagnostic::Location;
 use crate::storage::arena::Arena;
-use crate::storage::columns::{EVENTS_MAX, Event};
+use crate::storage::event::{EVENTS_MAX, Event, repeated_indices};
 use crate::storage::word::{Word, tag};
 use crate::time_order::sort_by_time;
-use crate::validate::{Rules, validate_with_gaps};
+use crate::validate::{Rules, validate};
 use crate::{
     Diagnostic, Diagnostics, Header, History, HistoryBuilder, OpType, Position, Process, ReadError,
 };
@@ -52,6 +54,8 @@ pub(super) struct Assembly {
     pub(super) aborted: bool,
     process: Presence,
     key: Presence,
+    /// Whether each event came with an index.
+    has_index: Vec<bool>,
     /// The number of log messages that are not operations.
     pub(super) messages: u64,
     /// Unrecognized log lines: continuations of a message, or corruption.
@@ -72,6 +76,7 @@ impl Assembly {
             aborted: false,
             process: Presence::default(),
             key: Presence::default(),
+            has_index: Vec::new(),
             messages: 0,
             unrecognized: Diagnostics::default(),
             errors: Diagnostics::default(),
@@ -87,7 +92,7 @@ impl Assembly {
 
     /// Whether the history has room for whatever `bytes` of text may hold.
     pub(super) fn has_room_for(&self, bytes: usize) -> bool {
-        self.builder.columns.len() + bytes <= EVENTS_MAX && self.builder.arena.has_room_for(bytes)
+        self.builder.events.len() + bytes <= EVENTS_MAX && self.builder.arena.has_room_for(bytes)
     }
 
     /// Appends an event. A `key` field turns its value into a `[key, value]` pair.
@@ -107,16 +112,23 @@ impl Assembly {
                 value = self.arena().collection(tag::LIST, &[key, value]);
             }
         }
-        let location = Some(location);
+        // A completion may omit its function, and Elle's examples omit that of transactions.
+        let invoked =
+            || self.builder.outstanding_function(process).filter(|_| kind != OpType::Invoke);
+        let f = f.or_else(invoked).unwrap_or_else(|| self.arena().strings.intern("txn"));
+        self.builder.is_timed |= time.is_some();
+        let time = time.or(self.builder.events.last().map(|last| last.time)).unwrap_or(0);
+        self.has_index.push(index.is_some());
+        let index = index.unwrap_or(0);
         let event =
             Event { kind, process, f, value, error, time, wall, index, node, server, location };
-        self.builder.push_event(&event);
+        self.builder.push_event(event);
     }
 
     /// Records an unreadable event.
     pub(super) fn skip(&mut self, error: Diagnostic) {
         self.errors.push(error);
-        self.gaps.push(Position::new(self.builder.columns.len()));
+        self.gaps.push(Position::new(self.builder.events.len()));
     }
 
     /// Records an error after which parsing cannot resume.
@@ -147,25 +159,33 @@ impl Assembly {
         self.closed |= last_line;
     }
 
-    /// Renumbers events if indices repeat, as in tools that number operations instead of events.
-    fn renumber(&mut self) {
-        let columns = &mut self.builder.columns;
-        let Some((at, before)) = columns.repeated_indices().next() else { return };
-        let (index, line) = (columns.index(at), columns.location(before).unwrap_or_default().0);
-        let message = format!("index {index} was used before, on line {line}");
-        let continues = || at + 1 == columns.len() || columns.index(at + 1) == columns.index(1);
-        if before == 0 && columns.kind[at] == OpType::Invoke && continues() {
-            let hint = "another history seems to begin here: check each one separately";
-            self.errors.push(Diagnostic::at(
-                columns.location(at).unwrap_or_default(),
-                message,
-                hint,
-            ));
+    /// Gives each event without an index the lowest number that no other event has.
+    fn assign_missing_indices(&mut self) {
+        if !self.has_index.contains(&false) {
             return;
         }
+        let events = self.builder.events.iter_mut().zip(&self.has_index);
+        let (with, without): (Vec<_>, Vec<_>) = events.partition(|(_, has_index)| **has_index);
+        let used: FxHashSet<u64> = with.iter().map(|(event, _)| event.index).collect();
+        let free = (0..).filter(|index| !used.contains(index));
+        without.into_iter().zip(free).for_each(|((event, _), index)| event.index = index);
+    }
+
+    /// Renumbers events if indices repeat, as in tools that number operations instead of events.
+    fn renumber(&mut self) {
+        let events = &mut self.builder.events;
+        let Some((at, before)) = repeated_indices(events).next() else { return };
+        let Event { index, kind, location, .. } = events[at];
+        let message =
+            format!("index {index} was used before, on line {}", events[before].location.0);
+        let continues = events.get(at + 1).is_none_or(|next| next.index == events[1].index);
+        if before == 0 && kind == OpType::Invoke && continues {
+            let hint = "another history seems to begin here: check each one separately";
+            return self.errors.push(Diagnostic::at(location, message, hint));
+        }
         let hint = "events were renumbered in file order; make sure the file holds one history";
-        self.warnings.push(Diagnostic::at(columns.location(at).unwrap_or_default(), message, hint));
-        columns.renumber();
+        self.warnings.push(Diagnostic::at(location, message, hint));
+        events.iter_mut().zip(0..).for_each(|(event, index)| event.index = index);
     }
 
     /// Errors for a process or key field that only some events have.
@@ -209,7 +229,7 @@ impl Assembly {
         }
         self.report_skipped_input();
         self.builder.header.keyed |= self.key.seen;
-        self.builder.columns.assign_missing_indices();
+        self.assign_missing_indices();
         if self.rules == Rules::Foreign {
             self.renumber();
         }
@@ -222,7 +242,7 @@ impl Assembly {
             self.warnings.push(Diagnostic::at_line(0, message, ""));
             history = history.with_concurrent_invocations();
         }
-        let (errors, warnings) = validate_with_gaps(&history, self.rules, &self.gaps);
+        let (errors, warnings) = validate(&history, self.rules, &self.gaps);
         self.errors.extend(errors);
         if !self.errors.is_empty() {
             return Err(ReadError::Malformed(self.errors));

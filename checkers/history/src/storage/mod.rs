@@ -1,7 +1,7 @@
-//! In-memory representation of a history: events in columns, values in an arena.
+//! In-memory representation of a history: events, and an arena for their values.
 
 pub(crate) mod arena;
-pub(crate) mod columns;
+pub(crate) mod event;
 pub(crate) mod strings;
 pub(crate) mod view;
 pub(crate) mod word;

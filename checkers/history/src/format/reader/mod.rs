@@ -32,7 +32,7 @@ pub struct ReadOptions {
     pub keyed: bool,
 }
 
-/// Reads and [validates](crate::validate()) a history.
+/// Reads and validates a history.
 ///
 /// # Errors
 /// [`ReadError::Io`] if reading or decompression fails; [`ReadError::Malformed`] if the contents

@@ -95,7 +95,7 @@ fn jsonl_keeps_every_field() {
             },
         ]
     );
-    assert_eq!(loaded.history.op(Position::new(2)).location(), Some((4, 1)));
+    assert_eq!(loaded.history.op(Position::new(2)).location(), (4, 1));
 }
 
 #[test]
