@@ -8,10 +8,10 @@
 //! read, so a `G2-item` rules out serializability.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 /// A consistency level of transactions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Display, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Consistency {
     /// Adya's PL-1: the writes of transactions do not interleave.
     ReadUncommitted,
@@ -39,6 +39,7 @@ use Consistency::{
     StrictSerializable, StrongSessionSerializable, StrongSessionSnapshotIsolation,
     StrongSnapshotIsolation,
 };
+use strum::{Display, IntoStaticStr};
 
 /// The error for an unrecognized consistency level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -111,18 +112,8 @@ impl Consistency {
     }
 
     /// The level's name, such as `snapshot-isolation`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            ReadUncommitted => "read-uncommitted",
-            ReadCommitted => "read-committed",
-            RepeatableRead => "repeatable-read",
-            SnapshotIsolation => "snapshot-isolation",
-            StrongSessionSnapshotIsolation => "strong-session-snapshot-isolation",
-            StrongSnapshotIsolation => "strong-snapshot-isolation",
-            Serializable => "serializable",
-            StrongSessionSerializable => "strong-session-serializable",
-            StrictSerializable => "strict-serializable",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 
     /// Whether every history that satisfies this level also satisfies `weaker`.
@@ -149,12 +140,6 @@ impl Consistency {
     pub fn is_ruled_out_by(self, anomaly: &str) -> bool {
         let row = ANOMALIES.iter().find(|(name, _)| *name == anomaly);
         row.is_some_and(|(_, weakest)| weakest.iter().any(|&level| self.implies(level)))
-    }
-}
-
-impl fmt::Display for Consistency {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

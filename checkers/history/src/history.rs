@@ -404,7 +404,7 @@ mod tests {
             ]
         );
         assert_eq!(history.op(Position::new(0)).f(), "write");
-        assert_eq!(history.op(Position::new(0)).location(), None);
+        assert_eq!(history.op(Position::new(0)).location().0, 0);
     }
 
     #[test]

@@ -3,10 +3,15 @@
 use std::fmt;
 use std::sync::Arc;
 
+use strum::{Display, EnumString, IntoStaticStr};
+
 use crate::{ClientId, Value};
 
 /// The type of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Display, EnumString, IntoStaticStr,
+)]
+#[strum(serialize_all = "lowercase")]
 pub enum OpType {
     /// A process is about to perform an operation.
     Invoke,
@@ -21,30 +26,8 @@ pub enum OpType {
 
 impl OpType {
     /// The word used in every format: `invoke`, `ok`, `fail`, `info`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Invoke => "invoke",
-            Self::Ok => "ok",
-            Self::Fail => "fail",
-            Self::Info => "info",
-        }
-    }
-
-    /// The inverse of [`OpType::as_str`].
-    pub fn parse(word: &str) -> Option<Self> {
-        Some(match word {
-            "invoke" => Self::Invoke,
-            "ok" => Self::Ok,
-            "fail" => Self::Fail,
-            "info" => Self::Info,
-            _ => return None,
-        })
-    }
-}
-
-impl fmt::Display for OpType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 

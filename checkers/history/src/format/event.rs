@@ -91,7 +91,7 @@ impl Fields {
             Field::Index => self.index = Some(number.parse().ok()?),
             Field::Time => self.time = Some(number.parse().ok()?),
             Field::Wall => self.wall = Some(number.parse().ok()?),
-            Field::Type => self.kind = Some(OpType::parse(name()?)?),
+            Field::Type => self.kind = Some(name()?.parse().ok()?),
             Field::Process => {
                 self.process = Some(match name() {
                     Some("nemesis") => Process::Nemesis,

@@ -1,10 +1,10 @@
 //! The formats, and how a file arranges its events.
 
-use std::fmt;
-use std::str::FromStr;
+use strum::{Display, EnumString};
 
 /// A history file format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "lowercase", parse_err_ty = UnknownFormat, parse_err_fn = UnknownFormat::new)]
 pub enum Format {
     /// deposed's format: a header, then one JSON object per line.
     Jsonl,
@@ -17,19 +17,6 @@ pub enum Format {
 }
 
 impl Format {
-    /// Every format.
-    pub const ALL: [Self; 4] = [Self::Jsonl, Self::Json, Self::Edn, Self::Log];
-
-    /// `jsonl`, `json`, `edn`, `log`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Jsonl => "jsonl",
-            Self::Json => "json",
-            Self::Edn => "edn",
-            Self::Log => "log",
-        }
-    }
-
     /// Whether an unterminated event appears to contain further events. That means a quote is
     /// missing in a one-line file, rather than that the file is truncated.
     pub(super) fn has_several_events(self, text: &[u8]) -> bool {
@@ -44,23 +31,14 @@ impl Format {
     }
 }
 
-impl fmt::Display for Format {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
 /// The error for an unrecognized format name.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("unknown format {0:?}; expected jsonl, json, edn or log")]
 pub struct UnknownFormat(String);
 
-impl FromStr for Format {
-    type Err = UnknownFormat;
-
-    fn from_str(name: &str) -> Result<Self, UnknownFormat> {
-        let found = Self::ALL.into_iter().find(|format| format.as_str() == name);
-        found.ok_or_else(|| UnknownFormat(name.to_owned()))
+impl UnknownFormat {
+    fn new(name: &str) -> Self {
+        Self(name.to_owned())
     }
 }
 

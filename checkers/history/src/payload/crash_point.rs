@@ -8,7 +8,9 @@ use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{EnumString, IntoStaticStr};
 
+use super::monitor::decode;
 use crate::{Evidence, Injection};
 
 /// A class of system calls that a tracer can stop at.
@@ -67,8 +69,22 @@ impl PointCall {
 }
 
 /// The side of a system call on which a trigger fires.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    EnumString,
+    IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum When {
     /// The call has had no effect yet.
     Before,
@@ -78,11 +94,8 @@ pub enum When {
 
 impl When {
     /// Returns the name used in triggers and histories.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Before => "before",
-            Self::After => "after",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -148,8 +161,7 @@ impl FromStr for Trigger {
             _ => TriggerError(format!("expected {expected}, found `{word}`")),
         };
         let (word, rest) = first_word(text);
-        let when = [When::Before, When::After].into_iter().find(|when| when.as_str() == word);
-        let when = when.ok_or_else(|| unexpected(word, "`before` or `after`"))?;
+        let when = word.parse().map_err(|_| unexpected(word, "`before` or `after`"))?;
         let (mut word, mut rest) = first_word(rest);
         let mut nth = NonZeroU32::MIN;
         if word.starts_with(|c: char| c.is_ascii_digit()) {
@@ -319,10 +331,9 @@ impl Injection {
         &'a self,
         evidence: Option<&'a Evidence>,
     ) -> impl Iterator<Item = (&'a str, TraceFigures)> {
-        self.nodes.iter().filter_map(move |node| {
-            let figures = serde_json::to_value(evidence?.figures.get(node)?).ok()?;
-            Some((node.as_str(), serde_json::from_value(figures).ok()?))
-        })
+        self.nodes
+            .iter()
+            .filter_map(move |node| Some((node.as_str(), decode(evidence?.figures.get(node)?)?)))
     }
 }
 

@@ -15,12 +15,28 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr};
 
 use crate::{History, Op, OpRef, OpType, Position, Process, Value, ValueRef};
 
 /// The conclusion drawn from the evidence of an injection or a heal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    Display,
+    EnumString,
+    IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Effect {
     /// The fault was observed to take effect or, for a heal, to be gone.
     Proven,
@@ -32,28 +48,14 @@ pub enum Effect {
 
 impl Effect {
     /// Returns the name used in histories.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Proven => "proven",
-            Self::Skipped => "skipped",
-            Self::Indeterminate => "indeterminate",
-        }
-    }
-
-    /// The inverse of [`Effect::as_str`].
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Proven, Self::Skipped, Self::Indeterminate].into_iter().find(|e| e.as_str() == word)
-    }
-}
-
-impl std::fmt::Display for Effect {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.as_str())
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 
 /// The step of an injection that an event records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum FaultAction {
     /// A lane announces that it will try to inject this fault.
     Plan,
@@ -67,23 +69,14 @@ pub enum FaultAction {
 
 impl FaultAction {
     /// Returns the name used in histories.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Plan => "plan",
-            Self::Inject => "inject",
-            Self::Hold => "hold",
-            Self::Heal => "heal",
-        }
-    }
-
-    /// The inverse of [`FaultAction::as_str`].
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Plan, Self::Inject, Self::Hold, Self::Heal].into_iter().find(|a| a.as_str() == word)
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 
 /// The possible effect of a fault on the store's processes on its nodes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum FaultImpact {
     /// They keep running.
     #[default]
@@ -97,13 +90,6 @@ pub enum FaultImpact {
 }
 
 impl FaultImpact {
-    /// The names used in histories. [`FaultImpact::None`] is left out.
-    const NAMES: [(Self, &str); 3] = [
-        (Self::Stops, "stops"),
-        (Self::FailsDisk, "fails-disk"),
-        (Self::CorruptsData, "corrupts-data"),
-    ];
-
     /// Returns whether a crash is a correct response to the fault.
     pub const fn excuses_crashes(self) -> bool {
         matches!(self, Self::FailsDisk | Self::CorruptsData)
@@ -157,8 +143,9 @@ impl FaultEvent {
             pairs.push(("choice".into(), self.choice.clone()));
             pairs.push(("nodes".into(), Value::List(nodes)));
         }
-        let impact = FaultImpact::NAMES.iter().find(|(impact, _)| *impact == self.impact);
-        pairs.extend(impact.map(|&(_, name)| ("impact".into(), name.into())));
+        if self.impact != FaultImpact::None {
+            pairs.push(("impact".into(), self.impact.to_string().into()));
+        }
         if let Some(evidence) = &self.evidence {
             pairs.push(("effect".into(), evidence.effect.as_str().into()));
             pairs.push(("summary".into(), evidence.summary.as_str().into()));
@@ -176,21 +163,18 @@ impl FaultEvent {
         let map = op.value().as_map()?;
         let text = |key| map.get(key).and_then(ValueRef::as_str).map(str::to_owned);
         let owned = |key| map.get(key).map_or(Value::Nil, ValueRef::to_value);
-        let evidence =
-            text("effect").and_then(|word| Effect::parse(&word)).map(|effect| Evidence {
-                effect,
-                summary: text("summary").unwrap_or_default(),
-                figures: owned("figures"),
-            });
+        let evidence = text("effect").and_then(|word| word.parse().ok()).map(|effect| Evidence {
+            effect,
+            summary: text("summary").unwrap_or_default(),
+            figures: owned("figures"),
+        });
         let nodes = map.get("nodes").and_then(ValueRef::as_list);
-        let impact = map.get("impact").and_then(ValueRef::as_str);
-        let impact = FaultImpact::NAMES.iter().find(|(_, name)| Some(*name) == impact);
         Some(Self {
-            impact: impact.map_or(FaultImpact::None, |(impact, _)| *impact),
+            impact: text("impact").and_then(|name| name.parse().ok()).unwrap_or_default(),
             fault: op.f().to_owned(),
             id: u64::try_from(map.get("id")?.as_int()?).ok()?,
             lane: text("lane")?,
-            action: FaultAction::parse(&text("action")?)?,
+            action: text("action")?.parse().ok()?,
             choice: owned("choice"),
             nodes: nodes.map_or_else(Vec::new, |list| {
                 list.iter().filter_map(|node| node.as_str().map(str::to_owned)).collect()

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::monitor::{event, payload, unsigned};
+use super::monitor::{event, payload};
 use crate::{Effect, History, Injection, Op, OpRef, Value, ValueRef, injections};
 
 const LEADERS: &str = "leaders";
@@ -34,7 +34,7 @@ pub struct Leader {
 }
 
 /// The primaries from one moment until the next observation.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leadership {
     /// The end of the poll, in nanoseconds since the start of the run.
     #[serde(skip)]
@@ -42,9 +42,10 @@ pub struct Leadership {
     /// The primaries that the poll found. A paused or unreachable primary is absent.
     pub leaders: Vec<Leader>,
     /// The nodes that did not answer.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
     /// The change happened at most this many nanoseconds before `time`.
+    #[serde(default)]
     pub within_ns: u64,
 }
 
@@ -56,23 +57,7 @@ impl Leadership {
 
     /// Decodes an event, or returns `None` if it is of another kind.
     pub fn parse(op: OpRef<'_>) -> Option<Self> {
-        let text = |value: ValueRef<'_>| value.as_str().map(str::to_owned);
-        let leader = |value: ValueRef<'_>| {
-            let map = value.as_map()?;
-            Some(Leader {
-                node: text(map.get("node")?)?,
-                epoch: map.get("epoch").and_then(unsigned),
-                group: map.get("group").and_then(text),
-            })
-        };
-        let map = payload(op, LEADERS)?.as_map()?;
-        let silent = map.get("silent").and_then(ValueRef::as_list);
-        Some(Self {
-            time: op.time(),
-            leaders: map.get("leaders")?.as_list()?.iter().map(leader).collect::<Option<_>>()?,
-            silent: silent.iter().flat_map(|nodes| nodes.iter()).filter_map(text).collect(),
-            within_ns: map.get("within_ns").and_then(unsigned).unwrap_or(0),
-        })
+        Some(Self { time: op.time(), ..payload(op, LEADERS)? })
     }
 
     /// Returns the last time at which the previous observation is known to have been true.
@@ -241,7 +226,7 @@ impl<'h> Server<'h> {
         let map = value.as_map()?;
         Some(Self {
             node: map.get("node")?.as_str()?,
-            epoch: map.get("epoch").and_then(unsigned),
+            epoch: map.get("epoch").and_then(|epoch| epoch.as_int()?.try_into().ok()),
             leader: map.get("role").and_then(ValueRef::as_str).is_none_or(|role| role == "leader"),
         })
     }

@@ -10,16 +10,16 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::monitor::{event, payload, unsigned};
-use crate::{History, Op, OpRef, Position, ValueRef};
+use super::monitor::{event, payload};
+use crate::{History, Op, OpRef, Position};
 
 const QUERY: &str = "state-query";
 const STATE: &str = "state";
 
 /// The announcement that nodes are about to be asked for their state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateQuery {
     /// A number that is unique in the history.
     pub id: u64,
@@ -32,16 +32,10 @@ impl StateQuery {
     pub fn to_op(self) -> Op {
         event(QUERY, self)
     }
-
-    fn parse(op: OpRef<'_>) -> Option<Self> {
-        let map = payload(op, QUERY)?.as_map()?;
-        let linearizable = matches!(map.get("linearizable")?, ValueRef::Bool(true));
-        Some(Self { id: unsigned(map.get("id")?)?, linearizable })
-    }
 }
 
 /// A node's answer to a [`StateQuery`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaState {
     /// The id of the query.
     pub query: u64,
@@ -62,13 +56,7 @@ impl ReplicaState {
 
     /// Decodes an event, or returns `None` if it is of another kind.
     pub fn parse(op: OpRef<'_>) -> Option<Self> {
-        let map = payload(op, STATE)?.as_map()?;
-        Some(Self {
-            query: unsigned(map.get("query")?)?,
-            node: map.get("node")?.as_str()?.to_owned(),
-            position: unsigned(map.get("position")?)?,
-            digest: map.get("digest").and_then(ValueRef::as_str).map(str::to_owned),
-        })
+        payload(op, STATE)
     }
 }
 
@@ -89,7 +77,7 @@ pub struct StateSample {
 pub fn state_samples(history: &History) -> Option<Vec<StateSample>> {
     let (mut queries, mut samples) = (BTreeMap::new(), Vec::new());
     for op in history.ops() {
-        if let Some(query) = StateQuery::parse(op) {
+        if let Some(query) = payload::<StateQuery>(op, QUERY) {
             queries.insert(query.id, (op.position(), query.linearizable));
         } else if let Some(state) = ReplicaState::parse(op)
             && let Some(&(asked, linearizable)) = queries.get(&state.query)

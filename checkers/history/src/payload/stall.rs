@@ -3,13 +3,16 @@
 //! Each is recorded at its end, as an `info` event of [`Process::Nemesis`](crate::Process::Nemesis)
 //! with the function `stall` and a value such as `{"cause": "controller", "duration_ns": 2000000000}`.
 
-use super::monitor::{event, payload, unsigned};
+use serde::{Deserialize, Serialize};
+
+use super::monitor::{event, payload};
 use crate::{History, Op, OpRef};
 
 const STALL: &str = "stall";
 
 /// The reason why no operation could be performed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum StallCause {
     /// The controller did not run: it was suspended, or starved of CPU or disk.
     Controller,
@@ -17,13 +20,11 @@ pub enum StallCause {
     ClientStart,
 }
 
-impl StallCause {
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Controller => "controller",
-            Self::ClientStart => "client-start",
-        }
-    }
+/// The value of the event.
+#[derive(Serialize, Deserialize)]
+struct Payload {
+    cause: StallCause,
+    duration_ns: u64,
 }
 
 /// A period that says nothing about the store. Times are nanoseconds since the start of the run.
@@ -40,18 +41,13 @@ pub struct Stall {
 impl Stall {
     /// Creates the event that records this stall.
     pub fn to_op(self) -> Op {
-        let (cause, duration_ns) = (self.cause.as_str(), self.to - self.from);
-        let value = serde_json::json!({ "cause": cause, "duration_ns": duration_ns });
+        let value = Payload { cause: self.cause, duration_ns: self.to - self.from };
         Op { time: self.to, ..event(STALL, value) }
     }
 
     fn parse(op: OpRef<'_>) -> Option<Self> {
-        let map = payload(op, STALL)?.as_map()?;
-        let name = map.get("cause")?.as_str()?;
-        let causes = [StallCause::Controller, StallCause::ClientStart];
-        let cause = causes.into_iter().find(|cause| cause.as_str() == name)?;
-        let from = op.time().saturating_sub(unsigned(map.get("duration_ns")?)?);
-        Some(Self { cause, from, to: op.time() })
+        let Payload { cause, duration_ns } = payload(op, STALL)?;
+        Some(Self { cause, from: op.time().saturating_sub(duration_ns), to: op.time() })
     }
 }
 

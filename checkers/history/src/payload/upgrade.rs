@@ -4,15 +4,18 @@
 //! healing starts it on the new build. A last `hold` event then says whether it runs that build.
 
 use serde::{Deserialize, Serialize};
+use strum::Display;
 
+use super::monitor::decode;
 use crate::{Injection, Value};
 
 /// The name of the fault that moves nodes from one build of the store to another.
 pub const UPGRADE_FAULT: &str = "upgrade";
 
 /// One of the two builds of the store in a run with an upgrade.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Build {
     /// The build with which the run begins.
     Old,
@@ -28,15 +31,6 @@ impl Build {
             Self::Old => Self::New,
             Self::New => Self::Old,
         }
-    }
-}
-
-impl std::fmt::Display for Build {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Old => "old",
-            Self::New => "new",
-        })
     }
 }
 
@@ -57,9 +51,7 @@ pub struct StopFigures {
 impl Injection {
     /// Returns the parameters of the injection, if it is a step of an upgrade.
     pub fn upgrade_step(&self) -> Option<UpgradeStep> {
-        let members = self.choice.get("members").filter(|_| self.fault == UPGRADE_FAULT)?;
-        let members = members.as_list()?.iter().filter_map(Value::as_str);
-        Some(UpgradeStep { members: members.map(Into::into).collect() })
+        (self.fault == UPGRADE_FAULT).then(|| decode(&self.choice))?
     }
 
     /// Returns the nodes on which a graceful stop had to fall back to SIGKILL.

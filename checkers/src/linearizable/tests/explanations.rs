@@ -13,7 +13,7 @@ pub(super) fn event(line: &str) -> Op {
     };
     let process = Process::Client(words[0].parse().expect("a process"));
     let value = words.get(3).map_or(Value::Nil, |text| value(text));
-    let op = Op::new(OpType::parse(words[1]).expect("a kind"), process, words[2], value);
+    let op = Op::new(words[1].parse::<OpType>().expect("a kind"), process, words[2], value);
     let error = words.get(4).map_or(Value::Nil, |_| PRECONDITION.into());
     Op { error, ..op }
 }

@@ -946,6 +946,8 @@ fn history(edn: bool) -> impl Strategy<Value = (Header, Vec<Op>)> {
 
 const CLIENT_STEPS: u32 = 5;
 
+const FORMATS: [Format; 4] = [Format::Jsonl, Format::Json, Format::Edn, Format::Log];
+
 fn edn_value(value: &Value) -> String {
     match value {
         Value::Float(x) if x.is_nan() => "##NaN".into(),
@@ -1044,7 +1046,7 @@ proptest! {
 
     #[test]
     fn no_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), kind in 0..4usize) {
-        let format = Some(Format::ALL[kind]);
+        let format = Some(FORMATS[kind]);
         let _ = read(bytes.as_slice(), &ReadOptions { format, keyed: false });
     }
 
@@ -1060,7 +1062,7 @@ proptest! {
         ),
         kind in 0..4usize,
     ) {
-        let format = Some(Format::ALL[kind]);
+        let format = Some(FORMATS[kind]);
         let _ = read(pieces.concat().as_bytes(), &ReadOptions { format, keyed: true });
     }
 }
