@@ -244,23 +244,12 @@ impl Pairs {
         }
     }
 
-    fn with_seen(self, every: &str, seen: &Seen<'_>) -> Self {
+    fn with_seen(self, seen: &Seen<'_>) -> Self {
         match seen {
             Seen::Every(ids) => {
-                self.with(every, ids.iter().map(|&id| id.into()).collect::<Vec<Value>>())
+                self.with("applied", ids.iter().map(|&id| id.into()).collect::<Vec<Value>>())
             }
             Seen::Last(id) => self.with("last", *id),
-        }
-    }
-
-    fn with_served(self, served: Option<&Served<'_>>) -> Self {
-        match served {
-            Some(Served { id, node, epoch, leader }) => self
-                .with_any("id", *id)
-                .with("node", *node)
-                .with("epoch", *epoch)
-                .with_any("role", (!leader).then_some("follower")),
-            None => self,
         }
     }
 
@@ -323,16 +312,6 @@ impl<'h> Fields<'h> {
 }
 
 impl Grant {
-    /// Encodes the payload.
-    pub fn to_value(&self) -> Value {
-        let pairs = Pairs::default().with("token", self.token);
-        let pairs = pairs.with_any("lease_ms", self.lease_ms.map(|ms| ms as i64));
-        match self.valid_until_ns {
-            Some(ns) => pairs.with_ns("valid_until_ns", ns).map(),
-            None => pairs.map(),
-        }
-    }
-
     /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'_>) -> Option<Self> {
         let fields = Fields::of(value)?;
@@ -345,11 +324,6 @@ impl Grant {
 }
 
 impl Token {
-    /// Encodes the payload.
-    pub fn to_value(self) -> Value {
-        Pairs::default().with("token", self.0).map()
-    }
-
     /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'_>) -> Option<Self> {
         Fields::of(value)?.int("token").map(Self)
@@ -357,16 +331,6 @@ impl Token {
 }
 
 impl<'h> FencedWrite<'h> {
-    /// Encodes the payload.
-    pub fn to_value(&self) -> Value {
-        Pairs::default()
-            .with("token", self.token)
-            .with("id", self.id)
-            .with("value", self.value.clone())
-            .with_any("believed_valid", self.believed_valid.then_some(true))
-            .map()
-    }
-
     /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'h>) -> Option<Self> {
         let fields = Fields::of(value)?;
@@ -380,11 +344,6 @@ impl<'h> FencedWrite<'h> {
 }
 
 impl<'h> Served<'h> {
-    /// Encodes the payload.
-    pub fn to_value(&self) -> Value {
-        Pairs::default().with_served(Some(self)).map()
-    }
-
     /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'h>) -> Option<Self> {
         let fields = Fields::of(value)?;
@@ -398,12 +357,6 @@ impl<'h> Served<'h> {
 }
 
 impl<'h> Observation<'h> {
-    /// Encodes the payload.
-    pub fn to_value(&self) -> Value {
-        let pairs = Pairs::default().with_seen("values", &self.seen);
-        pairs.with_served(self.served.as_ref()).map()
-    }
-
     /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'h>) -> Option<Self> {
         let seen = Fields::of(value)?.seen("values")?;
@@ -434,7 +387,7 @@ impl<'h> LogEvent<'h> {
                     .with("resource", *resource)
                     .with_any("node", *node)
                     .with_any("epoch", *epoch)
-                    .with_seen("applied", seen)
+                    .with_seen(seen)
                     .with("value", value.clone()),
             ),
             Self::Granted { resource, token, at } => {
@@ -511,6 +464,8 @@ impl<'h> LogEvent<'h> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::{Header, jsonl, read_str};
 
@@ -574,13 +529,19 @@ mod tests {
         assert_eq!(read, events);
     }
 
-    /// Returns an example of every client payload.
+    /// Returns the JSON form of [`samples`], with a token after the grants.
     fn payloads() -> Vec<Value> {
-        let (grants, write, bare, leader, reads) = samples();
-        let mut values: Vec<Value> = grants.iter().map(Grant::to_value).collect();
-        values.extend([Token(33).to_value(), write.to_value(), bare.to_value(), leader.to_value()]);
-        values.extend(reads.iter().map(Observation::to_value));
-        values
+        let values = [
+            json!({"token": 33, "lease_ms": 10_000, "valid_until_ns": 7}),
+            json!({"token": 34}),
+            json!({"token": 33}),
+            json!({"token": 33, "id": "a", "value": 1, "believed_valid": true}),
+            json!({"token": null, "id": "a", "value": 1}),
+            json!({"id": "a", "node": "n2", "epoch": 5}),
+            json!({"values": ["a", "b"], "node": "n2", "epoch": 5, "role": "follower"}),
+            json!({"last": "b"}),
+        ];
+        values.map(Value::from).into()
     }
 
     type Samples = (
@@ -609,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_survive_a_history() {
+    fn payloads_are_decoded() {
         let (grants, write, bare, leader, reads) = samples();
         let op = |value| Op::new(OpType::Invoke, Process::Client(0), "x", value);
         let ops: Vec<Op> = payloads().into_iter().map(op).collect();

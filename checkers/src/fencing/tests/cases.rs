@@ -5,6 +5,7 @@ use deposed_history::fencing::{Grant, LogEvent, Seen, Served};
 use deposed_history::{OpType, Position};
 
 use super::script::{MS, R, Script, at, leader, lease, lock, names, permitted};
+use super::simulated::Payload as _;
 
 const OK: OpType = OpType::Ok;
 const INFO: OpType = OpType::Info;

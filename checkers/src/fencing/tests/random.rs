@@ -6,6 +6,7 @@ use deposed_history::fencing::{
 use deposed_history::{Header, History, Op, OpType, Process, Value};
 
 use super::script::MS;
+use super::simulated::Payload as _;
 use crate::random::Random;
 
 const RESOURCES: [&str; 2] = ["r", "s"];

@@ -6,6 +6,8 @@ use deposed_history::fencing::{
 };
 use deposed_history::{Header, History, Op, OpType, Process, Value};
 
+use super::simulated::Payload as _;
+
 pub(crate) const R: &str = "r";
 
 pub(crate) const MS: u64 = 1_000_000;

@@ -8,6 +8,67 @@ use deposed_history::{Header, History, HistoryBuilder, Op, OpType, Process, Valu
 
 use crate::random::Random;
 
+/// The payload of a client operation, which only tests have to encode.
+pub(crate) trait Payload {
+    /// The fields. Those that are nil are left out.
+    fn fields(&self) -> Vec<(&'static str, Value)>;
+
+    fn to_value(&self) -> Value {
+        let fields = self.fields().into_iter();
+        let present = fields.filter(|(name, value)| !value.is_nil() || *name == "last");
+        Value::Map(present.map(|(name, value)| (name.into(), value)).collect())
+    }
+}
+
+impl Payload for Token {
+    fn fields(&self) -> Vec<(&'static str, Value)> {
+        vec![("token", self.0.into())]
+    }
+}
+
+impl Payload for Grant {
+    fn fields(&self) -> Vec<(&'static str, Value)> {
+        let number = |n: Option<u64>| Value::from(n.map(|n| n.min(i64::MAX as u64) as i64));
+        vec![
+            ("token", self.token.into()),
+            ("lease_ms", number(self.lease_ms)),
+            ("valid_until_ns", number(self.valid_until_ns)),
+        ]
+    }
+}
+
+impl Payload for FencedWrite<'_> {
+    fn fields(&self) -> Vec<(&'static str, Value)> {
+        vec![
+            ("token", self.token.into()),
+            ("id", self.id.into()),
+            ("value", self.value.clone()),
+            ("believed_valid", self.believed_valid.then_some(true).into()),
+        ]
+    }
+}
+
+impl Payload for Served<'_> {
+    fn fields(&self) -> Vec<(&'static str, Value)> {
+        vec![
+            ("id", self.id.into()),
+            ("node", self.node.into()),
+            ("epoch", self.epoch.into()),
+            ("role", (!self.leader).then_some("follower").into()),
+        ]
+    }
+}
+
+impl Payload for Observation<'_> {
+    fn fields(&self) -> Vec<(&'static str, Value)> {
+        let seen = match &self.seen {
+            Seen::Every(ids) => ("values", Value::List(ids.iter().map(|&id| id.into()).collect())),
+            Seen::Last(id) => ("last", Value::from(*id)),
+        };
+        [seen].into_iter().chain(self.served.iter().flat_map(Payload::fields)).collect()
+    }
+}
+
 /// The bug in the simulated system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
