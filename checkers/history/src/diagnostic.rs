@@ -7,7 +7,7 @@ use std::io;
 pub(crate) type Location = (u64, u64);
 
 /// The number of diagnostics kept in full. The rest are only counted.
-pub(crate) const LISTED_MAX: usize = 20;
+const LISTED_MAX: usize = 20;
 
 /// The maximum displayed length of a message, which may quote the file.
 const TEXT_MAX: usize = 400;

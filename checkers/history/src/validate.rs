@@ -25,16 +25,9 @@ pub(crate) enum Rules {
 /// - No index is repeated or missing.
 /// - In a keyed history, values are `[key, value]` and a completion keeps the key of its
 ///   invocation.
-///
-/// Errors that an unreadable event could explain are omitted. `gaps` lists, in ascending order, the
-/// positions before which such events were skipped.
-pub(crate) fn validate(
-    history: &History,
-    rules: Rules,
-    gaps: &[Position],
-) -> (Diagnostics, Diagnostics) {
+pub(crate) fn validate(history: &History, rules: Rules) -> (Diagnostics, Diagnostics) {
     let mut check =
-        Validator { errors: Diagnostics::default(), warnings: Diagnostics::default(), rules, gaps };
+        Validator { errors: Diagnostics::default(), warnings: Diagnostics::default(), rules };
     // Lost lines explain other errors, so report them first.
     check.missing_indices(history);
     check.processes(history);
@@ -46,11 +39,10 @@ pub(crate) fn validate(
     (check.errors, check.warnings)
 }
 
-struct Validator<'g> {
+struct Validator {
     errors: Diagnostics,
     warnings: Diagnostics,
     rules: Rules,
-    gaps: &'g [Position],
 }
 
 fn diagnostic(op: OpRef<'_>, message: String, hint: &str) -> Diagnostic {
@@ -75,18 +67,12 @@ fn again(more: usize) -> String {
     }
 }
 
-impl Validator<'_> {
+impl Validator {
     fn error_if_own(&mut self, diagnostic: Diagnostic) {
         match self.rules {
             Rules::Own => self.errors.push(diagnostic),
             Rules::Foreign => self.warnings.push(diagnostic),
         }
-    }
-
-    /// Whether no event was skipped between `before` (or the start) and `position`.
-    fn is_gapless(&self, before: Option<Position>, position: Position) -> bool {
-        let from = self.gaps.partition_point(|&gap| before.is_some_and(|before| gap <= before));
-        self.gaps.get(from).is_none_or(|&gap| gap > position)
     }
 
     fn processes(&mut self, history: &History) {
@@ -100,7 +86,6 @@ impl Validator<'_> {
             let diagnostic = match (op.kind(), before_is(OpType::Invoke)) {
                 (OpType::Invoke, Some(invoke)) => concurrent_invocation(op, invoke, client),
                 (OpType::Invoke, None) => {
-                    // No skipped event could make this legal.
                     if let Some(info) = before_is(OpType::Info) {
                         self.error_if_own(reused_process(op, info, client));
                     }
@@ -110,9 +95,7 @@ impl Validator<'_> {
                 (_, Some(invoke)) => function_mismatch(op, invoke, client),
                 (_, None) => unmatched_completion(op, client),
             };
-            if self.is_gapless(before, op.position()) {
-                self.errors.push(diagnostic);
-            }
+            self.errors.push(diagnostic);
         }
     }
 
@@ -139,9 +122,7 @@ impl Validator<'_> {
             if index < next {
                 return;
             }
-            if index > next
-                && self.is_gapless(at.checked_sub(1).map(Position::new), Position::new(at))
-            {
+            if index > next {
                 first.get_or_insert((at, next, index - 1));
                 missing = missing.saturating_add(index - next);
             }
@@ -212,8 +193,7 @@ impl Validator<'_> {
             // The value of a `fail` or `info` may be an error instead of a pair.
             let completion = call.completion().map(|at| history.op(at));
             let Some(complete) = completion.filter(|op| op.kind() == OpType::Ok) else { continue };
-            let is_gapless = self.is_gapless(Some(invoke.position()), complete.position());
-            if complete.value().is_nil() || !is_gapless {
+            if complete.value().is_nil() {
                 continue;
             }
             match complete.pair() {

@@ -11,9 +11,7 @@ use crate::storage::event::{EVENTS_MAX, Event, repeated_indices};
 use crate::storage::word::{Word, tag};
 use crate::time_order::sort_by_time;
 use crate::validate::{Rules, validate};
-use crate::{
-    Diagnostic, Diagnostics, Header, History, HistoryBuilder, OpType, Position, Process, ReadError,
-};
+use crate::{Diagnostic, Diagnostics, Header, History, HistoryBuilder, OpType, Process, ReadError};
 
 /// A history that was read.
 #[derive(Debug)]
@@ -50,8 +48,6 @@ pub(super) struct Assembly {
     rules: Rules,
     /// Whether the file's top-level list has ended.
     pub(super) closed: bool,
-    /// Whether an error prevents further reading.
-    pub(super) aborted: bool,
     process: Presence,
     key: Presence,
     /// Whether each event came with an index.
@@ -60,9 +56,7 @@ pub(super) struct Assembly {
     pub(super) messages: u64,
     /// Unrecognized log lines: continuations of a message, or corruption.
     pub(super) unrecognized: Diagnostics,
-    pub(super) errors: Diagnostics,
-    /// Positions before which an unreadable event was skipped.
-    gaps: Vec<Position>,
+    errors: Diagnostics,
     pub(super) warnings: Diagnostics,
 }
 
@@ -73,14 +67,12 @@ impl Assembly {
             rules: if header.plan.is_some() { Rules::Own } else { Rules::Foreign },
             builder: HistoryBuilder::new(header),
             closed: false,
-            aborted: false,
             process: Presence::default(),
             key: Presence::default(),
             has_index: Vec::new(),
             messages: 0,
             unrecognized: Diagnostics::default(),
             errors: Diagnostics::default(),
-            gaps: Vec::new(),
             warnings: Diagnostics::default(),
         }
     }
@@ -96,11 +88,11 @@ impl Assembly {
     }
 
     /// Appends an event. A `key` field turns its value into a `[key, value]` pair.
-    pub(super) fn push(&mut self, fields: Fields, location: Location) {
+    pub(super) fn push(&mut self, fields: Fields, location: Location) -> Result<(), Diagnostic> {
         let Fields { f, time, wall, index, node, .. } = fields;
         let Some(kind) = fields.kind else {
             let hint = "set \"type\" to invoke, ok, fail or info";
-            return self.skip(Diagnostic::at(location, "the event has no type", hint));
+            return Err(Diagnostic::at(location, "the event has no type", hint));
         };
         self.process.record(fields.process.is_some(), location);
         let process = fields.process.unwrap_or(Process::Client(0));
@@ -123,18 +115,7 @@ impl Assembly {
         let event =
             Event { kind, process, f, value, error, time, wall, index, node, server, location };
         self.builder.push_event(event);
-    }
-
-    /// Records an unreadable event.
-    pub(super) fn skip(&mut self, error: Diagnostic) {
-        self.errors.push(error);
-        self.gaps.push(Position::new(self.builder.events.len()));
-    }
-
-    /// Records an error after which parsing cannot resume.
-    pub(super) fn abort(&mut self, error: Diagnostic) {
-        self.skip(error);
-        self.aborted = true;
+        Ok(())
     }
 
     /// Reports an event that is cut off by the end of the file.
@@ -242,7 +223,7 @@ impl Assembly {
             self.warnings.push(Diagnostic::at_line(0, message, ""));
             history = history.with_concurrent_invocations();
         }
-        let (errors, warnings) = validate(&history, self.rules, &self.gaps);
+        let (errors, warnings) = validate(&history, self.rules);
         self.errors.extend(errors);
         if !self.errors.is_empty() {
             return Err(ReadError::Malformed(self.errors));

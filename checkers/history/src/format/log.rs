@@ -17,21 +17,25 @@ const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
 
 /// Appends the operations in `text`. Returns the offset of its last line if that has no newline.
-pub(super) fn parse(block: &Block, text: &str, assembly: &mut Assembly) -> Option<usize> {
+pub(super) fn parse(
+    block: &Block,
+    text: &str,
+    assembly: &mut Assembly,
+) -> Result<Option<usize>, Diagnostic> {
     for (number, line) in (block.start.0..).zip(text.split_inclusive('\n')) {
         let is_blank = line.trim().is_empty();
         if !line.ends_with('\n') {
             // Even if the line parses, its last value may be truncated: 4 instead of 42.
-            return (!is_blank).then_some(text.len() - line.len());
+            return Ok((!is_blank).then_some(text.len() - line.len()));
         }
         if !is_blank {
-            parse_line(line, (number, 1), assembly);
+            parse_line(line, (number, 1), assembly)?;
         }
     }
-    None
+    Ok(None)
 }
 
-fn parse_line(line: &str, location: Location, assembly: &mut Assembly) {
+fn parse_line(line: &str, location: Location, assembly: &mut Assembly) -> Result<(), Diagnostic> {
     let mut fields = Fields::default();
     let mut malformed = false;
     if let Some((_, message)) = line.split_once(LOGGER) {
@@ -46,11 +50,7 @@ fn parse_line(line: &str, location: Location, assembly: &mut Assembly) {
                     Ok(()) => assembly.push(fields, location),
                     Err(message) => {
                         let consumed = &line.as_bytes()[..line.len() - rest.len().max(1)];
-                        assembly.skip(Diagnostic::at(
-                            location_after(location, consumed),
-                            message,
-                            "",
-                        ));
+                        Err(Diagnostic::at(location_after(location, consumed), message, ""))
                     }
                 };
             }
@@ -61,16 +61,19 @@ fn parse_line(line: &str, location: Location, assembly: &mut Assembly) {
     let restore = "restore the line from the original log, or remove it";
     if malformed || has_operation_fragment(line) {
         let hint = "expected: INFO  jepsen.util - PROCESS :TYPE :F VALUE";
-        assembly.skip(Diagnostic::at(location, "malformed operation", hint));
-    } else if line.contains('\0') {
-        assembly.skip(Diagnostic::at(location, "the line contains NUL bytes", restore));
-    } else if LEVELS.iter().any(|level| line.contains(level))
+        return Err(Diagnostic::at(location, "malformed operation", hint));
+    }
+    if line.contains('\0') {
+        return Err(Diagnostic::at(location, "the line contains NUL bytes", restore));
+    }
+    if LEVELS.iter().any(|level| line.contains(level))
         && [" - ", ": "].iter().any(|separator| line.trim().contains(separator))
     {
         assembly.messages += 1;
     } else {
         assembly.unrecognized.push(Diagnostic::at(location, "not a log line", restore));
     }
+    Ok(())
 }
 
 fn split_token(text: &str) -> (&str, &str) {

@@ -1,11 +1,9 @@
-//! Parses a block as a stream of JSON or EDN events, resuming after syntax errors so that all of
-//! them are reported at once.
+//! Parses a block as a stream of JSON or EDN events.
 
 use super::assembly::Assembly;
 use super::block::{Block, location_after};
 use super::event::Fields;
 use crate::Diagnostic;
-use crate::diagnostic::LISTED_MAX;
 use crate::storage::arena::Arena;
 
 /// The maximum size of one event, in bytes.
@@ -44,19 +42,17 @@ pub(super) fn parse(
     block: &Block,
     text: &str,
     assembly: &mut Assembly,
-) -> Option<usize> {
+) -> Result<Option<usize>, Diagnostic> {
     let bytes = text.as_bytes();
     let (mut next, mut start, mut location) = (0, 0, block.start);
-    let mut rescanned = 0;
     loop {
         let skipped = parser.skip_separators(next);
         let previous = std::mem::replace(&mut start, *skipped.as_ref().unwrap_or(&next));
         location = location_after(location, &bytes[previous..start]);
-        let &first = bytes.get(start)?;
+        let Some(&first) = bytes.get(start) else { return Ok(None) };
         if assembly.closed && skipped.is_ok() {
             let message = "unexpected data after the end of the list";
-            assembly.abort(Diagnostic::at(location, message, "use one file per history"));
-            return None;
+            return Err(Diagnostic::at(location, message, "use one file per history"));
         }
         if Some(first) == assembly.layout.close {
             (assembly.closed, next) = (true, start + 1);
@@ -65,13 +61,12 @@ pub(super) fn parse(
         let error_at =
             |at, message| Diagnostic::at(location_after(location, &bytes[start..at]), message, "");
         let mut fields = Fields::default();
-        let mut error = match skipped.and_then(|at| parser.event(at, assembly.arena(), &mut fields))
-        {
+        let error = match skipped.and_then(|at| parser.event(at, assembly.arena(), &mut fields)) {
             Ok(end) => {
-                match fields.mistyped {
-                    Some((at, field)) => assembly.skip(error_at(at, field.type_error())),
-                    None => assembly.push(fields, location),
+                if let Some((at, field)) = fields.mistyped {
+                    return Err(error_at(at, field.type_error()));
                 }
+                assembly.push(fields, location)?;
                 next = end;
                 continue;
             }
@@ -79,34 +74,25 @@ pub(super) fn parse(
         };
 
         // A truncated line swallows the following events, so the parser notices too late. Blame
-        // that line and parse the rest again, within a bound that keeps the total work linear.
+        // that line.
         let may_read_on = !block.last && bytes.len() - start <= EVENT_BYTES_MAX;
         let end = match error {
             SyntaxError::Invalid(at, _) => bytes.len().min(at + 1),
-            SyntaxError::Incomplete if may_read_on => return Some(start),
+            SyntaxError::Incomplete if may_read_on => return Ok(Some(start)),
             SyntaxError::Incomplete => bytes.len(),
         };
-        rescanned += end - start;
-        if rescanned / LISTED_MAX <= bytes.len()
-            && let Some(line) = next_event_line(&bytes[start..end], location.1)
-        {
+        if let Some(line) = next_event_line(&bytes[start..end], location.1) {
             let message =
                 "the line ends before its event does; check for a missing quote or bracket";
-            error = SyntaxError::Invalid(start + line - 1, message.into());
+            return Err(error_at(start + line - 1, message.into()));
         }
-        let SyntaxError::Invalid(at, message) = error else { return Some(start) };
-        match next_event_line(&bytes[at..], location.1.max(2)) {
-            Some(line) => {
-                assembly.skip(error_at(at, message));
-                next = at + line;
-            }
-            // The error is reported once there is a place to resume.
-            None if may_read_on => return Some(start),
-            None => {
-                assembly.abort(error_at(at, message));
-                return None;
-            }
-        }
+        // The end of the block may be what looks malformed, unless another event follows.
+        let is_certain =
+            |at: usize| !may_read_on || next_event_line(&bytes[at..], location.1.max(2)).is_some();
+        return match error {
+            SyntaxError::Invalid(at, message) if is_certain(at) => Err(error_at(at, message)),
+            _ => Ok(Some(start)),
+        };
     }
 }
 

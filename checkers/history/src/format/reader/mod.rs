@@ -2,13 +2,13 @@
 //!
 //! The file is parsed one block at a time, so its text never has to fit in memory. A truncated
 //! last line, which a killed recorder leaves, is skipped with a warning. Any other malformed input
-//! is an error with line and column, never a shorter history.
+//! is an error with line and column, never a shorter history. Reading stops at the first event that
+//! cannot be parsed.
 
-use std::borrow::Cow;
 use std::io::{BufReader, Read};
 
 use super::assembly::{Assembly, Loaded};
-use super::block::{Block, decompress, location_after};
+use super::block::{Block, decompress};
 use super::detect::parse_preamble;
 use super::edn::EdnParser;
 use super::json::JsonParser;
@@ -58,64 +58,42 @@ fn read_blocks(
         block.extend(&mut input, block_bytes.max(block.bytes.len()))?;
         if !assembly.has_room_for(block.bytes.len()) {
             let message = "the history exceeds 2^30 events, 2^30 strings or 2^32 list elements";
-            assembly.abort(Diagnostic::at(block.start, message, "check it in pieces"));
-            break;
+            return Err(Diagnostic::at(block.start, message, "check it in pieces").into());
         }
-        let incomplete = parse(&block, &mut assembly);
-        if assembly.aborted {
-            break;
-        }
+        let incomplete = parse(&block, &mut assembly)?;
         if block.last {
             report_end(&block, incomplete, &mut assembly);
-            break;
+            return assembly.finish();
         }
         block.advance(incomplete.unwrap_or(block.unpadded_len()));
         if block.bytes.len() > EVENT_BYTES_MAX {
             let message =
                 format!("the event that begins here is longer than {EVENT_BYTES_MAX} bytes");
-            assembly.abort(Diagnostic::at(
-                block.start,
-                message,
-                "check for a missing quote or bracket",
-            ));
-            break;
+            let hint = "check for a missing quote or bracket";
+            return Err(Diagnostic::at(block.start, message, hint).into());
         }
     }
-    assembly.finish()
 }
 
 /// Appends the events of a block. Returns the offset of one that continues past its end.
-fn parse(block: &Block, assembly: &mut Assembly) -> Option<usize> {
+fn parse(block: &Block, assembly: &mut Assembly) -> Result<Option<usize>, Diagnostic> {
     let bytes = &block.bytes[..block.unpadded_len()];
     let text = match std::str::from_utf8(bytes) {
-        Ok(text) => Cow::Borrowed(text),
+        Ok(text) => text,
         // The file was truncated in the middle of a character.
         Err(error) if error.error_len().is_none() && block.last => {
-            String::from_utf8_lossy(&bytes[..error.valid_up_to()])
+            bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid())
         }
-        Err(_) => Cow::Owned(mask_invalid_utf8(bytes)),
+        Err(error) => {
+            let hint = "convert the file first, for example with iconv";
+            return Err(Diagnostic::at(block.location(error.valid_up_to()), "invalid UTF-8", hint));
+        }
     };
-    let incomplete = match assembly.layout.format {
-        Format::Jsonl | Format::Json => {
-            stream::parse(JsonParser::new(&text), block, &text, assembly)
-        }
-        Format::Edn => stream::parse(EdnParser::new(&text, block.last), block, &text, assembly),
-        Format::Log => log::parse(block, &text, assembly),
-    };
-    if matches!(text, Cow::Owned(_)) {
-        // An incomplete event is reported when it is parsed again.
-        let end = incomplete.filter(|_| !block.last).unwrap_or(bytes.len());
-        let mut location = block.start;
-        for line in bytes[..end].split_inclusive(|&byte| byte == b'\n') {
-            if let Err(error) = std::str::from_utf8(line) {
-                let location = location_after(location, &line[..error.valid_up_to()]);
-                let hint = "convert the file first, for example with iconv";
-                assembly.errors.push(Diagnostic::at(location, "invalid UTF-8", hint));
-            }
-            location = location_after(location, line);
-        }
+    match assembly.layout.format {
+        Format::Jsonl | Format::Json => stream::parse(JsonParser::new(text), block, text, assembly),
+        Format::Edn => stream::parse(EdnParser::new(text, block.last), block, text, assembly),
+        Format::Log => log::parse(block, text, assembly),
     }
-    incomplete
 }
 
 /// Reports what is left of the last block: an `incomplete` event, and NUL bytes.
@@ -129,16 +107,6 @@ fn report_end(block: &Block, incomplete: Option<usize>, assembly: &mut Assembly)
         let hint = "this can follow a power loss, so events may be missing";
         assembly.warnings.push(Diagnostic::at_line(line, message, hint));
     }
-}
-
-/// Replaces invalid UTF-8 with `?` byte for byte, so that other errors can still be located.
-fn mask_invalid_utf8(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text += chunk.valid();
-        text.extend(chunk.invalid().iter().map(|_| '?'));
-    }
-    text
 }
 
 /// Reads a history from a string.

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::format::stream::NESTING_MAX;
 use crate::{
-    Call, Diagnostics, Header, History, Op, OpRef, OpType, Outcome, PRECONDITION, Position,
-    Process, Value, jsonl,
+    Call, Header, History, Op, OpRef, OpType, Outcome, PRECONDITION, Position, Process, Value,
+    jsonl,
 };
 
 /// Reads with tiny blocks, and checks that the default block size gives the same events.
@@ -501,13 +501,12 @@ fn syntax_errors_have_line_and_column() {
     let text = format!("{}{}\n{}\n", TWO, &line[..40], "{\"type\":\"okay\"}");
     let found = errors(&text);
     assert!(found[0].starts_with("line 3, column 40: control character"), "{found:?}");
-    assert!(
-        found[1].starts_with("line 4, column 9: \"type\" must be invoke, ok, fail or info"),
-        "{found:?}"
-    );
+    let found = errors(&format!("{TWO}{{\"type\":\"okay\"}}\n"));
+    assert!(found[0].starts_with("line 3, column 9: \"type\" must be invoke, ok"), "{found:?}");
     let found = errors("{\"type\":\"ok\",\"é\":1 2}\n{}\n");
     assert!(found[0].starts_with("line 1, column 20: expected `,` or `}`"), "{found:?}");
-    assert!(found[1].starts_with("line 2, column 1: the event has no type"), "{found:?}");
+    let found = errors("{\"type\":\"ok\"}\n{}\n");
+    assert!(found[0].starts_with("line 2, column 1: the event has no type"), "{found:?}");
 }
 
 #[test]
@@ -531,17 +530,14 @@ fn json_rejects_keywords() {
 }
 
 #[test]
-fn parsing_resumes_after_a_truncated_line() {
+fn a_truncated_line_is_blamed() {
     let edn = "{:process 0, :type :invoke, :f :w, :value [\"é\" {:a 1}]}\n";
     let json = "{\"process\":0,\"type\":\"invoke\",\"f\":\"w\",\"value\":[\"é\",{\"a\":1}]}\n";
     for event in [edn, json] {
-        let wrong = event.replace("invoke", "oops");
         for (cut, _) in event.char_indices().skip(1).take_while(|&(at, _)| at < event.len() - 1) {
             let torn = &event[..cut];
-            let found = errors(&format!("{event}{torn}\n{wrong}{torn}\n{wrong}{event}"));
-            let lines: Vec<_> = found.iter().map(|diagnostic| &diagnostic[..14]).collect();
-            let expected = [2, 3, 4, 5].map(|line| format!("line {line}, column"));
-            assert_eq!(lines, expected, "{torn}: {found:#?}");
+            let found = errors(&format!("{event}{torn}\n{event}{event}"));
+            assert!(found[0].starts_with("line 2, column"), "{torn}: {found:#?}");
         }
     }
     let found = errors("{\"type\":\"ok\",\"time\":\n{\"type\":\"ok\"}\n{\"type\":\"ok\"}\n");
@@ -584,26 +580,16 @@ fn unterminated_last_log_line_is_skipped() {
 }
 
 #[test]
-fn all_edn_errors_are_reported() {
-    let text = "{:type :ok :value 5x}\n{:type :oops}\n{:type :ok}\n{:type :ok\n :value 6x}\n";
-    for text in [text.to_owned(), format!("[{}]", text.trim_end().replace("\n{", "\n {"))] {
-        let found = errors(&text);
-        let lines = ["line 1, ", "line 2, ", "line 5, "];
-        let starts = |(diagnostic, line): (&String, &str)| diagnostic.starts_with(line);
-        assert!(found.len() == 3 && found.iter().zip(lines).all(starts), "{found:?}");
-    }
-}
-
-#[test]
-fn all_errors_in_pretty_json_are_reported() {
+fn errors_in_pretty_json_are_located() {
     let event = |kind: &str, value: &str| {
         format!("  {{\n    \"type\": \"{kind}\",\n    \"value\": [\n      {value}\n    ]\n  }}")
     };
-    let events = [event("ok", "1x"), event("oops", "{}"), event("ok", "{}"), event("ok", "2x")];
-    let found = errors(&format!("[\n{}\n]\n", events.join(",\n")));
-    let places = ["line 5, column 8: ", "line 9, column 13: ", "line 23, column 8: "];
-    let starts = |(diagnostic, location): (&String, &str)| diagnostic.starts_with(location);
-    assert!(found.len() == 3 && found.iter().zip(places).all(starts), "{found:?}");
+    for (wrong, place) in
+        [(event("ok", "1x"), "line 11, column 8: "), (event("oops", "{}"), "line 9, column 13: ")]
+    {
+        let found = errors(&format!("[\n{},\n{wrong}\n]\n", event("ok", "{}")));
+        assert!(found.len() == 1 && found[0].starts_with(place), "{found:?}");
+    }
 }
 
 #[test]
@@ -699,20 +685,12 @@ fn nesting_is_limited() {
 
 #[test]
 fn invalid_utf8_is_located() {
-    let edn = "{:type :invoke, :value \u{1}}\n{:type :ok}\n{:type :oops}\n{:type :info, :error \"é\u{1} \u{1}\"}\n";
-    let json = "{\"type\":\"invoke\",\"value\":\"\u{1}\"}\n{\"type\":\"ok\"}\n{\"type\":\"oops\"}\n\
-                {\"type\":\"info\",\"error\":\"é\u{1} \u{1}\"}";
-    for (text, columns) in [(edn, [24, 8, 24]), (json, [27, 9, 26])] {
+    let edn = "{:type :invoke}\n{:type :info, :error \"é\u{1} \u{1}\"}\n";
+    let json = "{\"type\":\"invoke\"}\n{\"type\":\"info\",\"error\":\"é\u{1} \u{1}\"}";
+    for (text, column) in [(edn, 24), (json, 26)] {
         let bytes: Vec<u8> = text.bytes().map(|byte| if byte == 1 { 0xE9 } else { byte }).collect();
-        let error = read(bytes.as_slice(), &ReadOptions::default()).unwrap_err();
-        let found = error.diagnostics().unwrap().listed();
-        let places: Vec<_> =
-            found.iter().map(|diagnostic| (diagnostic.line, diagnostic.column.unwrap())).collect();
-        assert_eq!(places, [(1, columns[0]), (3, columns[1]), (4, columns[2])], "{error}");
-        assert!(
-            found[0].message.contains("UTF-8") && found[2].message.contains("UTF-8"),
-            "{error}"
-        );
+        let error = read(bytes.as_slice(), &ReadOptions::default()).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("line 2, column {column}: invalid UTF-8")), "{error}");
     }
 }
 
@@ -813,17 +791,17 @@ fn missing_indices_reveal_lost_lines() {
 }
 
 #[test]
-fn pairing_and_syntax_errors_are_reported_together() {
+fn pairing_errors_are_reported_together() {
     let events = [
         ("0", "invoke"),
         ("0", "invoke"),
         ("1", "invoke"),
-        ("[]", "ok"),
+        ("0", "ok"),
         ("0", "invoke"),
         ("1", "ok"),
         ("1", "ok"),
-        ("2", "ok"),
-        ("2", "ok"),
+        ("2", "invoke"),
+        ("3", "ok"),
     ];
     let json =
         events.map(|(process, kind)| format!(r#"{{"process":{process},"type":"{kind}","f":"w"}}"#));
@@ -831,11 +809,11 @@ fn pairing_and_syntax_errors_are_reported_together() {
     let log =
         events.map(|(process, kind)| format!("INFO  jepsen.util - {process}\t:{kind}\t:w\tnil\n"));
     for (text, places) in [
-        (json.join("\n"), [(2, 1), (4, 12), (7, 1), (9, 1)]),
-        (format!("[{}]", json.join(",")), [(1, 40), (1, 127), (1, 223), (1, 291)]),
-        (edn.join("\n"), [(2, 1), (4, 11), (7, 1), (9, 1)]),
-        (format!("[{}]", edn.join(" ")), [(1, 37), (1, 117), (1, 205), (1, 267)]),
-        (log.concat(), [(2, 1), (4, 1), (7, 1), (9, 1)]),
+        (json.join("\n"), [(2, 1), (7, 1), (9, 1)]),
+        (format!("[{}]", json.join(",")), [(1, 40), (1, 222), (1, 294)]),
+        (edn.join("\n"), [(2, 1), (7, 1), (9, 1)]),
+        (format!("[{}]", edn.join(" ")), [(1, 37), (1, 204), (1, 270)]),
+        (log.concat(), [(2, 1), (7, 1), (9, 1)]),
     ] {
         let error = read_str(&text).expect_err("malformed input");
         let found = error.diagnostics().expect("it was read").listed();
@@ -846,15 +824,14 @@ fn pairing_and_syntax_errors_are_reported_together() {
         let twice =
             format!("process 0 invokes \"w\" while its operation from {first} is outstanding");
         assert_eq!(found[0].message, twice);
-        assert_eq!(found[2].message, "process 1 completes \"w\", but has invoked nothing");
-        assert_eq!(found[3].message, "process 2 completes \"w\", but has invoked nothing");
+        assert_eq!(found[1].message, "process 1 completes \"w\", but has invoked nothing");
+        assert_eq!(found[2].message, "process 3 completes \"w\", but has invoked nothing");
     }
     let reported = "\
 line 2, column 1: process 0 invokes \"w\" while its operation from line 1 is outstanding; give concurrent \
                 operations different processes
-line 4, column 12: \"process\" must be an integer from 0 to 4294967294, nemesis or log
 line 7, column 1: process 1 completes \"w\", but has invoked nothing; the invocation must come first
-line 9, column 1: process 2 completes \"w\", but has invoked nothing; the invocation must come first";
+line 9, column 1: process 3 completes \"w\", but has invoked nothing; the invocation must come first";
     assert_eq!(read_str(&json.join("\n")).expect_err("malformed input").to_string(), reported);
 }
 
@@ -993,23 +970,6 @@ fn read_back(bytes: &[u8]) -> (Header, Vec<Op>) {
 }
 
 proptest! {
-    #[test]
-    fn unreadable_events_cause_no_follow_up_errors(events in prop::collection::vec((0..4_usize, 0..4_u8), 0..40)) {
-        let (mut open, mut text, mut damaged) = ([false; 4], String::new(), 0);
-        for (index, (process, damage)) in events.into_iter().enumerate() {
-            open[process] = !open[process];
-            let kind = match (damage, open[process]) {
-                (0, _) => "oops",
-                (_, true) => "invoke",
-                (_, false) => "ok",
-            };
-            damaged += u64::from(damage == 0);
-            text += &format!("{{:index {index}, :process {process}, :type :{kind}, :f :w}}\n");
-        }
-        let reported = read_str(&text).map_or_else(|error| error.diagnostics().map_or(0, Diagnostics::count), |_| 0);
-        prop_assert_eq!(reported, damaged, "{}", text);
-    }
-
     #[test]
     fn edn_round_trip((_, ops) in history(true)) {
         let text: String = ops.iter().map(edn_event).collect();
