@@ -12,7 +12,6 @@ mod histories;
 #[path = "../tests/random/mod.rs"]
 mod random;
 #[path = "../tests/simulator/mod.rs"]
-#[allow(dead_code, reason = "the table uses only some isolation levels")]
 mod simulator;
 
 use std::collections::VecDeque;

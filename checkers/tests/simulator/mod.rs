@@ -6,6 +6,7 @@ use crate::random::Random;
 
 /// The store's isolation level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(dead_code, reason = "each test or benchmark uses only some levels")]
 pub(crate) enum Isolation {
     /// Snapshots; a transaction fails if anything it read or wrote has changed since.
     StrictSerializable,
