@@ -104,18 +104,7 @@ impl Value {
 
 impl PartialEq for Value {
     fn eq(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Nil, Self::Nil) => true,
-            (Self::Bool(a), Self::Bool(b)) => a == b,
-            (Self::Int(a), Self::Int(b)) => a == b,
-            (Self::Float(a), Self::Float(b)) => bits(*a) == bits(*b),
-            (Self::Str(a), Self::Str(b))
-            | (Self::Keyword(a), Self::Keyword(b))
-            | (Self::Literal(a), Self::Literal(b)) => a == b,
-            (Self::List(a), Self::List(b)) | (Self::Set(a), Self::Set(b)) => a == b,
-            (Self::Map(a), Self::Map(b)) => a == b || a.len() == b.len() && sorted(a) == sorted(b),
-            _ => false,
-        }
+        self.cmp(other).is_eq()
     }
 }
 
@@ -247,30 +236,18 @@ impl fmt::Display for Value {
             Self::Str(s) => write!(f, "{s:?}"),
             Self::Keyword(s) => write!(f, ":{s}"),
             Self::Literal(s) => f.write_str(s),
-            Self::List(items) | Self::Set(items) => {
-                let (open, close) =
-                    if matches!(self, Self::Set(_)) { ("#{", "}") } else { ("[", "]") };
-                f.write_str(open)?;
-                for (i, item) in items.iter().enumerate() {
-                    if i > 0 {
-                        f.write_str(" ")?;
-                    }
-                    write!(f, "{item}")?;
-                }
-                f.write_str(close)
-            }
+            Self::List(items) => write!(f, "[{}]", spaced(items)),
+            Self::Set(items) => write!(f, "#{{{}}}", spaced(items)),
             Self::Map(pairs) => {
-                f.write_str("{")?;
-                for (i, (key, value)) in pairs.iter().enumerate() {
-                    if i > 0 {
-                        f.write_str(", ")?;
-                    }
-                    write!(f, "{key} {value}")?;
-                }
-                f.write_str("}")
+                let pairs = pairs.iter().map(|(key, value)| format!("{key} {value}"));
+                write!(f, "{{{}}}", Vec::from_iter(pairs).join(", "))
             }
         }
     }
+}
+
+fn spaced(items: &[Value]) -> String {
+    Vec::from_iter(items.iter().map(Value::to_string)).join(" ")
 }
 
 #[cfg(test)]

@@ -52,28 +52,8 @@ pub trait Model: Send + Sync {
 
 /// An operation that the model cannot parse.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
-    /// The model has no such function.
-    #[error("the model {model} has no operation {f} (it has {known})")]
-    UnknownFunction {
-        /// The model's name.
-        model: String,
-        /// The function that was called.
-        f: String,
-        /// The functions that the model supports.
-        known: &'static str,
-    },
-    /// The argument or result has the wrong shape.
-    #[error("{f} needs {expected}, not {found}")]
-    Value {
-        /// The function that was called.
-        f: String,
-        /// The expected shape.
-        expected: &'static str,
-        /// The actual value.
-        found: String,
-    },
-}
+#[error("{0}")]
+pub struct Malformed(String);
 
 /// An invocation and its completion, as passed to [`Model::parse`].
 #[derive(Debug, Clone, Copy)]
@@ -141,14 +121,13 @@ impl<'h> CallView<'h> {
     }
 
     /// Builds the error for an unsupported function.
-    pub fn unknown_function(&self, model: &str, known: &'static str) -> Malformed {
-        Malformed::UnknownFunction { model: model.to_owned(), f: self.f().to_owned(), known }
+    pub fn unknown_function(&self, model: &str, known: &str) -> Malformed {
+        Malformed(format!("the model {model} has no operation {} (it has {known})", self.f()))
     }
 
     /// Builds the error for a value of the wrong shape.
-    pub fn bad_value(&self, expected: &'static str) -> Malformed {
-        let found = self.value().to_string();
-        Malformed::Value { f: self.f().to_owned(), expected, found }
+    pub fn bad_value(&self, expected: &str) -> Malformed {
+        Malformed(format!("{} needs {expected}, not {}", self.f(), self.value()))
     }
 
     fn unkeyed(&self, value: ValueRef<'h>) -> ValueRef<'h> {

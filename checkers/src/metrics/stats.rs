@@ -16,11 +16,9 @@ mod tests;
 /// Counts operations by function and outcome, and injections by fault and effect.
 #[derive(Debug, Clone, Default)]
 pub struct Stats {
-    /// The minimum number of proven injections, by fault.
-    pub required: BTreeMap<String, u64>,
-    /// The faults that had a good reason never to take effect. `required` still applies to them.
+    /// The faults that had a good reason never to take effect.
     pub excused: BTreeSet<String>,
-    /// Whether only the `required` faults have to take effect, and not every one that was tried.
+    /// Whether a fault that was tried need not take effect.
     pub faults_are_optional: bool,
 }
 
@@ -55,10 +53,7 @@ impl Checker for Stats {
                 )));
             }
         }
-        let is_needed = |fault: &String| {
-            !self.excused.contains(fault)
-                && (!self.faults_are_optional || self.required.contains_key(fault))
-        };
+        let is_needed = |fault: &String| !self.faults_are_optional && !self.excused.contains(fault);
         for (fault, seen) in faults.iter().filter(|(f, seen)| seen.proven == 0 && is_needed(f)) {
             let applied = seen.injected - seen.skipped;
             let reason = match (applied, seen.skipped) {
@@ -69,16 +64,6 @@ impl Checker for Stats {
                 }
             };
             undecided.push(vacuous(reason));
-        }
-        for (fault, &required) in &self.required {
-            let proven = faults.get(fault).map_or(0, |seen| seen.proven);
-            // A planned fault that never took effect was reported above.
-            let first = u64::from(!self.excused.contains(fault));
-            if (first..required).contains(&proven) || !faults.contains_key(fault) {
-                undecided.push(vacuous(format!(
-                    "the fault {fault} was proven {proven} times, and {required} were required"
-                )));
-            }
         }
         let sum = |field: fn(&Counts) -> u64| by_f.values().map(field).sum::<u64>();
         let (invoked, ok) = (sum(|c| c.invoked), sum(|c| c.ok));

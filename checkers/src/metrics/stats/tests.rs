@@ -58,29 +58,6 @@ fn counts_by_function_and_outcome() {
     assert_eq!(analysis.details["by_f"]["read"]["info"], 1);
 }
 
-#[test]
-fn faults_must_take_effect_as_often_as_required() {
-    let ops: Vec<Op> = [
-        call(0, "read", Some(OpType::Ok)),
-        vec![fault(FaultAction::Inject, None), fault(FaultAction::Inject, Some(Effect::Proven))],
-    ]
-    .concat();
-    let history = History::from_ops(Header::default(), &ops);
-    let analyze = |required: &[(&str, u64)]| {
-        let required = required.iter().map(|(fault, n)| ((*fault).to_owned(), *n)).collect();
-        Stats { required, ..Stats::default() }.check(&history, &Budget::unlimited())
-    };
-    assert_eq!(analyze(&[("kill", 1)]).verdict, Verdict::Valid);
-    for (required, reason) in [
-        ([("kill", 2)], "the fault kill was proven 1 times, and 2 were required"),
-        ([("pause", 1)], "the fault pause was proven 0 times, and 1 were required"),
-    ] {
-        let analysis = analyze(&required);
-        assert_eq!(analysis.verdict, Verdict::Unknown);
-        assert_eq!(analysis.undecided[0].reason, format!("vacuous: {reason}"));
-    }
-}
-
 /// An operation that never succeeded makes the run vacuous, and so does an empty history.
 #[test]
 fn an_operation_that_never_succeeded_is_vacuous() {
@@ -126,7 +103,6 @@ struct Run {
     calls: Vec<(&'static str, Option<OpType>)>,
     planned: BTreeSet<&'static str>,
     injected: Vec<(&'static str, Option<Effect>)>,
-    required: BTreeMap<String, u64>,
 }
 
 const FUNCTIONS: [&str; 2] = ["read", "write"];
@@ -151,9 +127,6 @@ fn random_run(random: &mut Random) -> Run {
                 ];
                 run.injected.push((fault, seen[random.below(4) as usize]));
             }
-        }
-        if random.below(3) == 0 {
-            run.required.insert(fault.into(), 1 + random.below(3));
         }
     }
     run
@@ -184,7 +157,6 @@ fn open(run: &Run) -> BTreeSet<String> {
         let skipped = seen(&[Some(Effect::Skipped)]);
         let doubtful = seen(&[Some(Effect::Indeterminate), None]);
         let proven = seen(&[Some(Effect::Proven)]) as u64;
-        let required = run.required.get(fault).copied();
         let reported = match (run.planned.contains(fault), proven, doubtful, skipped) {
             (true, 0, 0, 0) => Some(format!("the fault {fault} was never injected")),
             (true, 0, 0, _) => {
@@ -193,9 +165,7 @@ fn open(run: &Run) -> BTreeSet<String> {
             (true, 0, ..) => Some(format!(
                 "the fault {fault} was never seen to take effect ({doubtful} injected)"
             )),
-            (_, proven, ..) => required.filter(|&required| proven < required).map(|required| {
-                format!("the fault {fault} was proven {proven} times, and {required} were required")
-            }),
+            _ => None,
         };
         open.extend(reported);
     }
@@ -216,7 +186,7 @@ fn differs(random: &mut Random) -> Option<String> {
         ops.extend(call(process, f, end));
     }
     let history = History::from_ops(Header::default(), &ops);
-    let stats = Stats { required: run.required.clone(), ..Stats::default() };
+    let stats = Stats::default();
     let analysis = stats.check(&history, &Budget::unlimited());
     let reported: Vec<String> = analysis.undecided.iter().map(|why| why.reason.clone()).collect();
     let expected = open(&run);

@@ -33,7 +33,6 @@ pub fn checkers<'a>(
         Box::new(Stats {
             excused: refused_actions(plan, history),
             faults_are_optional: plan.faults.is_walk(),
-            ..Stats::default()
         }),
         Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),
