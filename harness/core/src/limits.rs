@@ -20,7 +20,7 @@ pub struct Limits {
     /// Time budget of each checker.
     #[serde(with = "humantime_serde")]
     pub check_time: Duration,
-    /// Memory budget of each checker, in bytes.
+    /// Memory for the searches of each checker, in bytes.
     pub check_memory_bytes: u64,
     /// Threads for each checker. `None` uses all cores.
     pub check_threads: Option<usize>,

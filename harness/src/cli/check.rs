@@ -55,7 +55,7 @@ pub(super) struct Args {
     /// Time budget of each checker [default: the run's, or 60s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     time: Option<Duration>,
-    /// Memory budget of each checker in MiB [default: the run's, or 4096]
+    /// Memory for the searches of each checker in MiB [default: the run's, or 4096]
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 40))]
     memory: Option<u64>,
     /// Threads for each checker [default: all cores]
