@@ -2,7 +2,6 @@
 
 mod check;
 mod client;
-mod compare;
 mod doctor;
 mod doctor_system;
 mod export;
@@ -65,7 +64,6 @@ enum Command {
     Shrink(shrink::Args),
     Export(export::Args),
     Logs(logs::Args),
-    Compare(compare::Args),
     List(list::Args),
     New(new::Args),
     Doctor(doctor::Args),
@@ -110,7 +108,6 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Shrink(args) => shrink::main(&args, &registry),
         Command::Export(args) => export::main(&args, &registry),
         Command::Logs(args) => logs::main(&args),
-        Command::Compare(args) => compare::main(&args),
         Command::List(args) => list::main(&args, &registry),
         Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),

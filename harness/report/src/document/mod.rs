@@ -1,4 +1,4 @@
-//! The content of reports and comparisons, in one model from which HTML and Markdown are rendered.
+//! The content of reports and scorecards, in one model from which HTML and Markdown are rendered.
 
 mod anomalies;
 mod details;

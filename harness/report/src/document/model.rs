@@ -6,7 +6,7 @@ use deposed_checkers::Verdict;
 use super::explorer::Explorer;
 use crate::plot::canvas::Canvas;
 
-/// A report or a comparison.
+/// A report, a scorecard or an issue.
 pub(crate) struct Document {
     /// A label above the title.
     pub(crate) badge: Option<(Color, &'static str)>,

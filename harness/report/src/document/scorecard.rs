@@ -1,4 +1,4 @@
-//! The page of a scorecard, and the page that compares two.
+//! The page of a scorecard.
 
 use deposed_analysis::Impact;
 use deposed_analysis::validation::Cell;
@@ -7,7 +7,7 @@ use deposed_checkers::Verdict;
 use super::model::{Block, Color, Document, Entry, Style, Text, Tile};
 use crate::scorecard::review::DEPOSING;
 use crate::scorecard::wording::{NO_TRIAL, clock_time};
-use crate::scorecard::{Scorecard, ScorecardComparison, ScorecardFinding};
+use crate::scorecard::{Scorecard, ScorecardFinding};
 use crate::text::{self, count, counted};
 
 /// The number of challenges below which a cell that held is not colored.
@@ -192,48 +192,4 @@ fn depth(card: &Scorecard) -> Vec<Block> {
     let note = "A crash point is a file operation or log line at which the store can be stopped. The \
                 next validation of this build begins with what this one has not tried.";
     vec![Block::Facts(facts.into()), Block::Note(note.into())]
-}
-
-/// Builds the page that shows which findings and cells differ between two scorecards.
-pub(crate) fn comparison(comparison: &ScorecardComparison<'_>) -> Document {
-    let cards = comparison.0;
-    let row = |name: &str, value: fn(&Scorecard) -> String| {
-        [name.to_owned(), value(cards[0]), value(cards[1])]
-    };
-    let overview = [
-        row("Verdict", |card| badge(card).1.into()),
-        row("Findings", |card| card.findings.len().to_string()),
-        row("Trials", |card| count(card.trials)),
-        row("Crash points tried", |card| {
-            format!("{} of {}", card.depth.crash_points_tried, card.depth.crash_points_seen)
-        }),
-        row("Time", |card| clock_time(card.elapsed_seconds)),
-    ];
-    let findings = comparison.findings().into_iter().map(|(finding, sides)| {
-        let [a, b] = [0, 1].map(|side| comparison.sighting(side, finding, sides[side]).into());
-        [Text::new(Style::Code, finding.id()), finding.title.as_str().into(), a, b]
-    });
-    let changes = comparison.changes().into_iter().map(|change| {
-        let [a, b] = change.labels().map(|label| match label {
-            "held" => Text::new(Style::Colored(Verdict::Valid), label),
-            "violated" => Text::new(Style::Colored(Verdict::Invalid), label),
-            _ => Text::new(Style::Soft, label),
-        });
-        [change.guarantee.title().into(), change.family.into(), a, b]
-    });
-    let caveat = "A finding that one side lacks may be rare there rather than absent. To tell, \
-                  repeat its command with that side's version.";
-    let blocks = vec![
-        Block::table(["", "A", "B"], overview),
-        Block::Section(
-            "Findings".into(),
-            vec![Block::table(["Id", "Finding", "A", "B"], findings), Block::Note(caveat.into())],
-        ),
-        Block::Section(
-            "Cells that differ".into(),
-            vec![Block::table(["Guarantee", "Faults", "A", "B"], changes)],
-        ),
-    ];
-    let byline = "Comparison of two scorecards".into();
-    Document { badge: None, title: comparison.title(), byline, blocks }
 }

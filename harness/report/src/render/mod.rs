@@ -5,7 +5,7 @@ mod markdown;
 pub(crate) mod terminal;
 
 use crate::document::{self, issue::Issue, model::Document};
-use crate::scorecard::{SCORECARD_FILE, Scorecard, ScorecardComparison};
+use crate::scorecard::{SCORECARD_FILE, Scorecard};
 use crate::summary::Report;
 
 /// The longest piece of text in a document, in characters.
@@ -53,13 +53,6 @@ impl Scorecard {
         }
         let json = OutputFile { name: SCORECARD_FILE.into(), text: format!("{value:#}\n") };
         [vec![json], pages(&document::scorecard::document(self), "scorecard")].concat()
-    }
-}
-
-impl ScorecardComparison<'_> {
-    /// Renders `comparison.html` and `comparison.md`.
-    pub fn files(&self) -> Vec<OutputFile> {
-        pages(&document::scorecard::comparison(self), "comparison")
     }
 }
 

@@ -4,7 +4,6 @@
 //! [`Scorecard`]. Every output format is a method.
 
 mod card;
-mod comparison;
 pub(crate) mod review;
 mod terminal;
 mod title;
@@ -13,5 +12,4 @@ pub(crate) mod wording;
 pub use card::{
     Depth, Failovers, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardFinding,
 };
-pub use comparison::ScorecardComparison;
 use deposed_analysis::validation::Cell;

@@ -1,6 +1,6 @@
-//! The short form of a scorecard, and of a comparison of two, for a terminal of 80 columns.
+//! The short form of a scorecard for a terminal of 80 columns.
 
-use super::{Cell, Scorecard, ScorecardComparison};
+use super::{Cell, Scorecard};
 use crate::text::{COLUMNS, clean, cut, with_full_stop, wrap};
 
 /// The width of the column of labels.
@@ -68,30 +68,6 @@ impl Scorecard {
         }
         text + " (1-9 held in so many challenges, + in ten or more, or without faults,\n  \
                 ! not challenged, X violated, ? in doubt, w waived, . does not apply)\n\n"
-    }
-}
-
-impl ScorecardComparison<'_> {
-    /// Renders the verdicts, the findings of both sides, and the cells that differ.
-    pub fn terminal(&self) -> String {
-        let mut text = String::new();
-        for (name, card) in ["A", "B"].into_iter().zip(self.0) {
-            text += &paragraph(name, &format!("{}: {}", card.verdict(), card.title()));
-        }
-        for (finding, sides) in self.findings() {
-            text += &format!("\n{}", paragraph(&finding.id(), &finding.title));
-            for (side, name) in ["A", "B"].into_iter().enumerate() {
-                let sighting = self.sighting(side, finding, sides[side]);
-                text += &paragraph("", &format!("{name}: {sighting}"));
-            }
-        }
-        text.push('\n');
-        for change in self.changes() {
-            let ([a, b], guarantee, family) =
-                (change.labels(), change.guarantee.title(), change.family);
-            text += &paragraph("differs", &format!("{guarantee}, {family}: {a} → {b}"));
-        }
-        text
     }
 }
 

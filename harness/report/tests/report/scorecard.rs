@@ -1,13 +1,11 @@
-//! The scorecard: its table, its formats, and the comparison of two.
+//! The scorecard: its table and its formats.
 
 use deposed_analysis::validation::{Cell, Column, FaultsNeeded, GuaranteeTable, Judgement};
 use deposed_analysis::{FailOn, Impact, Signature};
 use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
-use deposed_report::scorecard::{
-    Depth, Omission, Scorecard, ScorecardComparison, ScorecardFinding,
-};
+use deposed_report::scorecard::{Depth, Omission, Scorecard, ScorecardFinding};
 use deposed_report::{HitRate, OutputFile};
 
 use crate::chromium::Chromium;
@@ -94,35 +92,6 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
     browser.click(".matrix .invalid a");
     assert!(browser.text("article:target h3").contains(HOSTILE));
     assert_eq!(browser.incidents, [""; 0]);
-}
-
-#[test]
-fn a_comparison_does_not_call_a_finding_absent_where_nobody_looked() {
-    let old = card(&[(Durability, POWER_LOSS, violated(&loss()))], &[loss()]);
-    for (family, sighting, change) in [
-        (POWER_LOSS, "B: not found in 1 trial", "violated → held"),
-        (PARTITIONS, "B: not challenged", "violated → not challenged"),
-    ] {
-        let new = card(&[(Durability, family, held(5))], &[]);
-        let comparison = ScorecardComparison([&old, &new]);
-        let text = comparison.terminal();
-        assert!(text.contains(sighting) && text.contains(change), "{text}");
-        assert!(file(&comparison.files(), "comparison.md").contains(&sighting[3..]));
-    }
-}
-
-#[test]
-fn a_comparison_tells_findings_with_one_signature_apart_by_their_faults() {
-    let under = |family: &str| ScorecardFinding {
-        signature: Signature { needs: Some(vec![family.into()]), ..loss().signature },
-        ..loss()
-    };
-    let old = card(&[], &[under("pauses"), under("clock jumps")]);
-    let new = card(&[], &[under("clock jumps")]);
-    let text = ScorecardComparison([&old, &new]).terminal();
-    let sightings =
-        text.lines().filter_map(|line| line.trim().strip_prefix("B: ")?.split(';').next());
-    assert_eq!(Vec::from_iter(sightings), ["not found", "found"], "{text}");
 }
 
 #[test]
