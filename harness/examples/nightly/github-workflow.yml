@@ -15,7 +15,7 @@ jobs:
       - run: cargo build --release && sudo install target/release/deposed /usr/local/bin
       - uses: actions/cache/restore@v4
         with: { path: results, key: "nights-${{ github.run_id }}-${{ github.run_attempt }}", restore-keys: nights- }
-      - run: deposed runs prune --max-size 1G --yes
+      - run: deposed prune --max-size 1G --yes
       - run: deposed suite run nightly --budget 5h
         env: { DEPOSED_WEBHOOK: "${{ secrets.DEPOSED_WEBHOOK }}" }
       - run: cat results/suites/nightly/latest/summary.md >>"$GITHUB_STEP_SUMMARY"

@@ -13,9 +13,9 @@ mod logs;
 mod new;
 mod output;
 mod plan_args;
+mod prune;
 mod run;
 mod run_log;
-mod runs;
 mod schema;
 mod screen;
 mod shrink;
@@ -68,7 +68,7 @@ enum Command {
     New(new::Args),
     Doctor(doctor::Args),
     Suite(suite::Args),
-    Runs(runs::Args),
+    Prune(prune::Args),
     Lab(lab::Args),
     Heal(heal::Args),
     Schema(schema::Args),
@@ -112,7 +112,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),
         Command::Suite(args) => suite::main(&args, &registry),
-        Command::Runs(args) => runs::main(&args),
+        Command::Prune(args) => prune::main(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
         Command::Schema(args) => schema::main(&args),

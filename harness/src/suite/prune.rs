@@ -17,11 +17,8 @@ use crate::run_dir::{RunDir, io_failure};
 /// A run directory, whether or not it belongs to a suite.
 #[derive(Debug)]
 pub(crate) struct StoredRun {
-    pub(crate) id: String,
     pub(crate) created: DateTime<Utc>,
     pub(crate) subject: TestedConfig,
-    pub(crate) version: Option<String>,
-    pub(crate) faults: String,
     /// `None` if the run was never checked.
     pub(crate) verdict: Option<Verdict>,
     pub(crate) findings: Vec<FindingRecord>,
@@ -40,9 +37,6 @@ impl StoredRun {
             let (verdict, summary) = summarize(dir.path()).unzip();
             let summary = summary.unwrap_or_default();
             Some(Self {
-                version: plan.system_version().map(Into::into),
-                faults: plan.fault_specs().join(","),
-                id: plan.id,
                 created: plan.created,
                 subject: TestedConfig {
                     system: plan.system.name,

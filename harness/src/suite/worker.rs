@@ -190,7 +190,7 @@ impl Worker<'_> {
         let free = disk
             .map_or(u64::MAX, |disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
         if free < self.settings.min_free_bytes && self.interrupt.by().is_none() {
-            self.interrupt.raise("a nearly full disk (see `deposed runs prune` and --min-free)");
+            self.interrupt.raise("a nearly full disk (see `deposed prune` and --min-free)");
         }
         self.interrupt.level().max(if self.has_time_for(Duration::ZERO) {
             InterruptLevel::None

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chrono::Utc;
 
 use crate::Failure;
-use crate::cli::runs::size;
+use crate::cli::prune::size;
 use crate::cli::sudo;
 use crate::suite::slurm;
 use crate::suite::worker::{Settings, Worker};

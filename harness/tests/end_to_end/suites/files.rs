@@ -33,7 +33,7 @@ fn the_documented_examples_are_valid() {
     let text =
         [guide, &example("deposed-nightly.service"), &example("github-workflow.yml")].concat();
     let command =
-        regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|runs)[^#\n]*)").unwrap();
+        regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|prune)[^#\n]*)").unwrap();
     for found in command.captures_iter(&text) {
         deposed::cli::command().try_get_matches_from(found[1].split_whitespace()).unwrap();
     }

@@ -42,8 +42,7 @@ fn a_suite_without_time_or_space_is_not_green() {
 fn a_run_that_tested_too_little_is_listed_with_its_reason() {
     let sandbox = Sandbox::new();
     sandbox.write_suite("cells = [{ name = 'short', faults = 'kill,pause', time = '1s' }]");
-    sandbox.run("suite run s.toml").exits(2).prints(&["was never injected"]);
-    sandbox.run("runs").exits(0).prints(&["unknown"]);
+    sandbox.run("suite run s.toml").exits(2).prints(&["1 unknown", "was never injected"]);
 }
 
 #[test]

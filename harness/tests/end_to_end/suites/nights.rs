@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 
+use deposed::checkers::Verdict;
+use deposed::run_dir::RunDir;
 use serde_json::{Deserializer, Value};
 
 use super::install;
@@ -69,30 +71,27 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     )
     .exits(0);
 
-    let ids = |word: &str| {
-        let table = sandbox.run("runs").exits(0).text;
-        let rows = table.lines().skip(1).filter(|row| row.contains(word));
-        rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect::<Vec<_>>()
-    };
-    let evidence = ids("duplicate-token");
+    let runs = || RunDir::all(&sandbox.results().join("suites"));
+    let mut evidence = runs();
+    evidence.retain(|run| run.results().unwrap().verdict == Verdict::Invalid);
     fs::create_dir(sandbox.results().join("notes")).unwrap();
     let foreign = [
         sandbox.write("results/notes/status", "mine"),
         sandbox.write("results/notes/plan.json", "{}"),
     ];
-    sandbox.run("runs prune --older-than 1d --max-size 1G --yes").exits(0);
+    sandbox.run("prune --older-than 1d --max-size 1G --yes").exits(0);
     sandbox
-        .run("runs prune --max-size 1K")
+        .run("prune --max-size 1K")
         .exits(0)
         .prints(&["evidence of a finding", "nothing was deleted"]);
     let pin = sandbox.write("results/suites/.keep", "");
-    sandbox.run("runs prune --max-size 1K --yes").exits(0);
-    assert_eq!(ids("").len(), 4);
+    sandbox.run("prune --max-size 1K --yes").exits(0);
+    assert_eq!(runs().len(), 4);
     fs::remove_file(pin).unwrap();
-    sandbox.run("runs prune --older-than 1s --yes").exits(0);
-    assert_eq!(ids(""), [&*evidence[0], &evidence[2]]);
+    sandbox.run("prune --older-than 1s --yes").exits(0);
+    assert_eq!(runs(), [evidence[0].clone(), evidence[2].clone()]);
     assert!(foreign.iter().all(|file| file.exists()));
-    sandbox.run(&format!("check {}", evidence[2])).exits(1);
+    sandbox.run(&format!("check {}", evidence[0].plan().unwrap().id)).exits(1);
 
     sandbox.run("suite dashboard").exits(0);
     let page = fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();

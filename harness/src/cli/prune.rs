@@ -1,10 +1,8 @@
-//! `deposed runs` and `deposed runs prune`: list and delete stored runs.
+//! `deposed prune`: deletes old runs.
 
 use std::io::IsTerminal;
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::anyhow;
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_report::dashboard::text_table;
 use indicatif::HumanBytes;
@@ -14,66 +12,15 @@ use crate::suite::prune::{self, Candidate, StoredRun};
 use crate::suite::publish::write_dashboard;
 use crate::{Failure, exit};
 
-/// List stored runs, newest first, or delete old ones.
-#[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub(super) struct Args {
-    #[command(subcommand)]
-    command: Option<Command>,
-    #[command(flatten)]
-    results: ResultsArgs,
-}
-
-#[derive(Debug, clap::Subcommand)]
-enum Command {
-    Prune(PruneArgs),
-}
-
-pub(super) fn main(args: &Args) -> Result<u8, Failure> {
-    match &args.command {
-        None => list(&args.results.results),
-        Some(Command::Prune(args)) => prune(args),
-    }
-}
-
-fn list(results: &Path) -> Result<u8, Failure> {
-    let runs = StoredRun::all(results);
-    if runs.is_empty() {
-        return Err(Failure::nothing_selected(anyhow!("no runs below {}", results.display())));
-    }
-    let mut rows = vec![
-        ["id", "started (UTC)", "verdict", "system", "workload", "faults", "violations"]
-            .map(String::from)
-            .to_vec(),
-    ];
-    rows.extend(runs.iter().rev().map(|run| {
-        let started = run.created.format("%Y-%m-%d %H:%M").to_string();
-        let system =
-            format!("{} {}", run.subject.system, run.version.as_deref().unwrap_or_default());
-        [
-            &*run.id,
-            &started,
-            verdict(run),
-            &system,
-            &shortened_list(&run.subject.workload),
-            &shortened_list(&run.faults),
-            &violations(run),
-        ]
-        .map(String::from)
-        .to_vec()
-    }));
-    out(&text_table(&rows)).map(|()| exit::VALID)
-}
-
 /// Delete old runs, but keep the first and latest evidence of every finding.
 ///
 /// The plan is shown first. Suites keep a summary of each deleted run, so the dashboard is unaffected.
 /// A file named .keep pins the runs in and below its directory.
 ///
-///   deposed runs prune --older-than 30d --max-size 20G
+///   deposed prune --older-than 30d --max-size 20G
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-struct PruneArgs {
+pub(super) struct Args {
     /// Delete runs older than this, e.g. 30d
     #[arg(long, value_name = "AGE", value_parser = duration, required_unless_present = "max_size")]
     older_than: Option<Duration>,
@@ -87,7 +34,7 @@ struct PruneArgs {
     results: ResultsArgs,
 }
 
-fn prune(args: &PruneArgs) -> Result<u8, Failure> {
+pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let results = &args.results.results;
     let (mut candidates, remaining) =
         prune::select(results, args.older_than.map(ago), args.max_size, &note);
@@ -159,22 +106,4 @@ pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     };
     let bytes = "KMGT".chars().zip(1..).find_map(parse).filter(|bytes| *bytes >= 0.0);
     bytes.map(|bytes| bytes as u64).ok_or("expected a size such as 500M or 20G")
-}
-
-/// Shortens a list with commas. A walk has dozens of faults, which would make every row that wide.
-fn shortened_list(list: &str) -> String {
-    const ITEMS_MAX: usize = 3;
-    let items = Vec::from_iter(list.split(','));
-    if items.len() <= ITEMS_MAX {
-        return list.into();
-    }
-    format!("{} and {} more", items[0], items.len() - 1)
-}
-
-/// Lists the names of the anomalies that broke a guarantee in a run.
-fn violations(run: &StoredRun) -> String {
-    let violations = run.findings.iter().filter(|found| found.is_violation());
-    let mut names = Vec::from_iter(violations.map(|found| found.signature.anomaly.as_str()));
-    names.dedup();
-    names.join(" ")
 }
