@@ -392,7 +392,9 @@ fn each_crash_point_is_tried_before_any_is_repeated_even_across_validations() {
 
 #[test]
 fn every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
-    let sweeps = Ledger::default().with(&simulate(|_, _| {})).sweeps;
+    // As much time as the default budget gives to two jobs.
+    let records = simulate_with(&store_of("toy"), 40 * MINUTE, &Ledger::default(), |_, _| {});
+    let sweeps = Ledger::default().with(&records).sweeps;
     let sites = Vec::from_iter(sweeps.iter().filter(|it| !it.hits.is_empty()).map(|it| &it.site));
     for action in ["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"] {
         assert!(sites.iter().any(|site| site.fault == action), "{action}");
