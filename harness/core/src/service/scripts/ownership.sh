@@ -175,7 +175,8 @@ name_hosts() {
         return
     fi
     # A name such as n1 or controller may now mean another node.
-    kept=$(taken=" $(echo $2) " awk '/^#/ || !index(ENVIRON["taken"], " " $2 " ")' /etc/hosts) &&
+    taken=" $(printf %s "$2" | tr -s '[:space:]' ' ') "
+    kept=$(taken=$taken awk '/^#/ || !index(ENVIRON["taken"], " " $2 " ")' /etc/hosts) &&
         back_up_file /etc/hosts && back_up_file /etc/hostname && : >"$state/named" && sync_state &&
         printf '%s\n%s' "$kept" "$2" >/etc/hosts && seal_file /etc/hosts &&
         echo "$1" >/etc/hostname && seal_file /etc/hostname && hostname -F /etc/hostname
