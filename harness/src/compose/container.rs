@@ -43,7 +43,7 @@ pub(crate) struct Container {
     pub(super) files: IndexMap<String, (PathBuf, u32)>,
     /// The services that it waits for, each with the `condition` or an empty string.
     pub(super) depends_on: IndexMap<String, String>,
-    /// What was not translated.
+    /// The settings that were not translated, as messages for the user.
     pub(super) omissions: Vec<String>,
 }
 
