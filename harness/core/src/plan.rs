@@ -217,7 +217,7 @@ impl Default for Load {
     }
 }
 
-/// The software found on the controller and the nodes.
+/// The software found on the nodes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Environment {
@@ -226,8 +226,6 @@ pub struct Environment {
     /// The version that the second build reported, in a run with an upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upgrade_version: Option<String>,
-    /// The controller.
-    pub controller: Host,
     /// The nodes, by name.
     pub nodes: BTreeMap<String, Host>,
 }
@@ -242,8 +240,6 @@ pub struct Host {
     pub os: String,
     /// The versions of the system's packages.
     pub packages: BTreeMap<String, String>,
-    /// The offset of local time from UTC in seconds, for log lines without a time zone.
-    pub utc_offset_s: i32,
 }
 
 impl Plan {

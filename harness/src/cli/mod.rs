@@ -16,7 +16,6 @@ mod plan_args;
 mod prune;
 mod run;
 mod run_log;
-mod schema;
 mod screen;
 mod shrink;
 mod signals;
@@ -71,7 +70,10 @@ enum Command {
     Prune(prune::Args),
     Lab(lab::Args),
     Heal(heal::Args),
-    Schema(schema::Args),
+    /// Print the JSON Schema of system.toml, with which editors complete and check such files.
+    ///
+    /// Save it, and begin the TOML file with a line such as `#:schema ./system.schema.json`.
+    Schema,
     #[command(hide = true)]
     Client(client::Args),
     #[command(hide = true)]
@@ -115,7 +117,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Prune(args) => prune::main(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
-        Command::Schema(args) => schema::main(&args),
+        Command::Schema => out(&deposed_workloads::system_schema()).map(|()| exit::VALID),
         Command::Client(args) => client::main(&args, &registry),
     };
     done.unwrap_or_else(|failure| {

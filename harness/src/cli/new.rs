@@ -8,7 +8,6 @@ use deposed_core::quote;
 use deposed_workloads::{ImageConfig, ImageReference};
 
 use super::output::{lines, with_progress};
-use super::schema::Format;
 use super::{note, out};
 use crate::compose::{self, Container, Layout};
 use crate::plan::fetch_image;
@@ -58,7 +57,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     });
     let layout = layout.transpose()?;
     std::fs::create_dir(&args.name).map_err(failed)?;
-    std::fs::write(args.name.join("system.schema.json"), Format::System.schema())
+    std::fs::write(args.name.join("system.schema.json"), deposed_workloads::system_schema())
         .map_err(failed)?;
     let description = match (args.from.as_ref().zip(layout), image) {
         (Some((file, layout)), image) => Some(translate(args, file, &layout, image, omissions)?),

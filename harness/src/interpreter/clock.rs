@@ -1,6 +1,9 @@
 //! The clock of a run.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
+
+use chrono::Utc;
+use deposed_core::generator::nanos;
 
 /// A timestamp on both the monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,14 +43,6 @@ impl Clock {
     }
 }
 
-/// Converts a duration to nanoseconds, saturating.
-pub(super) fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
-}
-
 fn wall() -> i64 {
-    match SystemTime::now().duration_since(UNIX_EPOCH) {
-        Ok(since) => i64::try_from(since.as_nanos()).unwrap_or(i64::MAX),
-        Err(before) => -i64::try_from(before.duration().as_nanos()).unwrap_or(i64::MAX),
-    }
+    Utc::now().timestamp_nanos_opt().unwrap_or(i64::MAX)
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use deposed_core::generator::Threads;
+use deposed_core::generator::{Threads, nanos};
 use deposed_core::scenario::Load;
 use deposed_core::{
     AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, NemesisEvent, Next,
@@ -17,7 +17,6 @@ use deposed_history::{
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-use super::clock::nanos;
 use super::inbox::{Completion, Message, Reply};
 use super::lanes::Lanes;
 use super::load::{Steered, writes};

@@ -5,7 +5,6 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use anyhow::anyhow;
-use chrono::FixedOffset;
 use deposed_core::plan::{Environment, Host};
 use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Node, Package, Remote, System,
@@ -122,8 +121,7 @@ impl Deployment {
 
     /// Collects software versions for the report. Anything unavailable is left empty.
     pub(super) async fn environment(&self) -> Environment {
-        const HOST: &str =
-            "uname -sr; date +%z; (. /etc/os-release && echo \"$PRETTY_NAME\") || echo";
+        const HOST: &str = "uname -sr; (. /etc/os-release && echo \"$PRETTY_NAME\") || echo";
         let packages = &self.system.info().packages;
         let query =
             |name| format!("dpkg-query -W -f '${{Package}} ${{Version}}\\n' {};", quote(name));
@@ -139,15 +137,8 @@ impl Deployment {
             self.system.upgradable()?.build_version(remote, Build::New).await.ok()?
         });
         let upgrade_version = new_versions.await.into_values().flatten().next();
-        let local = tokio::process::Command::new("sh").args(["-c", HOST]).output().await;
-        Environment {
-            system_version: versions.into_values().find_map(|version| version.ok()?),
-            upgrade_version,
-            controller: local
-                .map(|output| parse_host(&String::from_utf8_lossy(&output.stdout)))
-                .unwrap_or_default(),
-            nodes,
-        }
+        let system_version = versions.into_values().find_map(|version| version.ok()?);
+        Environment { system_version, upgrade_version, nodes }
     }
 }
 
@@ -161,12 +152,11 @@ impl ClientFactory for Deployment {
 
 fn parse_host(output: &str) -> Host {
     let mut lines = output.lines();
-    let [kernel, zone, os] = [(); 3].map(|()| lines.next().unwrap_or_default().to_owned());
+    let [kernel, os] = [(); 2].map(|()| lines.next().unwrap_or_default().to_owned());
     let packages = lines
         .filter_map(|line| line.split_once(' '))
         .map(|(name, version)| (name.into(), version.into()));
-    let utc_offset_s = zone.parse().map_or(0, |zone: FixedOffset| zone.local_minus_utc());
-    Host { kernel, os, packages: packages.collect(), utc_offset_s }
+    Host { kernel, os, packages: packages.collect() }
 }
 
 #[cfg(test)]
@@ -175,11 +165,8 @@ mod tests {
 
     #[test]
     fn host_facts_are_parsed() {
-        let host = parse_host("Linux 6.1.0\n-0130\nDebian 12\nstore-server 3.4.23+ds1-1\n");
-        assert_eq!(
-            (&*host.kernel, &*host.os, host.utc_offset_s),
-            ("Linux 6.1.0", "Debian 12", -5400)
-        );
+        let host = parse_host("Linux 6.1.0\nDebian 12\nstore-server 3.4.23+ds1-1\n");
+        assert_eq!((&*host.kernel, &*host.os), ("Linux 6.1.0", "Debian 12"));
         assert_eq!(host.packages["store-server"], "3.4.23+ds1-1");
         assert_eq!(parse_host(""), Host::default());
     }

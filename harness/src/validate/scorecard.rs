@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::validation::{
-    Column, GuaranteeTable, Injected, Judgement, Scope, TrialResult,
-};
+use deposed_analysis::validation::{Column, GuaranteeTable, Judgement, Scope, TrialResult};
 use deposed_analysis::{FindingRecord, percentile};
 use deposed_checkers::Verdict;
 use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
@@ -173,9 +171,6 @@ impl Validation<'_> {
     fn depth(&self) -> Depth {
         let ledger = self.manifest.earlier.clone().with(self.records);
         let all = self.checked().flat_map(|(_, outcome)| &outcome.injections);
-        let proven = Vec::from_iter(all.filter(|injection| injection.effect == Effect::Proven));
-        let count =
-            |select: fn(&Injected) -> bool| proven.iter().filter(|it| select(it)).count() as u64;
         let moves =
             self.faults().flat_map(|it| it.targets.iter().map(|&target| it.move_name(target)));
         let moves = BTreeSet::from_iter(moves);
@@ -190,13 +185,9 @@ impl Validation<'_> {
         let sizes =
             self.records.iter().filter(|it| it.verdict().is_some()).map(|it| it.trial.recipe.nodes);
         Depth {
-            injections: proven.len() as u64,
-            disruptive: count(|injection| injection.family.is_disruptive()),
-            overlapping: count(|injection| injection.overlapped),
-            at_crash_points: count(|injection| injection.hit.is_some()),
+            injections: all.filter(|it| it.effect == Effect::Proven).count() as u64,
             moves_tried: ledger.proven(Topic::Move).filter(|it| moves.contains(*it)).count() as u64,
             moves: moves.len() as u64,
-            pairs_tried: ledger.proven(Topic::Pair).count() as u64,
             crash_points_tried: ledger.tested.len() as u64,
             crash_points_seen: ledger.seen.union(&ledger.tested).count() as u64,
             open_situations: open_situations.collect(),

@@ -22,12 +22,12 @@ for path in sys.argv[2:]:
 sys.exit("\n".join(errors) or 0)
 "#;
 
-/// Validates files against the output of `deposed schema system`.
+/// Validates files against the output of `deposed schema`.
 fn validate(sandbox: &Sandbox, files: &[PathBuf]) -> Finished {
     let validator = Requirement { program: None, package: "python3-jsonschema".into() };
     ensure(&[validator], Install::Yes, &mut |_| {}).unwrap();
     assert!(!files.is_empty());
-    let schema = sandbox.run("schema system").exits(0).text;
+    let schema = sandbox.run("schema").exits(0).text;
     let schema = sandbox.write("schema.json", &schema);
     let mut python = Command::new("/usr/bin/python3");
     Finished::of(python.args(["-c", VALIDATE]).arg(schema).args(files).output().unwrap())

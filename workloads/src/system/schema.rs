@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use deposed_core::{OpSet, Operation, Package, RunDefaults, SystemSource};
 use indexmap::IndexMap;
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Deserializer, de};
 
 use super::source::LoadError;
@@ -39,9 +40,10 @@ pub(super) enum ImageData {
     Parts(Vec<String>),
 }
 
-/// Returns the JSON Schema of `system.toml`.
-pub fn system_schema(generator: SchemaGenerator) -> Schema {
-    generator.into_root_schema_for::<SystemFile>()
+/// Returns the JSON Schema of `system.toml`, in the latest draft that common TOML editors understand.
+pub fn system_schema() -> String {
+    let schema = SchemaSettings::draft07().into_generator().into_root_schema_for::<SystemFile>();
+    format!("{:#}\n", schema.as_value())
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -235,6 +235,6 @@ fn sooner(a: Option<u64>, b: Option<u64>) -> Option<u64> {
 }
 
 /// Converts a duration to nanoseconds, saturating.
-fn nanos(duration: Duration) -> u64 {
+pub fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

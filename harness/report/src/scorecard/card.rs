@@ -127,18 +127,10 @@ pub struct Failovers {
 pub struct Depth {
     /// All injections.
     pub injections: u64,
-    /// The partitions, crashes, pauses and power losses among them.
-    pub disruptive: u64,
-    /// The injections that were in effect together with another.
-    pub overlapping: u64,
-    /// The injections that struck at a crash point.
-    pub at_crash_points: u64,
     /// The combinations of a fault and a target that are possible.
     pub moves: u64,
     /// The number of those that were tried.
     pub moves_tried: u64,
-    /// The distinct pairs of consecutive moves that were tried.
-    pub pairs_tried: u64,
     /// The distinct crash points that the store was seen to pass.
     pub crash_points_seen: u64,
     /// The number of those at which a fault struck in a trial that was not `unknown`.

@@ -33,7 +33,7 @@ impl Scorecard {
         for omission in &self.left_out {
             text += &paragraph("left out", &format!("{}: {}", omission.what, omission.why));
         }
-        for (line, label) in self.depth_lines().iter().zip(["tried", "", "", ""]) {
+        for (line, label) in self.depth_lines().iter().zip(["tried", "", ""]) {
             text += &paragraph(label, &line.1);
         }
         let sentences = [vec![with_full_stop(&self.title())], self.caveats()].concat();

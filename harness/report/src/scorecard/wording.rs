@@ -118,8 +118,8 @@ impl Scorecard {
     }
 
     /// Sums up the ledger in a few lines, each with a label.
-    pub(crate) fn depth_lines(&self) -> [(&'static str, String); 4] {
-        let Depth { injections, disruptive, overlapping, moves, moves_tried, .. } = self.depth;
+    pub(crate) fn depth_lines(&self) -> [(&'static str, String); 3] {
+        let Depth { injections, moves, moves_tried, .. } = self.depth;
         let sizes = Vec::from_iter(self.depth.cluster_sizes.iter().map(ToString::to_string));
         let mut trials =
             format!("{} in {}", counted(self.trials, "trial"), clock_time(self.elapsed_seconds));
@@ -138,17 +138,10 @@ impl Scorecard {
             points += &format!("; there may be more in {}", list(&self.depth.open_situations));
         }
         let faults = format!(
-            "{}: {} disruptive, {} overlapping another, {} at a crash point",
+            "{}; {moves_tried} of {moves} combinations of a fault and a target{earlier}",
             counted(injections, "proven injection"),
-            count(disruptive),
-            count(overlapping),
-            count(self.depth.at_crash_points)
         );
-        let moves = format!(
-            "{moves_tried} of {moves} combinations of a fault and a target, and {} of them{earlier}",
-            counted(self.depth.pairs_tried, "pair")
-        );
-        [("Trials", trials), ("Faults", faults), ("Moves", moves), ("Crash points", points)]
+        [("Trials", trials), ("Faults", faults), ("Crash points", points)]
     }
 
     /// Returns the number by which the page refers to the finding with an id, from 1.
