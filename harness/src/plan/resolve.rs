@@ -185,6 +185,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
             .is_some_and(|it| it.requires().is_subset(&summary.info.supports))
     };
     let fallback = DEFAULT_WORKLOADS.into_iter().find(is_supported).unwrap_or(DEFAULT_WORKLOADS[0]);
+    let has_default_faults = plan.faults.faults.is_empty();
     apply_defaults(&mut plan, &summary.info, fallback);
     plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
@@ -220,6 +221,13 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     for assignment in &plan.system.guarantee_overrides {
         let applied = plan.system.guarantees.apply(assignment);
         errors.extend(applied.err().map(|error| format!("--guarantee {assignment}: {error}")));
+    }
+    // A random jump would mostly exceed a declared bound, and excuse the rest of the run.
+    let bound_ms = plan.system.guarantees.clock_error_ms;
+    for spec in plan.faults.faults.iter_mut().filter(|it| *it == DEFAULT_CLOCK_FAULT) {
+        if has_default_faults && bound_ms > 0 {
+            *spec = format!("{spec}=-{bound_ms}ms");
+        }
     }
     errors.extend(resolve_workload(&mut plan, &*system, &*workload));
     errors.extend(fault_errors(&plan, &*system, registry));
@@ -536,6 +544,15 @@ mod tests {
         assert_eq!(workload("", Load::Full), "overwrite");
         assert_eq!(workload(r#""write-text", "read-text""#, Load::Large), "overwrite");
         assert!(workload("", Load::Large).contains("the load `large` needs"));
+    }
+
+    #[test]
+    fn the_default_clock_jump_keeps_to_a_declared_bound() {
+        let mut plan = Plan::new("etcd", 1);
+        plan.workload.name = "lock".into();
+        plan.system.guarantee_overrides = vec!["clock_error=250ms".into()];
+        let test = validate(plan, &Registry::builtin(), Consent::default()).unwrap();
+        assert_eq!(test.plan.faults.faults.last().unwrap(), "clock:jump=-250ms");
     }
 
     #[test]

@@ -139,7 +139,13 @@ impl<'a> Samples<'a> {
 
     /// Judges a node that is behind at the end. The error means that it may only be slow.
     fn stays_behind(&self, node: &str, limit: Duration) -> Option<Result<Anomaly, Undecided>> {
-        let start = final_phase(self.history)?;
+        let (history, start) = (self.history, final_phase(self.history)?);
+        // Without a leader, nobody tells a restarted node what is committed. That is an outage.
+        let finals = history.calls().iter().filter(|call| call.invocation() > start);
+        let mut writes = finals.filter(|call| is_write(history, call)).peekable();
+        if writes.peek().is_some() && writes.all(|write| write.outcome() != Outcome::Ok) {
+            return None;
+        }
         let own = || self.all.iter().filter(|sample| sample.state.node == node);
         let last = own().next_back()?;
         let is_ahead = |sample: &&StateSample| sample.state.position > last.state.position;
@@ -351,6 +357,8 @@ mod tests {
             ("final: 9,1 9,2 9,3 9,4 9,5 9,6", "unknown"),
             ("final: 9,1 9,1 9,1 9,1 9,1 9,1", "replica-divergence"),
             ("5,5 final: 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),
+            ("5,5 final: refuse-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "valid"),
+            ("5,5 final: ok-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),
             ("5a,5a,6b", "valid"),
             ("5a,5b 5a,5a", "valid"),
             ("5a,5a,5b", "digest-mismatch"),

@@ -77,13 +77,7 @@ impl Excuses {
     /// Returns a fault because of which a violation of the guarantee in that time might not have
     /// counted. Such a time is no evidence that the guarantee holds.
     pub fn excused(&self, guarantee: Guarantee, during: impl Into<Span>) -> Option<&Injection> {
-        let (during, mut symptoms) = (during.into(), Vec::new());
-        match guarantee {
-            Guarantee::NoCrash => symptoms.push(Symptom::Abort),
-            Guarantee::Recovery | Guarantee::Progress => symptoms.push(Symptom::Outage),
-            _ => {}
-        }
-        symptoms.extend(waivers::symptoms_of(guarantee, &self.guarantees));
+        let (during, symptoms) = (during.into(), waivers::symptoms_of(guarantee, &self.guarantees));
         symptoms.into_iter().find_map(|symptom| self.cause(symptom, None, during))
     }
 

@@ -9,7 +9,7 @@
 //! | stops the store | `Exit` | own | healing |
 //! | fails a disk | `Abort` | own | 2 s after healed |
 //! | | `Outage` | own | the store's process ends |
-//! | damages data | `Abort`, `MemoryError` | own | 2 s after healed |
+//! | starts the store on damage | `Abort`, `MemoryError` | own | 2 s after healed |
 //! | and the store ran on it | `Damage` | all | healed |
 //! | | `WrongContents` | all | the end |
 //! | and the damage was kept | `LateCrash`, `Outage` | own | the end |
@@ -19,9 +19,10 @@
 //! | asked for a removal that it never saw | `LateCrash`, `Outage` | own | the end |
 //! | puts clocks beyond their declared bounds | `Abort` | all | 2 s after healed |
 //! | | `WrongClock` | all | the offset and the recovery time after healed |
-//! | restarts a leader, or is followed by a failover or a loss | `Rollback` | all | the recovery time after healed |
+//! | restarts a leader, or is followed by a failover | `Rollback` | all | the recovery time after healed |
 //! | disturbs peers: any but a clock fault or an operation | `FailedStart` | all | healing |
 //! | | `FailedJoin` | all | healed |
+//! | and is followed by a loss | `Rollback` | all | the recovery time after healed |
 //! | may leave something behind | `Stall` | all | healed |
 //! | was followed by a failed restart | `Unhealthy` | own | the next restart |
 //! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end |
@@ -72,8 +73,10 @@ pub(super) struct Rules<'a> {
     history: &'a History,
     faults: &'a [Injection],
     polls: Vec<Leadership>,
-    /// The times at which the store changed its leader, or lost a write that it had just taken.
-    signs_of_rollback: Vec<Span>,
+    /// The times at which the store changed its leader.
+    failovers: Vec<Span>,
+    /// The times at which it lost a write that it had just taken.
+    losses: Vec<Span>,
 }
 
 /// Symptoms, each with the time until which a fault explains it.
@@ -88,9 +91,8 @@ impl<'a> Rules<'a> {
         faults: &'a [Injection],
     ) -> Self {
         let polls = leadership(history);
-        let mut signs_of_rollback = losses(history, checks);
-        signs_of_rollback.extend(changes_of_leader(history, &polls));
-        Self { plan, deaths: &record.deaths, history, faults, polls, signs_of_rollback }
+        let (failovers, losses) = (changes_of_leader(history, &polls), losses(history, checks));
+        Self { plan, deaths: &record.deaths, history, faults, polls, failovers, losses }
     }
 
     pub(super) fn excuses_of(&self, fault: &Injection) -> Vec<Excuse> {
@@ -112,6 +114,7 @@ impl<'a> Rules<'a> {
         use Symptom::{Abort, Exit, Kill, LateCrash, MemoryError, Outage, Unhealthy};
         let (healing, healed) = (time(fault.heal), time(fault.healed));
         let noticed = healed.saturating_add(NOTICE_NS);
+        let is_untried = DamageOutcome::of(fault, node) == Some(DamageOutcome::Untried);
         let mut until = match fault.impact {
             FaultImpact::None => Vec::new(),
             FaultImpact::Stops => vec![(Kill, healed), (Exit, healing)],
@@ -119,6 +122,7 @@ impl<'a> Rules<'a> {
             FaultImpact::FailsDisk => {
                 vec![(Kill, healed), (Abort, noticed), (Outage, self.next_death(fault, node))]
             }
+            FaultImpact::CorruptsData if is_untried => vec![(Kill, healed), (Exit, healing)],
             FaultImpact::CorruptsData => {
                 vec![(Kill, healed), (Abort, noticed), (MemoryError, noticed)]
             }
@@ -148,13 +152,18 @@ impl<'a> Rules<'a> {
         let (healing, healed) = (time(fault.heal), time(fault.healed));
         let recovered = healed.saturating_add(self.recovery_ns());
         let mut until = Vec::new();
-        if fault.impact != FaultImpact::None || !matches!(family(fault), Clock | Operation) {
+        let disturbs_peers =
+            fault.impact != FaultImpact::None || !matches!(family(fault), Clock | Operation);
+        if disturbs_peers {
             until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
         }
         if !matches!(family(fault), Partition | Crash | Pause | PowerLoss | Packets) {
             until.push((Symptom::Stall, healed));
         }
-        if self.may_restart_leader(fault) || self.is_followed_by_sign_of_rollback(fault) {
+        if self.may_restart_leader(fault)
+            || self.is_followed_by(&self.failovers, fault)
+            || disturbs_peers && self.is_followed_by(&self.losses, fault)
+        {
             until.push((Symptom::Rollback, recovered));
         }
         if damages_data(fault) && self.ran_on_damage(fault) {
@@ -208,16 +217,16 @@ impl<'a> Rules<'a> {
             && (polls.is_empty() || !polls.iter().all(is_led_elsewhere))
     }
 
-    /// Returns whether there is such a sign during a fault, or in the recovery from it and before
+    /// Returns whether one of some signs lies within a fault, or in the recovery from it and before
     /// the next fault.
-    fn is_followed_by_sign_of_rollback(&self, fault: &Injection) -> bool {
+    fn is_followed_by(&self, signs: &[Span], fault: &Injection) -> bool {
         let Span { from_ns, to_ns: healed } = active(fault);
         let next = self.faults.iter().find(|other| other.begin.time as i64 > healed);
         let to_ns = healed.saturating_add(self.recovery_ns()).min(time(next.map(|it| it.begin)));
         // A sign that reaches into the next fault is that one's.
         let is_own =
             |sign: &Span| from_ns <= sign.to_ns && (sign.from_ns <= healed || sign.to_ns <= to_ns);
-        self.signs_of_rollback.iter().any(is_own)
+        signs.iter().any(is_own)
     }
 
     /// Returns false if the store gave up on the damage before it had served anyone.

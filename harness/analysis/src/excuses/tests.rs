@@ -51,7 +51,9 @@ fn durability_waives_only_what_a_rollback_with_a_cause_explains() {
         ("lead:n1 partition:n2 ok:n2 heal:n2", StaleRead, false),
         ("lead:n1 partition:n1 lead:n3 heal:n1 ok:n2 ok:n2", Transactional("G2-item"), true),
         ("partition:n2 ok-write:n2 heal:n2 ok:n2", LostAckedWrite, true),
-        // Nor does the restart of a follower, and a later fault's failover is not its doing.
+        // A loss does not make a cause of a fault that kept no write from being passed on.
+        ("jump-5s:n2 ok-write:n2 heal:n2 ok:n2", LostAckedWrite, false),
+        // The restart of a follower loses nothing, and a later fault's failover is not its doing.
         ("lead:n1 kill:n2 heal:n2 ok:n2", StaleRead, false),
         ("lead:n1 kill:n1 heal:n1 ok:n2", StaleRead, true),
         ("lead:n1 partition:n2 ok:n2 heal:n2 kill:n1 lead:n3 heal:n1", StaleRead, false),
@@ -119,11 +121,23 @@ fn a_period_is_excused_for_the_guarantees_whose_violation_would_not_count() {
     let during = Interval { from: SECOND, to: 2 * SECOND };
     for (script, guarantee, expected) in [
         ("jump-5s:n1 ok:n2", Guarantee::MutualExclusion, true),
-        ("disk-full:n1 ok:n2", Guarantee::NoCrash, true),
         ("disk-full:n1 ok:n2", Guarantee::Durability, false),
         ("kill:n1 ok:n2", Guarantee::NoCrash, false),
     ] {
         let is_excused = |run: &Assessment<'_>| run.excuses.excused(guarantee, during).is_some();
         assert_eq!(assess(script, StaleRead, "clock_error=1s", is_excused), expected, "{script}");
+    }
+}
+
+#[test]
+fn a_loss_is_not_settled_by_a_wrong_clock_if_another_fault_may_have_caused_it() {
+    for (script, expected) in [
+        ("ok-write:n2 kill:n1 heal:n1 jump-5s:n1 heal:n1 ok:n2", true),
+        ("kill:n1 heal:n1 ok-write:n2 jump-5s:n1 heal:n1 ok:n2", false),
+        ("jump-5s:n1 ok-write:n2 heal:n1 kill:n1 heal:n1 ok:n2", false),
+    ] {
+        let has_gap =
+            |run: &Assessment<'_>| run.gaps.iter().any(|gap| gap.reason.contains("wrong clock"));
+        assert_eq!(assess(script, LostElement, "clock_error=1s", has_gap), expected, "{script}");
     }
 }
