@@ -82,9 +82,9 @@ pub(crate) async fn peers_reach(
 /// The result of comparing the data of a node with that of its peers.
 #[derive(Clone)]
 pub(crate) enum Comparison {
-    /// The system has no digests, or the node gave none.
+    /// The system has no digests.
     Impossible,
-    /// No peer came to rest at the node's position.
+    /// The node did not answer, or no peer came to rest at its position.
     Inconclusive,
     Same,
     Different(DigestDifference),
@@ -100,10 +100,11 @@ pub(crate) async fn compare(
     limit: Duration,
 ) -> Comparison {
     let mut previous = ask(cx, node, StateDetail::Digest).await;
-    if !matches!(previous, Some((Some((_, Some(_))), _))) {
+    if matches!(previous, None | Some((Some((_, None)), _))) {
         return Comparison::Impossible;
     }
     let (_paused, start) = (clients.pause(), Instant::now());
+    let mut patience = SETTLE_TIME;
     loop {
         sleep(POLL_INTERVAL).await;
         let answers = ask(cx, node, StateDetail::Digest).await;
@@ -112,13 +113,13 @@ pub(crate) async fn compare(
             Some((own, peers)) if answers == previous => compare_answers(own, peers),
             _ => Comparison::Inconclusive,
         };
-        let patience = match comparison {
-            Comparison::Different(_) => limit,
-            Comparison::Inconclusive => SETTLE_TIME,
-            _ => Duration::ZERO,
-        };
-        if start.elapsed() >= patience {
-            return comparison;
+        match comparison {
+            Comparison::Same => return comparison,
+            Comparison::Different(_) if start.elapsed() >= limit => return comparison,
+            // One query without an answer must not end the wait, and so hide the difference.
+            Comparison::Different(_) => patience = limit + SETTLE_TIME,
+            _ if start.elapsed() >= patience => return comparison,
+            _ => {}
         }
         previous = answers;
     }

@@ -106,6 +106,20 @@ fn a_store_that_repeats_a_failed_sync_loses_its_data() {
     sandbox.run(&run).exits(1).prints(&["lost"]);
 }
 
+/// No client reads the replica's own copy, and healing puts the bit right.
+#[test]
+fn a_damaged_replica_is_compared_with_its_peers_before_it_is_repaired() {
+    let sandbox = Sandbox::new();
+    let steps = r#"steps = [
+        { wait = "writes:60" }, { inject = "corrupt:flip=journal:n3", name = "damage" },
+        { wait = "fired:damage" }, { wait = "writes:150" }, { heal = "damage" },
+    ]"#;
+    sandbox.write("flip.toml", steps);
+    let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/end_to_end/unverified_journal");
+    let run = format!("run {store} --rate 40 --scenario flip.toml --time 5m --recovery-time 5s");
+    sandbox.run(&run).exits(1).prints(&["digest"]);
+}
+
 /// The store's own fencing kills a paused leader. The pause must still count as proven and healed.
 #[test]
 fn a_paused_leader_has_its_power_cut() {

@@ -96,7 +96,9 @@ impl Change {
 
     /// Removes the node, after killing it if it is to be `stopped`. Returns the evidence.
     pub(super) async fn remove(&self, stopped: bool) -> Result<String> {
-        if let Some(position) = replicas::position(&self.cx, &self.node).await {
+        // A node that does not answer may be as far as the furthest of its peers.
+        let own = replicas::position(&self.cx, &self.node).await;
+        if let Some(position) = own.max(replicas::position_of_peers(&self.cx, &self.node).await) {
             self.position.get_or_init(|| position);
         }
         if stopped {
