@@ -40,18 +40,22 @@ pub(crate) fn literal_passwords(text: &str) -> Vec<String> {
     static PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
         let name = r"(?:password|passwd|passphrase|secret|(?:api|access|secret)[-_]?key|(?:auth|access|api)[-_]?token)";
         regex(&format!(
-            r#"(?xi) (?: {name}["']?\ *[=:]\ *           # password = VALUE
+            r#"(?xi) (?: \b(?:requirepass|masterauth)\ + | --password[\ =] | (?m:^)\ *{name}:\ + )
+                     (\w[^\s"'\\{{$(\[,;]{{5,}})(?:[\s"';\\]|$)  # no code follows these
+                   | (?: {name}["']?\ *[=:]\ *           # password = VALUE
                        | --[\w-]*{name}["']?,?\ +        # --password VALUE
                        | \b(?:requirepass|masterauth|password|identified\ by|bearer)\ + )
-                     (?: \\?["']([^\s"'\\{{$]{{6,}})\\?["'] | ([\w+/=!@%^*-]{{6,}})(?:[\s"';&\\]|$) )
+                     (?: \\?["']([^\s"'\\{{$]{{6,}})\\?["'] | (?<bare>[\w+/=!@%^*-]{{6,}})(?:[\s"';&\\]|$) )
+                   | token\ *=\ *["']([\w.+/=-]{{20,}})["']
                    | ://[^/\s:@]*:([^/\s,@{{$]{{6,}})@"#
         ))
     });
     let mut passwords = Vec::new();
     for found in PASSWORD.captures_iter(text) {
         // A bare word without a digit is more likely a variable or a setting.
-        let bare = found.get(2).filter(|word| word.as_str().contains(|c: char| c.is_ascii_digit()));
-        passwords.extend(found.get(1).or(found.get(3)).or(bare).map(|it| it.as_str().to_owned()));
+        if found.name("bare").is_none_or(|it| it.as_str().contains(|c: char| c.is_ascii_digit())) {
+            passwords.extend(found.iter().skip(1).flatten().map(|it| it.as_str().to_owned()));
+        }
     }
     passwords
 }
@@ -95,7 +99,15 @@ mod tests {
         ] {
             assert_eq!(literal_passwords(text), ["hunter2"], "{text}");
         }
+        for (text, password) in [
+            ("requirepass correcthorse\n", "correcthorse"),
+            ("db:\n  password: p4ss.word\n", "p4ss.word"),
+            ("TOKEN = 'abc_0123456789abcdefghij'", "abc_0123456789abcdefghij"),
+        ] {
+            assert_eq!(literal_passwords(text), [password], "{text}");
+        }
         for text in [
+            "STALE_TOKEN = 'stale-token'",
             "connect(password=password)",
             "password = settings['password']",
             "password = base64.b64decode(x)",

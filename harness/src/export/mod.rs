@@ -176,7 +176,8 @@ fn redactor(Analyzed { dir: run, plan, record, .. }: &Analyzed, test: &Test) -> 
     secrets.insert(STAND_IN.into());
     let mut own = Vec::from_iter(files_in(run, SYSTEM_DIR).into_iter().map(|file| file.contents));
     // The passwords in a bundled description are public.
-    if let Some(source) = plan.system.source.as_ref().filter(|source| source.dir.is_some()) {
+    let own_source = plan.system.source.as_ref().filter(|source| source.dir.is_some());
+    if let Some(source) = own_source {
         own.push(source.text.clone().into_bytes());
         let files = plan.cluster.nodes.iter().flat_map(|it| test.system.configuration(it).files);
         for (path, text) in files {
@@ -191,7 +192,9 @@ fn redactor(Analyzed { dir: run, plan, record, .. }: &Analyzed, test: &Test) -> 
         secrets.extend(key_lines(&text).into_iter().chain(literal_passwords(&text)));
     }
     for log in record.logs.iter().filter_map(|log| run.resolve(&log.file).and_then(fs::read).ok()) {
-        secrets.extend(key_lines(&String::from_utf8_lossy(&log)));
+        let text = String::from_utf8_lossy(&log);
+        secrets.extend(key_lines(&text));
+        secrets.extend(literal_passwords(&text).into_iter().filter(|_| own_source.is_some()));
     }
     secrets.retain(|secret| !secret.contains(REDACTED));
     Redactor::new(&Vec::from_iter(secrets))

@@ -14,3 +14,4 @@ pub use packages::lab_requirements;
 pub(crate) use resolve::uploads_checksum;
 pub use resolve::{Consent, Reports, Test, embedded_lab, random_seed, resolve, validate};
 pub use trust::ensure_trusted;
+pub(crate) use trust::remember;

@@ -41,8 +41,8 @@ pub fn ensure_trusted(stored: &Plan, plan: &Plan, registry: &Registry) -> Result
     )))
 }
 
-/// Remembers that the user has chosen to run a resolved plan.
-pub(super) fn remember(plan: &Plan, registry: &Registry) {
+/// Remembers that the user has chosen to run a plan.
+pub(crate) fn remember(plan: &Plan, registry: &Registry) {
     let mut parts = code(plan, registry);
     // The copy in the plan is used once the file is gone.
     parts.extend(copy(plan).filter(|_| !registry.systems.contains_key(&plan.system.locator)));

@@ -35,7 +35,7 @@ install.upload = [
     { from = "cluster-auth", to = "/etc/toy/auth", mode = "0600" },
 ]
 [service]
-start = "cat /etc/toy/tls.pem; exec toy"
+start = "cat /etc/toy/tls.pem; echo db://ann:$(cat /etc/toy/auth)@db; exec toy"
 ports = { client = 7000 }
 ready.run = "true"
 files = [{ to = "/etc/toy/tls.pem", content = '''INLINE_KEY''' }]

@@ -91,6 +91,8 @@ pub(super) struct Args {
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, None)?;
     let (test, store) = args.prepare(&pool, registry)?;
+    // The options are stored with their variables, which `shrink` expands only for this user.
+    crate::plan::remember(&args.target.plan()?, registry);
     let clusters = Hosts::files(&pool);
     let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
     let floor = floor::estimate(&store, jobs);
@@ -144,8 +146,7 @@ pub(super) fn reduce(
     let mut dir = ValidationDir::open(path)?;
     // The validation may come from elsewhere. It must bring no consent, no hosts, and no commands to
     // run as root, whether in its plan or in its arguments.
-    let mut named = parse::<TargetArgs>("validate", &dir.manifest.target)?.plan()?;
-    named.system.set.retain(|_, value| !value.contains("${"));
+    let named = parse::<TargetArgs>("validate", &dir.manifest.target)?.plan()?;
     let args: Args = parse("validate", &[&dir.manifest.target, flags].concat())?;
     let earlier = Some(&*dir.manifest.plan.cluster.origin);
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, earlier)?;
