@@ -39,8 +39,8 @@ def compact():
 def recover():
     if os.path.exists("journal"):
         with open("journal", "r+") as file:
-            # A line that was cut short has not been acknowledged.
-            complete = [line for line in file if line.endswith("\n")]
+            # A line that was cut short, or has a hole, has not been acknowledged.
+            complete = [line for line in file if line.endswith("\n") and "\0" not in line]
             file.truncate(sum(map(len, complete)))
         values.update(map(json.loads, complete))
     write("journal", "a", [])
@@ -55,11 +55,16 @@ def execute(operation, key, argument):
     expected, new = argument if operation == "cas" else (current, argument)
     if current != expected:
         return False
-    write("journal", "a", [(key, new)])
     values[key] = new
     appended += 1
-    if appended % compact_after == 0:
-        compact()
+    try:
+        write("journal", "a", [(key, new)])
+        if appended % compact_after == 0:
+            compact()
+    except OSError as error:
+        # The journal may end with a part of a line, which only a restart removes.
+        print("cannot write:", error, flush=True)
+        os._exit(1)
     return True
 
 

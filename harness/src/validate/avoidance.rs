@@ -2,10 +2,13 @@
 //!
 //! A trial that runs into a known finding shows nothing new, and no guarantee to hold. So a trial
 //! mostly leaves out one thing that each finding needs: the fault, or else the workload and a setting.
+//! Where only some workloads show it, walks first keep the fault and leave those out, since a lock
+//! that breaks under pauses says nothing about reads under pauses.
 //! The more often a finding has been seen, the more surely it is avoided.
 
 use std::collections::BTreeSet;
 
+use deposed_checkers::Verdict;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -13,7 +16,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use super::findings::FindingGroup;
 use super::follow_up::investigate;
 use super::store::Store;
-use super::trial::Record;
+use super::trial::{Purpose, Record};
 
 /// The things that one trial leaves out.
 #[derive(Default)]
@@ -22,6 +25,9 @@ pub(super) struct Avoidance {
     /// The names of the faults that do not strike at crash points.
     pub(super) at_crash_points: BTreeSet<String>,
     pub(super) workloads: BTreeSet<String>,
+    /// The workloads that a walk leaves out in place of a fault. The floor plays each fault only once,
+    /// so it keeps them.
+    pub(super) workloads_in_walks: BTreeSet<String>,
     pub(super) settings: BTreeSet<String>,
 }
 
@@ -41,6 +47,9 @@ impl Avoidance {
             }
             let (known, suspects) =
                 (investigate(finding, records, store), finding.suspect_injections());
+            let showing =
+                finding.sightings.iter().map(|&(trial, it)| trial.workload_of(it).cloned());
+            let showing: Option<BTreeSet<String>> = showing.collect();
             if let Some(at_point) = suspects.iter().rfind(|it| it.hit.is_some()) {
                 // After one sighting, the ledger goes on to other points by itself.
                 if sightings > 1 {
@@ -53,6 +62,11 @@ impl Avoidance {
                     let settings = known.simplest.trial.recipe.settings.keys();
                     avoided.settings.extend(settings.choose(rng).cloned());
                 }
+            } else if let Some(workloads) = showing
+                && workloads.len() * 2 < store.workloads.len()
+                && !records.iter().any(|it| is_valid_walk_through(it, finding))
+            {
+                avoided.workloads_in_walks.extend(workloads);
             } else if known.reduction.is_complete {
                 // It needs them all. Partitions and crashes sort first, and most situations need those.
                 avoided.families.extend(suspects.iter().map(|it| it.family).max());
@@ -62,4 +76,11 @@ impl Avoidance {
         }
         avoided
     }
+}
+
+/// Whether a trial is a walk that had the faults which a finding may need, and no violation.
+fn is_valid_walk_through(record: &Record, finding: &FindingGroup<'_>) -> bool {
+    record.trial.purpose == Purpose::Walk
+        && record.verdict() == Some(Verdict::Valid)
+        && record.columns().is_superset(&finding.suspects())
 }

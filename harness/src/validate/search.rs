@@ -145,7 +145,7 @@ impl<'a> Search<'a> {
         let (walk, estimate) =
             (walk::floor(layout, timers, &faults, rng), each * faults.len() as u32);
         let recipe = Recipe {
-            workloads: self.unspoilt(setup.workloads, avoided, rng),
+            workloads: self.unspoilt(setup.workloads, &avoided.workloads, rng),
             settings: setup.settings,
             nodes: layout.nodes,
             faults: walk.faults,
@@ -225,7 +225,7 @@ impl<'a> Search<'a> {
         let open = open.filter(|_| last.is_none_or(|it| it.recipe.concurrency > 0));
         let mut groups = self.store.groups().into_iter();
         if let Some(group) = open.and_then(|open| groups.find(|it| it.contains(&open.name))) {
-            recipe.workloads = self.unspoilt(group, avoided, rng);
+            recipe.workloads = self.unspoilt(group, &avoided.workloads, rng);
         } else {
             (recipe.workloads, recipe.concurrency) =
                 self.one_workload(Purpose::FullLoad, layout, rng);
@@ -247,7 +247,8 @@ impl<'a> Search<'a> {
         let (workloads, concurrency) = if rng.random_ratio(1, 8) {
             self.one_workload(Purpose::Walk, layout, rng)
         } else {
-            (self.unspoilt(self.neediest_group(), avoided, rng), 0)
+            let spoiling = &avoided.workloads | &avoided.workloads_in_walks;
+            (self.unspoilt(self.neediest_group(), &spoiling, rng), 0)
         };
         // A cell without a challenge keeps the verdict open, so those get up to half of the walk.
         let (fewest, mut aims) = self.least_challenged(&workloads, layout);
@@ -398,12 +399,12 @@ impl<'a> Search<'a> {
     fn unspoilt(
         &self,
         group: Vec<String>,
-        avoided: &Avoidance,
+        avoided: &BTreeSet<String>,
         rng: &mut ChaCha8Rng,
     ) -> Vec<String> {
         let mut kept = Vec::new();
         for workload in self.store.workloads.iter().filter(|it| group.contains(&it.name)) {
-            let spoils = avoided.workloads.contains(&workload.name)
+            let spoils = avoided.contains(&workload.name)
                 || self.was_undecided(workload) && rng.random_ratio(4, 5);
             kept.extend((!spoils).then(|| workload.name.clone()));
         }

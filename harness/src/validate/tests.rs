@@ -298,6 +298,20 @@ fn most_walks_get_past_a_finding_that_needs_no_fault() {
 }
 
 #[test]
+fn a_fault_that_breaks_one_workload_still_challenges_the_others() {
+    let (store, earlier) = (&store_of("toy"), &Ledger::default());
+    let records = simulate_with(store, 40 * MINUTE, earlier, |trial, outcome| {
+        if trial.recipe.workloads.iter().any(|it| it == "lock") {
+            violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
+            outcome.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
+        }
+    });
+    let mut mixed = records.iter().filter(|it| it.trial.recipe.workloads.len() > 1);
+    let pauses = Column::Family(FaultFamily::Pause);
+    assert!(mixed.any(|it| it.verdict() == Some(Verdict::Valid) && it.columns().contains(&pauses)));
+}
+
+#[test]
 fn walks_begin_with_the_column_that_lacks_a_challenge() {
     let mut store = store_of("toy");
     store.layouts.truncate(1);

@@ -48,8 +48,12 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         || scorecard()["findings"].as_array()?.iter().find(|it| is_the_tutorials(it)).cloned();
     let mut validate = sandbox.deposed(&format!("{} --jobs 1 --seed 1", arguments(search)));
     let mut child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    within(Duration::from_secs(900), "a finding that recurs", || {
-        assert!(child.try_wait().unwrap().is_none(), "no finding recurred: {:#}", scorecard());
+    within(Duration::from_secs(1500), "a finding that recurs", || {
+        assert!(
+            child.try_wait().unwrap().is_none(),
+            "none recurred of {:#}",
+            scorecard()["findings"]
+        );
         finding().is_some()
     });
     signal(&child, "INT");

@@ -11,6 +11,9 @@ use super::planner::{Injection, Planner};
 use crate::validate::layout::{Fault, Layout, Target};
 use crate::validate::trial::Topic;
 
+/// The least number of writes in which a node is expected to show its background work.
+const WORK_MIN: usize = 200;
+
 /// A period in the life of one node, the victim, in which it does something that it rarely does.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::validate) enum Phase<'a> {
@@ -106,7 +109,9 @@ impl<'a> Phase<'a> {
             }
             _ => {
                 p.set_load(Load::Full);
-                let count = p.count(200, 2000);
+                // A sweep ends where nothing fires, so a slow store must get through some work too.
+                p.wait_unless_fired(&fault, Condition::Writes(WORK_MIN), p.patience());
+                let count = p.count(WORK_MIN, 10 * WORK_MIN);
                 p.wait_unless_fired(&fault, Condition::Writes(count), p.failovers(3));
             }
         }
