@@ -10,6 +10,8 @@ use crate::node_fault::TargetNode;
 pub(super) struct Status {
     /// Whether a signal has stopped every live thread.
     pub(super) stopped: bool,
+    /// Whether a thread is in a tracer's stop, which SIGCONT does not end.
+    held: bool,
     /// Context switches of all threads. The count grows whenever a thread runs, however briefly.
     pub(super) switches: u64,
 }
@@ -22,6 +24,7 @@ pub(super) async fn statuses(node: &TargetNode) -> Result<BTreeMap<u32, Status>>
         Status {
             stopped: values().any(|value| matches!(value, "T" | "t"))
                 && !values().any(|value| matches!(value, "R" | "S" | "D" | "I")),
+            held: values().any(|value| value == "t"),
             switches: values().filter_map(|value| value.parse::<u64>().ok()).sum(),
         }
     };
@@ -33,7 +36,7 @@ pub(super) async fn ensure_resumed(node: &TargetNode) -> Result<BTreeMap<u32, St
     eventually(SETTLE_TIME, || async {
         let statuses = statuses(node).await?;
         for (pid, status) in &statuses {
-            ensure!(!status.stopped, "pid {pid} is still stopped");
+            ensure!(!status.stopped || status.held, "pid {pid} is still stopped");
         }
         Ok(statuses)
     })

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::sys::process::{signal_all, wait_until};
+use crate::sys::process::{signal_all, status_field, wait_until};
 use crate::sys::tool::Tool;
 use crate::{Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
@@ -48,6 +48,11 @@ fn any_running(processes: &[Process]) -> bool {
     processes.iter().any(|process| process.status() == ProcessStatus::Running)
 }
 
+/// Whether only SIGCONT would let a process go on. One that a tracer holds looks stopped too.
+fn is_suspended(process: &Process) -> bool {
+    process.is_stopped() && status_field(process.pid, "TracerPid").is_some_and(|pid| pid == "0")
+}
+
 /// Sends SIGSTOP and waits, for a bounded time, until it has taken effect.
 pub(crate) fn stop(processes: &[Process]) -> Result<()> {
     for attempt in 1..=ATTEMPTS {
@@ -77,7 +82,7 @@ impl Primitive for Stop {
     type Undo = Stopped;
 
     fn plan(&self, _: &StateDir) -> Result<Stopped> {
-        let excluded = self.processes.iter().copied().filter(|p| p.is_stopped()).collect();
+        let excluded = self.processes.iter().copied().filter(is_suspended).collect();
         Ok(Stopped { targets: self.clone(), excluded })
     }
 
@@ -106,9 +111,6 @@ impl Primitive for Stop {
 
     fn prove_undone(undo: &Stopped) -> Result<Observation> {
         let processes = undo.processes();
-        Ok(observe(
-            &processes,
-            wait_until(SETTLE_TIME, || !processes.iter().any(|p| p.is_stopped())),
-        ))
+        Ok(observe(&processes, wait_until(SETTLE_TIME, || !processes.iter().any(is_suspended))))
     }
 }

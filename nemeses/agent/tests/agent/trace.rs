@@ -11,7 +11,7 @@ use deposed_agent::trace::{
     Action, Call, CallFailure, IoKind, Report, Restarts, Selector, Trace, TracedService, Trigger,
     When,
 };
-use deposed_agent::{Observation, Process, Spec};
+use deposed_agent::{Observation, Process, ProcessStatus, Spec, Stop};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -273,6 +273,25 @@ fn a_held_thread_waits_alone_until_the_tracer_ends_in_any_way() {
         assert_eq!(saver.answer().unwrap(), "saved");
         assert_ne!(saver.read("data/state"), before);
     }
+}
+
+#[test]
+fn a_pause_of_a_process_whose_only_thread_is_held_is_undone() {
+    let mut saver = Saver::start();
+    let mut hold = saver.traced(Action::Hold(trigger(When::Before, 1, Call::Write, "journal")));
+    saver.send('a');
+    until("the thread is held", || report(hold.prove()).hit.is_some());
+    assert_eq!(saver.process().status(), ProcessStatus::Stopped);
+    let (mut pause, stop) = (Node::new(), Stop { processes: vec![saver.process()], list: None });
+    // One pause ends before the hold, and one after it.
+    pause.apply(Spec::Stop(stop.clone()));
+    pause.undo();
+    pause.apply(Spec::Stop(stop));
+    hold.undo();
+    until("the signal stops it", || saver.process().status() == ProcessStatus::Stopped);
+    pause.undo();
+    until("it runs again", || saver.process().status() == ProcessStatus::Running);
+    assert_eq!(saver.answer().unwrap(), "10 0");
 }
 
 #[test]
