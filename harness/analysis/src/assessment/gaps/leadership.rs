@@ -82,7 +82,7 @@ fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
     let (_, lapse) = assessment.recovery.lapses().find(|(_, lapse)| {
         let mut active = (assessment.faults.iter())
             .filter(|fault| Interval::of_fault(fault).distance(lapse.from_ns) == 0);
-        matches!(lapse.excuse, Some(Excuse::Once | Excuse::NeedsNodes))
+        matches!(lapse.excuse, Some(Excuse::Once | Excuse::NeedsNodes | Excuse::BusyMachine))
             && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
     })?;
     let gap = Gap::new(format!("the leader was never replaced: {}", lapse.summary));

@@ -21,6 +21,7 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
         stalls::gaps,
         unexplained_deaths,
         recovery::gaps,
+        recovery::recurring_lapses,
         load::gaps,
         faults::gaps,
         leadership::gaps,

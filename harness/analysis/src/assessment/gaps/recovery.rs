@@ -1,10 +1,10 @@
-//! The gap of a run after whose faults the store was not shown to serve again.
+//! The gaps of a run in which the store was not shown to serve again after its faults.
 
 use deposed_checkers::Guarantee;
 
 use super::Gap;
-use crate::Assessment;
 use crate::recovery::{Doubt, RecoveryResult, Subject};
+use crate::{Assessment, Excuse};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let recovery = &assessment.recovery;
@@ -30,6 +30,17 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         Some(Doubt::Died | Doubt::Harness) | None => return vec![gap],
     };
     vec![gap.advice(advice)]
+}
+
+/// Reports lapses of writes that would be a violation but for the machine's load.
+pub(super) fn recurring_lapses(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let mut lapses = assessment.recovery.lapses().filter(|(subject, lapse)| {
+        matches!(subject, Subject::Majority)
+            && matches!(lapse.excuse, Some(Excuse::BusyMachine | Excuse::Once))
+    });
+    let Some((_, second)) = lapses.nth(1) else { return Vec::new() };
+    let gap = Gap::new(format!("more than once on a busy machine, {}", second.summary));
+    vec![gap.of(Guarantee::Progress).by_store().advice("repeat the run on an idle one")]
 }
 
 /// If reads fail, nothing shows what became of the data, and no guarantee is tested.

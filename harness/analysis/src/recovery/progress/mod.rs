@@ -6,7 +6,8 @@
 //! up](catch_up), or an idle store did not become [quiet].
 //!
 //! No finite history proves that a store would never have gone on. So a lapse is a violation only
-//! if it recurs and has no [`Excuse`]. Otherwise it is a caveat, and the run can still be `valid`.
+//! if it recurs and has no [`Excuse`]. Otherwise it is a caveat, and the run can still be `valid`,
+//! unless writes lapsed repeatedly and a busy machine is the only excuse.
 
 mod catch_up;
 mod periods;

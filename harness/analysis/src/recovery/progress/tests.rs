@@ -275,9 +275,17 @@ fn a_stall_with_an_excuse_is_a_caveat() {
     assert_eq!(needs_n2.outcome(), "not tested, NeedsNodes, NeedsNodes");
     let after_clock = |story: Story| story.inject("clock", "n1").heal().refuse(&NODES, 20).serve();
     assert_eq!(Story::new().twice(after_clock).outcome(), "not tested, Aftereffect, Aftereffect");
-    let mut starved = Story::new().twice(stuck_after_restart);
-    starved.record.load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 12.0 });
-    assert_eq!(starved.outcome(), "not tested, BusyMachine, BusyMachine");
+}
+
+#[test]
+fn a_busy_machine_excuses_one_stall_and_leaves_two_in_doubt() {
+    let starved = |mut story: Story| {
+        story.record.load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 12.0 });
+        story
+    };
+    assert_eq!(starved(stuck_after_restart(Story::new())).outcome(), "not tested, BusyMachine");
+    let twice = starved(Story::new().twice(stuck_after_restart));
+    assert_eq!(twice.assess(|run| run.verdict()), Verdict::Unknown);
 }
 
 #[test]
