@@ -74,6 +74,9 @@ mod replay;
 pub mod run_dir;
 pub mod runner;
 mod shrink;
+#[cfg(test)]
+#[path = "../core/tests/simulator/mod.rs"]
+mod simulator;
 mod suite;
 mod validate;
 

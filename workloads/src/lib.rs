@@ -5,6 +5,9 @@
 //! stores.
 
 pub mod client;
+#[cfg(test)]
+#[path = "../../harness/core/tests/simulator/mod.rs"]
+mod simulator;
 mod suites;
 mod system;
 mod workload;

@@ -169,10 +169,11 @@ pub(super) fn writes(f: &str, argument: &Value) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use deposed_core::generator::{Reply, Simulation, from_fn, simulate};
+    use deposed_core::generator::from_fn;
     use deposed_core::scenario::Role;
 
     use super::*;
+    use crate::simulator::{Reply, Simulation, simulate};
 
     /// Returns the function and the node of each operation in one second of a load on two nodes.
     fn invoked(load: Load, nodes: Option<&str>) -> Vec<(String, u32)> {

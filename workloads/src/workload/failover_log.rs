@@ -120,9 +120,9 @@ mod tests {
     use std::time::Duration;
 
     use deposed_core::Workload;
-    use deposed_core::generator::{Reply, Simulation, simulate};
 
     use super::*;
+    use crate::simulator::{Reply, Simulation, simulate};
 
     #[test]
     fn a_sharded_store_has_several_logs_in_use_at_a_time() {

@@ -6,6 +6,8 @@ mod etcd;
 #[allow(dead_code, reason = "other tests use more of it")]
 #[path = "../local_remote/mod.rs"]
 mod local_remote;
+#[path = "../../../harness/core/tests/simulator/mod.rs"]
+mod simulator;
 mod stdio;
 mod support;
 mod system;

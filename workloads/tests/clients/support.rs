@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_checkers::{Analysis, Budget, Guarantees};
-use deposed_core::generator::{Reply, Simulation, simulate};
 use deposed_core::{Client, ClientError, Generator, Invocation, Node, WorkloadOptions, text_value};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{Header, History, Op, OpType, Value};
 use deposed_workloads::client::{ClientSource, ClientSpec};
 use deposed_workloads::workload;
+
+use crate::simulator::{Reply, Simulation, simulate};
 
 pub(crate) fn spec(source: ClientSource) -> ClientSpec {
     let node = Node::new("n1", [127, 0, 0, 1].into());

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_checkers::Verdict;
-use deposed_core::generator::{Reply, Simulation, simulate};
 use deposed_core::{Client, ClientError, Generator, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use deposed_workloads::client::{ClientSource, exercise};
 use deposed_workloads::{PYTHON_CLIENT, workload, workloads};
 use serde_json::json;
 
+use crate::simulator::{Reply, Simulation, simulate};
 use crate::support::{check, connect, invoke, run, run_on_nodes, spec};
 
 const REFERENCE: &str = include_str!("../../examples/client.py");

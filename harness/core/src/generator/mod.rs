@@ -1,7 +1,7 @@
 //! Generators: pure, seeded sources of operations, modelled on Jepsen's.
 //!
 //! A generator is polled whenever a thread is free and is notified of every event. It sees time and
-//! randomness only through its arguments, so [`simulate`] can run it without a cluster.
+//! randomness only through its arguments, so a test can run it without a cluster.
 //!
 //! [`from_fn`], [`from_iter`] and [`once`] create generators, the methods of [`Generator`] adapt
 //! one, and the other functions combine several:
@@ -35,10 +35,7 @@ mod pace;
 mod phases;
 mod reserve;
 mod side_by_side;
-mod simulator;
 mod source;
-#[cfg(test)]
-mod tests;
 mod threads;
 
 use deposed_history::Op;
@@ -55,7 +52,6 @@ pub use pace::Stagger;
 pub use phases::{Phases, phases};
 pub use reserve::{Reserve, reserve};
 pub use side_by_side::{SideBySide, side_by_side};
-pub use simulator::{Reply, Simulation, simulate};
 pub use source::{FromFn, from_fn, from_iter, once};
 pub use threads::Threads;
 

@@ -1,36 +1,34 @@
-//! A simulator that runs generators in virtual time, for tests.
+//! A simulator that runs generators in virtual time. The tests of several crates share it.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
+use deposed_core::generator::{Generator, Next, Thread, Threads, nanos};
+use deposed_core::{ChaCha8Rng, Invocation};
 use deposed_history::{Op, OpType, Process, Value};
 use rand::SeedableRng;
-use rand_chacha::ChaCha8Rng;
-
-use super::{Generator, Next, Thread, Threads, nanos, sooner};
-use crate::Invocation;
 
 /// A simulated store's reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reply {
+pub(crate) struct Reply {
     /// The operation's latency.
-    pub after: Duration,
+    pub(crate) after: Duration,
     /// `Ok`, `Fail` or `Info`.
-    pub kind: OpType,
+    pub(crate) kind: OpType,
     /// The completed value.
-    pub value: Value,
+    pub(crate) value: Value,
 }
 
 /// The parameters of [`simulate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Simulation {
+pub(crate) struct Simulation {
     /// The number of threads.
-    pub threads: usize,
+    pub(crate) threads: usize,
     /// The random seed for the generator and the store.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The maximum number of invocations.
-    pub ops_max: usize,
+    pub(crate) ops_max: usize,
 }
 
 /// Runs a generator against a function that replies to each operation, given its thread and time in
@@ -39,7 +37,7 @@ pub struct Simulation {
 ///
 /// # Panics
 /// If the generator uses a busy thread, or waits for a time in the past.
-pub fn simulate(
+pub(crate) fn simulate(
     generator: &mut dyn Generator,
     simulation: Simulation,
     mut store: impl FnMut(&Invocation, (Thread, u64), &mut ChaCha8Rng) -> Reply,
@@ -92,7 +90,7 @@ pub fn simulate(
             Next::Done => None,
         };
         let completion = in_flight.peek().map(|Reverse((at, ..))| *at);
-        match sooner(until, completion) {
+        match until.into_iter().chain(completion).min() {
             Some(at) => {
                 assert!(at > time, "the generator waits for {at}, which has passed");
                 time = at;

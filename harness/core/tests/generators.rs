@@ -1,14 +1,20 @@
 //! Tests of the generators, run in the simulator.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod simulator;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use deposed_core::Invocation;
+use deposed_core::generator::*;
 use deposed_history::{Op, OpType, Process, Value};
 use proptest::prelude::*;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use super::*;
+use self::simulator::{Reply, Simulation, simulate};
 
 const MS: u64 = 1_000_000;
 const SECOND: u64 = 1_000_000_000;
