@@ -46,10 +46,11 @@ use super::trial::{Entry, Topic};
 /// adds none if the walk lacks the faults or the nodes for it.
 type Situation = (&'static str, f64, fn(&mut Planner<'_>));
 
-const SITUATIONS: [Situation; 9] = [
+const SITUATIONS: [Situation; 10] = [
     ("long fault", 20.0, long::any),
     ("mix", 15.0, moves::mix),
     ("succession", 12.0, quorum::succession),
+    ("comeback", 12.0, quorum::comeback),
     ("outage", 10.0, quorum::outage),
     ("relay", 12.0, quorum::relay),
     ("crash point", 15.0, crash_points::any),

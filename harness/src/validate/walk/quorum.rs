@@ -37,6 +37,28 @@ pub(super) fn succession(p: &mut Planner<'_>) {
     }
 }
 
+/// A node that has just been deposed is relied on again. What it has kept from its old term, in its
+/// memory or on its disk, does no harm while it only follows.
+pub(super) fn comeback(p: &mut Planner<'_>) {
+    let depose = |p: &mut Planner<'_>, work| {
+        // A restart would clear its memory.
+        let family = if p.sometimes() { Pause } else { Partition };
+        moves::make(p, Relation::AfterRecovery, Some(work), |fault, target| {
+            fault.is_plain() && fault.family == family && target == Target::LEADER
+        })
+    };
+    if !p.layout.can_move_leader || !depose(p, Work::FewWrites) {
+        return;
+    }
+    p.recover();
+    if let Some(kill) = p.plain(Crash).filter(|_| p.coin()) {
+        p.inject(kill, Target::SameNode);
+        p.recover();
+    }
+    p.lead(Role::Victim);
+    depose(p, Work::Time(Load::Normal));
+}
+
 /// A majority goes down at once, and mostly has to carry on from what it comes back with. Data that
 /// only a minority loses would be replaced by the others.
 pub(super) fn outage(p: &mut Planner<'_>) {
@@ -93,9 +115,14 @@ pub(super) fn relay(p: &mut Planner<'_>) {
         p.lead(Role::Victim);
         return p.sleep_briefly();
     }
-    // Memory may hold what the disk lacks.
-    if let Some(power_loss) = p.plain(PowerLoss).filter(|_| p.coin()) {
-        p.inject(power_loss, Target::FOLLOWER);
+    // Memory may hold what the disk lacks, most of all just before a sync. Not every store syncs.
+    if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
+        if power_loss.at_crash_points && p.coin() {
+            let cut = p.inject_with(power_loss, Target::FOLLOWER, None, " before sync *");
+            p.wait([Condition::Fired(cut.name)], p.failovers(2));
+        } else {
+            p.inject(power_loss, Target::FOLLOWER);
+        }
     }
     let partners = p.inject(kill, Target::Role(Role::Partners));
     p.heal_all_but(&partners);
