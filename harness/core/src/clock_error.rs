@@ -32,11 +32,7 @@ pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Ve
 
 /// Returns the smallest and largest offset, in nanoseconds, that a motion reaches in `for_ns`.
 fn offset_range(motion: &Value, for_ns: u64) -> Option<(i64, i64)> {
-    let number = |name: &str| match motion.get(name)? {
-        Value::Int(whole) => Some(*whole as f64),
-        Value::Float(number) => Some(*number),
-        _ => None,
-    };
+    let number = |name: &str| serde_json::json!(motion.get(name)?).as_f64();
     // The cast saturates.
     let ms = |name: &str| Some((number(name)? * 1e6) as i64);
     Some(match motion.get("motion")?.as_str()? {

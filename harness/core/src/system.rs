@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::try_join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -128,10 +129,9 @@ pub trait System: Send + Sync {
         for batch in lifecycle::start_order(&nodes) {
             lifecycle::all(batch.iter().map(|(remote, service)| service.bootstrap(*remote)))
                 .await?;
-            lifecycle::all(
-                batch.iter().map(|(remote, service)| self.service_ready(*remote, service)),
-            )
-            .await?;
+            // The first to fail has exited, and the others may be waiting for it.
+            let waits = batch.iter().map(|(remote, service)| self.service_ready(*remote, service));
+            try_join_all(Vec::from_iter(waits)).await?;
         }
         Ok(())
     }

@@ -204,11 +204,14 @@ impl Validation<'_> {
                 unsupported.entry(reason).or_default().insert(fault.clone());
             }
         }
-        let valid = self.checked().filter(|(verdict, _)| *verdict == Verdict::Valid);
-        let injections = valid.flat_map(|(_, outcome)| &outcome.injections);
-        let proven = injections.filter(|it| it.effect == Effect::Proven).map(|it| it.fault.clone());
-        let accounted = BTreeSet::from_iter(proven.chain(unsupported.values().flatten().cloned()));
-        let untried = &BTreeSet::from_iter(self.faults().map(|it| it.name.clone())) - &accounted;
+        let injections = || self.checked().flat_map(|(_, outcome)| &outcome.injections);
+        let mut unproven = BTreeSet::from_iter(self.faults().map(|it| it.name.clone()));
+        unproven.retain(|name| {
+            !injections().any(|it| it.fault == *name && it.effect == Effect::Proven)
+                && !unsupported.values().any(|faults| faults.contains(name))
+        });
+        let (unproven, untried) =
+            unproven.into_iter().partition(|name| injections().any(|it| it.fault == *name));
         let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
         let run =
             BTreeSet::from_iter(valid.flat_map(|record| record.trial.recipe.workloads.clone()));
@@ -222,7 +225,8 @@ impl Validation<'_> {
             }
         };
         unsupported.into_iter().for_each(|(reason, faults)| omit("fault", faults, reason));
-        omit("fault", untried, "never seen to take effect in a valid trial");
+        omit("fault", unproven, "tried, but never seen to take effect");
+        omit("fault", untried, "not reached in the time");
         omit("workload", unrun, "in no valid trial");
         let mut spoiled = BTreeMap::<String, BTreeSet<String>>::new();
         for record in self.records {

@@ -123,6 +123,10 @@ impl Store {
             let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
             left_out.push(Omission { what, why: "the store does not verify these files".into() });
         }
+        if layouts[0].replicas > 1 && system.state_probe().is_none() {
+            let why = "the description has no [state]".into();
+            left_out.push(Omission { what: "the positions and digests of replicas".into(), why });
+        }
         let timers = Timers {
             failover: info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
             longest,

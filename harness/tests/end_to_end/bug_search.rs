@@ -5,6 +5,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use deposed_report::scorecard::Scorecard;
 use serde_json::Value;
 
 use crate::documentation::{arguments, shell_commands};
@@ -85,6 +86,15 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     let resumed = scorecard();
     assert!(resumed["trials"].as_u64() > first["trials"].as_u64(), "{resumed:#}");
     assert!(resumed["interrupted"].is_null(), "{resumed:#}");
+
+    // A validation that somebody else has written must not read this user's environment.
+    let manifest = std::fs::read(dir.join("validation.json")).unwrap();
+    let mut foreign: Value = serde_json::from_slice(&manifest).unwrap();
+    foreign["target"].as_array_mut().unwrap().push("--set=compact_after=${HOME}".into());
+    std::fs::write(dir.join("validation.json"), foreign.to_string()).unwrap();
+    let card: Scorecard = serde_json::from_value(resumed).unwrap();
+    sandbox.run(&format!("shrink {}", card.findings[0].id())).exits(64).prints(&["${HOME}"]);
+    std::fs::write(dir.join("validation.json"), manifest).unwrap();
 
     // The second search is cut short, so it shows only that the changed server still works.
     shell(fix);

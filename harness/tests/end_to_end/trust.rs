@@ -194,6 +194,17 @@ fn a_crash_is_a_violation_at_the_first_start_and_at_the_last_stop() {
 }
 
 #[test]
+fn the_setup_names_the_node_that_exited_and_not_one_that_waits_for_it() {
+    let at_start = "[ {{ node.name }} = n1 ] || exit 1; exec sleep 600";
+    let sandbox = Sandbox::new();
+    write_store(&sandbox, at_start, "");
+    let system = fs::read_to_string(sandbox.dir.path().join("toy/system.toml")).unwrap();
+    sandbox.write("toy/system.toml", &system.replace("test -e /proc/", "test -e /nowhere/"));
+    let finished = sandbox.run(&format!("{RUN} --lab-nodes 2 --faults none"));
+    finished.exits(3).prints(&["n2 is not ready: it exited"]);
+}
+
+#[test]
 fn a_crash_before_a_disk_fault_is_a_violation_in_any_copy_of_the_run() {
     let sandbox = Sandbox::new();
     run_store(

@@ -51,12 +51,11 @@ pub(super) fn of_report(lines: &[LogLine]) -> String {
 
 /// Returns the error among the last lines of a process, if there is one.
 pub(super) fn of_last_lines(lines: &[LogLine]) -> Option<String> {
-    let is_error = |LogLine { text, .. }: &&LogLine| {
-        !text.starts_with(char::is_whitespace)
-            && ERROR.is_match(text)
-            && !MINOR_LEVEL.is_match(text)
-    };
-    root_exception(lines).or_else(|| Some(plain(&lines.iter().rfind(is_error)?.text)))
+    let texts = lines.iter().rev().map(|line| &line.text);
+    let errors = texts.filter(|text| ERROR.is_match(text) && !MINOR_LEVEL.is_match(text));
+    // An indented line is mostly part of a stack trace, but some stores indent their whole log.
+    let last = errors.min_by_key(|text| text.starts_with(char::is_whitespace));
+    root_exception(lines).or_else(|| Some(plain(last?)))
 }
 
 /// The JVM prints the root cause last, and Python the exception that ended the program.
@@ -102,6 +101,8 @@ mod tests {
         let last = |text: &str| of_last_lines(&lines(text));
         assert_eq!(last("starting\ncannot replay my log\nbye").unwrap(), "cannot replay my log");
         assert_eq!(last("starting\nbye"), None);
+        assert_eq!(last("starting\n  [ERROR] no id\n  [INFO] bye").unwrap(), "[ERROR] no id");
+        assert_eq!(last("cannot open\n  at fail.c:3").unwrap(), "cannot open");
         for warning in ["# WARNING a save may fail", r#"{"level":"warn","msg":"cannot lock"}"#] {
             assert_eq!(last(&format!("{warning}\nbye")), None);
             assert_eq!(

@@ -147,7 +147,7 @@ impl Scorecard {
 impl Failovers {
     fn describe(&self) -> String {
         let lost = match self.lost_writes {
-            None => "Lost writes could not be counted".into(),
+            None => "No workload could put a number on lost writes".into(),
             Some(0) => "No lost write was seen".into(),
             Some(lost) => format!("At least {} lost", counted(lost, "acknowledged write")),
         };

@@ -31,12 +31,7 @@ impl Scorecard {
         let challenges = counted(self.safety_challenges(), "challenge");
         let safe = format!("{store}: no safety violation in {challenges}");
         if let Some(worst) = self.findings.first() {
-            let at_most = if worst.reduced || worst.families.is_empty() { "" } else { " at most" };
-            let what = format!(
-                "{}, which takes{at_most} {}",
-                failure(&worst.signature),
-                worst.takes.phrase()
-            );
+            let what = format!("{}, which {}", failure(&worst.signature), worst.takes_phrase());
             return match worst.impact {
                 Impact::Safety => format!("{store} {what}"),
                 Impact::Availability => format!("{safe}, but it {what}"),
@@ -175,14 +170,18 @@ impl ScorecardFinding {
 
     /// Says how bad it is and what it takes: `safety; takes one ordinary fault`.
     pub(crate) fn weight(&self) -> String {
+        format!("{}; {}", self.impact, self.takes_phrase())
+    }
+
+    fn takes_phrase(&self) -> String {
         let verb = if self.reduced || self.families.is_empty() { "takes" } else { "takes at most" };
-        format!("{}; {verb} {}", self.impact, self.takes.phrase())
+        format!("{verb} {}", self.takes.phrase())
     }
 
     /// Says how often the finding recurred.
     pub(crate) fn rate_phrase(&self) -> String {
         match (self.repeats.hits, self.repeats.runs) {
-            (_, 0) => "not repeated".into(),
+            (_, 0) => "not tried again".into(),
             (0, runs) => format!("did not recur in {}", counted(runs.into(), "run")),
             _ => format!("recurred in {}", self.repeats),
         }

@@ -150,7 +150,6 @@ pub(super) fn reduce(
     let args: Args = parse("validate", &[&dir.manifest.target, flags].concat())?;
     let earlier = Some(&*dir.manifest.plan.cluster.origin);
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, earlier)?;
-    args.executor.check(&Hosts::files(&pool))?;
     for plan in [&dir.manifest.plan, &named] {
         crate::plan::ensure_trusted(plan, plan, registry)?;
     }
