@@ -10,7 +10,7 @@ use deposed_checkers::AnomalyKind;
 use deposed_core::Effect;
 use deposed_core::scenario::{Condition, Scenario, Step};
 
-/// The least time for which a replay waits for its last crash point.
+/// The least time for which a replay waits for each of its crash points.
 const CRASH_POINT_WAIT: Duration = Duration::from_secs(10);
 
 /// A scenario together with what came of its steps.
@@ -65,8 +65,9 @@ impl Played<'_> {
             }
         }
         let hits = self.applied().filter(|it| it.hit.is_some() && positions.contains(&it.step));
-        if let Some(step) = hits.map(|injection| injection.step).max() {
-            await_crash_point(&mut scenario.steps[step..]);
+        // Any point of a chain may be the one that did the harm.
+        for hit in hits {
+            await_crash_point(&mut scenario.steps[hit.step..]);
         }
         let applied = BTreeSet::from_iter(self.applied().map(|injection| injection.step));
         let was_taken = |at: usize| match scenario.steps[at] {
@@ -87,5 +88,40 @@ fn await_crash_point(steps: &mut [Step]) {
         |step: &&mut Step| matches!(step, Step::Wait { any, .. } if any.contains(&fired));
     if let Some(Step::Wait { any, within: Some(within) }) = steps.iter_mut().rfind(waits_for_it) {
         (*any, *within) = (vec![fired], CRASH_POINT_WAIT.max(*within));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replay_waits_for_every_crash_point_that_was_hit() {
+        let (mut scenario, mut injections) = (Scenario::default(), Vec::new());
+        for name in ["a", "b"] {
+            injections.push(Injected {
+                step: scenario.steps.len(),
+                fault: "kill".into(),
+                family: deposed_core::FaultFamily::Crash,
+                effect: Effect::Proven,
+                hit: Some(format!("after sync {name}").parse().unwrap()),
+                corruption: None,
+                overlapped: false,
+                challenged: BTreeSet::new(),
+                begin_ms: 0,
+            });
+            let (any, within) =
+                (vec![Condition::Fired(name.into())], Some(Duration::from_millis(1)));
+            let fault = "kill:victim after untried kill".into();
+            scenario
+                .steps
+                .extend([Step::Inject { fault, name: name.into() }, Step::Wait { any, within }]);
+        }
+        let played = Played { scenario: &scenario, injections: &injections, steps_taken: 4 };
+        let mut steps = played.within(0..4).unwrap().steps;
+        steps.retain(
+            |it| matches!(it, Step::Wait { within, .. } if *within == Some(CRASH_POINT_WAIT)),
+        );
+        assert_eq!(steps.len(), 2);
     }
 }

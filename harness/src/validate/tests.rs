@@ -79,7 +79,7 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
                 None => effect = Effect::Skipped,
             }
         } else if let Some((_, trigger)) = spec.split_once(' ') {
-            hit = Some(trigger.parse().unwrap());
+            hit = Some(trigger.replace('*', "f0").parse().unwrap());
         }
         let fault = spec.split([':', ' ']).next().unwrap().to_owned();
         let (family, begin_ms) = (store.family_of(&fault), step as u64 * 1000);

@@ -53,7 +53,7 @@ const SITUATIONS: [Situation; 10] = [
     ("comeback", 12.0, quorum::comeback),
     ("outage", 10.0, quorum::outage),
     ("relay", 12.0, quorum::relay),
-    ("crash point", 15.0, crash_points::any),
+    ("crash point", 20.0, crash_points::any),
     ("membership", 10.0, membership::change),
     ("phase under a fault", 18.0, phase::under_fault),
     ("damage", 12.0, damage::of_a_minority),
