@@ -83,7 +83,8 @@ fn classify(
     found.examples = analysis.anomalies.extract_if(.., |anomaly| anomaly.kind == kind).collect();
     analysis.figures.permitted.insert(kind, found);
     let others = analysis.anomaly_count.saturating_sub(count);
-    analysis.anomaly_count = others.max(analysis.anomalies.len() as u64);
+    // More can be listed than are counted, if it is uncertain which of the elements were lost.
+    analysis.anomaly_count = others.max(u64::from(!analysis.anomalies.is_empty()));
     if analysis.anomalies.is_empty() {
         if others > 0 {
             let reason = format!("the budget ran out before {others} anomalies were verified");

@@ -39,11 +39,13 @@ const LAPSE_SHARE: f64 = 0.15;
 const FULL_LOAD_SHARE: (f64, f64) = (0.15, 0.04);
 /// The number of times that the steps which led to a lapse are played again.
 const LAPSE_ROUNDS: usize = 8;
-/// The time for the user's size of cluster, relative to that for each other size.
+/// The time for the user's size of cluster, relative to that for another size. A lone node gets half of that.
 const OWN_SIZE_WEIGHT: u32 = 4;
 /// The number of walks of the usual length that fit into the budget of one worker.
 const WALKS_PER_BUDGET: u32 = 12;
-/// The bounds of that length, unless the store needs longer for a few long faults.
+/// Of this many walks on a cluster, the first tests only its quorums.
+const WALKS_PER_QUORUM_WALK: usize = 3;
+/// The bounds of the usual length, unless the store needs longer for a few long faults.
 const WALK_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));
 /// The bounds of the length of a trial under a full load. No trial is shorter.
 const FULL_LOAD_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));
@@ -238,13 +240,16 @@ impl<'a> Search<'a> {
 
     fn walk(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
         let (layout, timers) = (&self.usable(self.layout()), self.store.timers);
-        let usual = (self.budget / WALKS_PER_BUDGET).clamp(WALK_TIME.0, WALK_TIME.1);
-        let time = usual.max(LongFault::time(timers) * 4).mul_f64(log_uniform(rng, 0.6, 1.7));
+        let time = self.usual_walk_time().mul_f64(log_uniform(rng, 0.6, 1.7));
         // No time is left that is too short for another walk.
         let time = if time + WALK_TIME.0 / 2 > most { most } else { time };
         let time = Duration::from_secs(time.as_secs());
 
-        let (workloads, concurrency) = if rng.random_ratio(1, 8) {
+        let is_alike = |it: &&Trial| it.purpose == Purpose::Walk && it.recipe.nodes == layout.nodes;
+        let turn = self.trials().filter(is_alike).count();
+        let tests_quorums = layout.can_move_leader && turn.is_multiple_of(WALKS_PER_QUORUM_WALK);
+
+        let (workloads, concurrency) = if !tests_quorums && rng.random_ratio(1, 8) {
             self.one_workload(Purpose::Walk, layout, rng)
         } else {
             let spoiling = &avoided.workloads | &avoided.workloads_in_walks;
@@ -259,9 +264,11 @@ impl<'a> Search<'a> {
         let may_upgrade = rng.random_ratio(if aims.contains(&UPGRADES) { 3 } else { 1 }, 4);
         aims.retain(|column| *column != UPGRADES);
         aims.shuffle(rng);
-        aims.truncate(if fewest == 0 { room.max(1) } else { 1 });
+        let fills_table = fewest == 0 && !(tests_quorums && turn == 0);
+        aims.truncate(if fills_table { room.max(1) } else { usize::from(!tests_quorums) });
 
-        let mut faults = self.faults(layout, &aims, avoided, rng);
+        let kept = if tests_quorums { Vec::from_iter(layout.columns()) } else { aims.clone() };
+        let mut faults = self.faults(layout, &kept, avoided, rng);
         let may_upgrade = may_upgrade && layout.nodes == self.store.layouts[0].nodes;
         faults.retain(|fault| fault.usage != Usage::Series || may_upgrade);
         let is_upgrade = faults.iter().any(|fault| fault.usage == Usage::Series);
@@ -271,8 +278,9 @@ impl<'a> Search<'a> {
             false => (time.as_secs_f64() * INJECTIONS_PER_SECOND) as usize,
         };
         // Two sweeps at once would try the same points.
-        let sweeps = !self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none());
-        let request = Request { layout, faults: &faults, timers, aims: &aims, sweeps, injections };
+        let is_swept = self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none());
+        let (faults, aims, sweeps) = (&faults, &aims, !is_swept && !tests_quorums);
+        let request = Request { layout, faults, timers, aims, sweeps, tests_quorums, injections };
         let walk = walk::plan(&request, self.earlier.clone().with(self.records), rng);
         let recipe = Recipe {
             workloads,
@@ -284,6 +292,11 @@ impl<'a> Search<'a> {
             time: if is_upgrade { time * 3 } else { time },
         };
         Trial { entries: walk.entries, sweeps, ..Trial::new(Purpose::Walk, recipe, time) }
+    }
+
+    fn usual_walk_time(&self) -> Duration {
+        let usual = (self.budget / WALKS_PER_BUDGET).clamp(WALK_TIME.0, WALK_TIME.1);
+        usual.max(LongFault::time(self.store.timers) * 4)
     }
 
     /// Returns the fewest challenges in any cell of the scorecard that some workloads can add to on a
@@ -308,17 +321,17 @@ impl<'a> Search<'a> {
         (fewest, counts.into_iter().filter(|it| it.0 == fewest).map(|it| it.1).collect())
     }
 
-    /// Draws the faults of a walk. Half of the walks leave out some families that they do not aim at.
+    /// Draws the faults of a walk. Half of the walks leave out some families that are not `kept`.
     fn faults(
         &self,
         layout: &Layout,
-        aims: &[Column],
+        kept: &[Column],
         avoided: &Avoidance,
         rng: &mut ChaCha8Rng,
     ) -> Vec<Fault> {
         let mut left_out = layout.columns();
         let is_swarm = rng.random_bool(0.5);
-        left_out.retain(|column| is_swarm && !aims.contains(column) && rng.random_ratio(1, 3));
+        left_out.retain(|column| is_swarm && !kept.contains(column) && rng.random_ratio(1, 3));
         left_out.extend(avoided.families.iter().map(|&family| Column::Family(family)));
         // A clock beyond the store's bound excuses what follows it, so most walks stay within that.
         let stays_in_bound = !self.store.timers.clock_error.is_zero() && rng.random_ratio(2, 3);
@@ -362,8 +375,12 @@ impl<'a> Search<'a> {
             let is_own = layout.nodes == own.nodes;
             let time =
                 self.spent(|it| it.purpose == Purpose::Walk && it.recipe.nodes == layout.nodes);
-            // The other sizes begin once the user's has had a walk or two.
-            if is_own { time / OWN_SIZE_WEIGHT } else { time + WALK_TIME.0 }
+            // The other sizes begin once the user's has had a few walks.
+            match layout.replicas {
+                _ if is_own => time / OWN_SIZE_WEIGHT,
+                1 => time * 2 + self.usual_walk_time() * 3 / 4,
+                _ => time + self.usual_walk_time() / 2,
+            }
         };
         let others = self.store.layouts[1..].iter().filter(|layout| !has_failed(layout));
         [own].into_iter().chain(others).min_by_key(used).unwrap_or(own)

@@ -498,3 +498,12 @@ fn a_second_delivery_is_a_violation_only_if_writes_once_is_declared() {
     let each_once = history(&[enqueue.clone(), dequeue.clone(), dequeue, enqueue]);
     assert!(!super::verify::queue(&each_once, &declared.anomalies[0]));
 }
+
+#[test]
+fn a_queue_may_both_repeat_and_lose_elements_if_that_is_waived() {
+    let mut calls = Vec::from_iter((1..=4).map(|n| call(0, "enqueue", OK, n.into(), n.into())));
+    calls.push(call(2, "dequeue", INFO, Value::Nil, Value::Nil));
+    calls.extend([1.into(), 1.into(), Value::Nil].map(|it| call(1, "dequeue", OK, Value::Nil, it)));
+    let queue = TotalQueue { permits_loss: true, delivers_once: None };
+    assert_eq!(check(&queue, &calls.concat()).verdict, Verdict::Valid);
+}

@@ -46,20 +46,25 @@ use super::trial::{Entry, Topic};
 /// adds none if the walk lacks the faults or the nodes for it.
 type Situation = (&'static str, f64, fn(&mut Planner<'_>));
 
-const SITUATIONS: [Situation; 10] = [
-    ("long fault", 20.0, long::any),
-    ("mix", 15.0, moves::mix),
-    ("succession", 12.0, quorum::succession),
+/// These end in an election, which a defect decides wrongly only some of the time. So they need many
+/// repetitions, and have walks of their own.
+const QUORUM_SITUATIONS: [Situation; 4] = [
+    ("succession", 24.0, quorum::succession),
     ("comeback", 12.0, quorum::comeback),
     ("outage", 10.0, quorum::outage),
-    ("relay", 12.0, quorum::relay),
+    ("relay", 18.0, quorum::relay),
+];
+const SITUATIONS: [Situation; 6] = [
+    ("long fault", 20.0, long::any),
+    ("mix", 15.0, moves::mix),
     ("crash point", 20.0, crash_points::any),
     ("membership", 10.0, membership::change),
     ("phase under a fault", 18.0, phase::under_fault),
-    ("damage", 12.0, damage::of_a_minority),
+    DAMAGE,
 ];
+const DAMAGE: Situation = ("damage", 12.0, damage::of_a_minority);
 /// One more for the walks that sweep. It ends once the store has been killed at every point.
-const SWEEP: Situation = ("sweep", 60.0, crash_points::sweep);
+const SWEEP: Situation = ("sweep", 50.0, crash_points::sweep);
 
 /// The time for which every client works before the first fault, which gives the analysis its baseline.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -74,17 +79,22 @@ pub(super) struct Request<'a> {
     /// The columns of the scorecard that the walk challenges first.
     pub(super) aims: &'a [Column],
     pub(super) sweeps: bool,
+    /// Whether it has only the [`QUORUM_SITUATIONS`].
+    pub(super) tests_quorums: bool,
     /// The least number of injections to plan.
     pub(super) injections: usize,
 }
 
 /// Plans a walk.
 pub(super) fn plan(request: &Request<'_>, ledger: Ledger, rng: &mut ChaCha8Rng) -> Walk {
-    let Request { layout, faults, timers, aims, sweeps, injections } = *request;
+    let Request { layout, faults, timers, aims, sweeps, tests_quorums, injections } = *request;
     let mut planner = Planner::new((layout, faults), timers, ledger, rng);
     let p = &mut planner;
-    let situations = Vec::from_iter(SITUATIONS.into_iter().chain(sweeps.then_some(SWEEP)));
-    crash_points::interrupt_first_start(p);
+    let mut situations = Vec::from(QUORUM_SITUATIONS);
+    if !tests_quorums {
+        situations.extend(SITUATIONS.into_iter().chain(sweeps.then_some(SWEEP)));
+        crash_points::interrupt_first_start(p);
+    }
     p.sleep(WARM_UP);
     // An idle store shows whether it calms down, but that takes seconds even if it does.
     let watches_quiet = p.sometimes();
@@ -94,6 +104,11 @@ pub(super) fn plan(request: &Request<'_>, ledger: Ledger, rng: &mut ChaCha8Rng) 
     for &column in aims {
         challenge(p, column);
         return_to_health(p, watches_quiet);
+        // What a short fault has done to a timer shows only once that runs out. A long one has waited.
+        let calm = Step::wait(Condition::Time(timers.calm()));
+        if !timers.longest.is_zero() && p.steps.last() != Some(&calm) {
+            p.steps.push(calm);
+        }
     }
     let fill = |p: &mut Planner<'_>, count| {
         let is_fault = |step: &&Step| matches!(step, Step::Inject { .. });
@@ -174,7 +189,7 @@ fn challenge(p: &mut Planner<'_>, column: Column) {
         })
     };
     match column {
-        Column::Family(FaultFamily::Damage) => damage::of_a_minority(p),
+        Column::Family(FaultFamily::Damage) => _ = add_situation(p, &[DAMAGE]),
         Column::Family(family) => {
             if !play(p, family, 1) {
                 moves::make(p, Relation::AfterRecovery, None, |fault, _| fault.family == family);

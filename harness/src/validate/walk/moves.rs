@@ -38,7 +38,7 @@ pub(super) enum Relation {
 pub(super) enum Work {
     /// Nothing in particular, for less time than an election takes.
     Moment,
-    /// A few writes, after which the store is idle.
+    /// A few writes, and then only reads.
     FewWrites,
     Writes,
     ManyWrites,
@@ -103,15 +103,19 @@ pub(super) fn make(
     p.aim_at(target);
     // A leader that is cut off takes writes that nobody else gets, and keeps them if few follow.
     let isolates_leader = fault.family == FaultFamily::Partition && target == Target::LEADER;
-    let has_burst = isolates_leader && (p.coin() || work.is_some() && p.coin());
-    if has_burst {
-        p.set_load(Load::Burst(Role::Victim));
+    let is_quiet = matches!(work, Some(Work::FewWrites | Work::Time(Load::Reads)));
+    let has_burst = isolates_leader && if is_quiet { !p.sometimes() } else { p.coin() };
+    if is_quiet || has_burst {
+        p.set_load(Load::Idle);
     } else if relation == Relation::AfterRecovery && p.coin() {
         let load = if p.sometimes() { Load::Idle } else { Load::Full };
         p.set_load(load);
     }
     p.heal_where(is_in_the_way);
     let injection = p.inject(fault, target);
+    if has_burst {
+        p.set_load(Load::Burst(Role::Victim));
+    }
     if relation == Relation::Swap {
         p.heal_where(|it| !it.fault.lingers() && it.step != injection.step);
     }
@@ -217,6 +221,8 @@ pub(super) fn dwell(p: &mut Planner<'_>, of: &Injection<'_>, work: Option<Work>,
             p.set_load(Load::Writes(count));
             p.await_progress();
             p.wait([Condition::Drained], p.failovers(2));
+            p.set_load(Load::Reads);
+            p.sleep_briefly();
         }
         Some(Work::Writes) => p.write(Load::Normal, 3, 100),
         Some(Work::ManyWrites) => p.write(Load::Full, 100, 3000),

@@ -11,6 +11,7 @@ use super::crash_points;
 use super::moves::{self, Relation, Work};
 use super::planner::Planner;
 use crate::validate::layout::{Fault, Target};
+use crate::validate::trial::Topic;
 
 /// One leader after another is removed, and each returns only when its successor has gone. With two
 /// leaders in a row that never meet, the node in between is all that links their majorities. This is
@@ -19,14 +20,17 @@ pub(super) fn succession(p: &mut Planner<'_>) {
     // Only a leader that is cut off goes on taking requests.
     let mut families = vec![(Partition, 4), (Crash, 2), (Pause, 1), (PowerLoss, 1)];
     families.retain(|&(family, _)| p.plain(family).is_some() && p.layout.can_move_leader);
-    // With only a few writes in each term, none covers up another.
-    let work = (!p.sometimes()).then_some(Work::FewWrites);
+    // With few writes in each term or none, no later write covers up what an election has decided.
+    let works = [(Some(Work::FewWrites), 2.0), (Some(Work::Time(Load::Reads)), 1.0), (None, 1.0)];
+    let describe = |&(work, weight): &_| (format!("succession: {work:?}"), weight);
+    let works = works.into_iter().filter(|_| !families.is_empty());
+    let Some((work, _)) = p.deal(Topic::Variant, works, describe) else { return };
     let mut relation = Relation::AfterRecovery;
-    for _ in 0..p.count(2, 7) {
+    for _ in 0..p.count(3, 10) {
         let Ok(&(family, _)) = families.choose_weighted(p.rng, |it| it.1) else { return };
         // There is only one partition at a time, so a crash keeps its victim away until the next.
         let is_cut_off = p.active.iter().any(|it| it.fault.holds_network());
-        if let Some(kill) = p.plain(Crash).filter(|_| family == Partition && is_cut_off) {
+        if let Some(kill) = p.layout.plain(Crash).filter(|_| family == Partition && is_cut_off) {
             p.inject(kill, Target::LEADER);
             p.heal_where(|it| it.fault.holds_network());
         }
@@ -56,7 +60,11 @@ pub(super) fn comeback(p: &mut Planner<'_>) {
         p.recover();
     }
     p.lead(Role::Victim);
-    depose(p, Work::Time(Load::Normal));
+    if depose(p, Work::Writes) {
+        // Its clients would otherwise spend their time waiting for writes that cannot succeed.
+        p.set_load(Load::Reads);
+        p.sleep(p.failovers(1));
+    }
 }
 
 /// A majority goes down at once, and mostly has to carry on from what it comes back with. Data that
@@ -117,7 +125,8 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     }
     // Memory may hold what the disk lacks, most of all just before a sync. Not every store syncs.
     if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
-        if power_loss.at_crash_points && p.coin() {
+        if power_loss.at_crash_points && !p.sometimes() {
+            p.write(Load::Full, 3, 50);
             let cut = p.inject_with(power_loss, Target::FOLLOWER, None, " before sync *");
             p.wait([Condition::Fired(cut.name)], p.failovers(2));
         } else {
@@ -125,6 +134,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
         }
     }
     let partners = p.inject(kill, Target::Role(Role::Partners));
+    p.set_load(Load::Normal);
     p.heal_all_but(&partners);
     p.await_ready(Role::Spares);
     p.write(Load::Normal, 3, 50);

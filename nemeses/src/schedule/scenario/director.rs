@@ -44,6 +44,8 @@ pub(super) struct Director<'a> {
     tolerance: Tolerance,
     /// Whether the last wait for `progress` ran out.
     is_stuck: bool,
+    /// Whether a trigger has found no untried crash point since the last such wait.
+    has_run_out_of_points: bool,
     /// The fewest log lines that ended a wait for `quiet`, or `u64::MAX` before the first.
     least_lines: AtomicU64,
 }
@@ -69,6 +71,7 @@ impl<'a> Director<'a> {
             incumbent: None,
             tolerance,
             is_stuck: false,
+            has_run_out_of_points: false,
             least_lines,
         }
     }
@@ -168,11 +171,9 @@ impl<'a> Director<'a> {
         if self.handles().any(|other| other.blocks(injection)) {
             return Err(Obstacle::Skipped("it conflicts with an active fault".into()));
         }
-        // A link of a chain follows a crash. Without one, the store still has its tracer.
-        if self.scenario.walk
-            && injection.is_exploring
-            && self.handles().any(Handle::is_still_armed)
-        {
+        // A link of a chain follows a crash, and a phase is repeated only while it has new points.
+        let has_missed = self.has_run_out_of_points || self.handles().any(Handle::is_still_armed);
+        if self.scenario.walk && injection.is_exploring && has_missed {
             return Err(Obstacle::Skipped("the trigger before it has not fired".into()));
         }
         let (nodes, removed) = (self.run.cx.node_names(), self.run.removed.nodes());
@@ -187,6 +188,7 @@ impl<'a> Director<'a> {
     async fn heal(&mut self, position: usize, index: usize) {
         let injection = &self.injections[&position][index];
         let held = injection.holding();
+        self.has_run_out_of_points |= injection.is_still_armed();
         for pause in Vec::from_iter(self.handles().filter(|it| it.holds_up(injection))) {
             pause.end().await;
         }
@@ -306,6 +308,7 @@ impl<'a> Director<'a> {
         within: Option<Duration>,
         position: usize,
     ) -> Result<(), Obstacle> {
+        self.has_run_out_of_points = false;
         let is_offered =
             matches!(self.load.order().load, Load::Normal | Load::Full | Load::Writes(_));
         let absent = self.absent_minority().filter(|it| self.tolerance.expects_service(it));
