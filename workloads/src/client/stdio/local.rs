@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
@@ -140,11 +142,13 @@ impl ChildProgram {
         }
     }
 
-    /// Builds the command that signals the whole process tree.
-    fn signal(&self, signal: &str) -> std::process::Command {
+    /// Signals the program's process group, and builds the command that signals the rest of its tree.
+    fn signal(&self, signal: Signal) -> std::process::Command {
         // The pid is known only until the child is reaped, so it cannot have been reused.
-        let group = self.child.id().map(|pid| format!("kill -s {signal} -- -{pid}\n"));
-        let script = group.unwrap_or_default() + &signal_script(&self.marker, signal);
+        if let Some(pid) = self.child.id() {
+            let _ = killpg(Pid::from_raw(pid.cast_signed()), signal);
+        }
+        let script = signal_script(&self.marker, signal.as_str().trim_start_matches("SIG"));
         let mut command = std::process::Command::new("sh");
         command.args(["-c", &script]).stdin(Stdio::null()).stderr(Stdio::null()).process_group(0);
         command
@@ -159,9 +163,9 @@ impl Program for ChildProgram {
     }
 
     async fn set_suspended(&mut self, suspended: bool) {
-        let signal = if suspended { "STOP" } else { "CONT" };
+        let signal = if suspended { Signal::SIGSTOP } else { Signal::SIGCONT };
         if let Err(error) = Command::from(self.signal(signal)).status().await {
-            tracing::warn!("cannot send SIG{signal} to a client program: {error}");
+            tracing::warn!("cannot send {signal} to a client program: {error}");
         }
     }
 
@@ -182,9 +186,10 @@ impl Program for ChildProgram {
 
 impl Drop for ChildProgram {
     fn drop(&mut self) {
-        // This blocks for a few milliseconds, but also works while the runtime shuts down.
-        if let Err(error) = self.signal("KILL").status() {
-            tracing::warn!("cannot kill the processes of a client program: {error}");
+        // A fault ends many clients at once. Waiting for each would stall the others into timeouts.
+        match self.signal(Signal::SIGKILL).spawn() {
+            Ok(mut killing) => drop(std::thread::spawn(move || killing.wait())),
+            Err(error) => tracing::warn!("cannot kill the processes of a client program: {error}"),
         }
     }
 }
