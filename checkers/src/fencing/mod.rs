@@ -163,6 +163,7 @@ impl Fencing {
             UseAfterRelease | StaleTokenAfterNewerGrant => return None,
             LostAckedWrite => "durability",
             DualLeaderEffect if !self.guarantees.durability => "durability",
+            DualLeaderEffect if self.guarantees.linearizable_reads => "fencing",
             DualLeaderEffect | StaleRead | StaleReadUnderLease => "linearizable_reads",
             DuplicateApply => "writes_once",
             MutualExclusion => "mutex",

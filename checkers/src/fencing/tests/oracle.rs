@@ -686,6 +686,7 @@ fn count_leaders(
     guarantees: &Guarantees,
 ) -> Vec<((&'static str, bool), usize)> {
     let (mut contested, mut deposed) = (BTreeSet::new(), Vec::new());
+    let mut unfenced = 0;
     for resource in resources.values() {
         let served = || resource.calls.iter().filter_map(|c| Some((c, c.leader()?)));
         for (call, by) in served() {
@@ -695,6 +696,8 @@ fn count_leaders(
             }
             if rivals().any(|(c, other)| c.before(call) && other.epoch > by.epoch) {
                 deposed.push((call, by));
+                let takes_any_write = !guarantees.fencing && !resource.lines.is_empty();
+                unfenced += usize::from(takes_any_write && call.f != "read");
             }
         }
     }
@@ -705,7 +708,8 @@ fn count_leaders(
         (("dual-leader", one_leader(guarantees)), contested.len()),
         (("dual-leader", lease), windows.len()),
         (("dual-leader-effect", lease || guarantees.linearizable_reads), reads),
-        (("dual-leader-effect", lease || guarantees.durability), deposed.len() - reads),
+        (("dual-leader-effect", lease || guarantees.durability), deposed.len() - reads - unfenced),
+        (("dual-leader-effect", lease), unfenced),
     ]
 }
 
