@@ -433,7 +433,8 @@ impl<'a> Search<'a> {
     fn was_undecided(&self, workload: &StoreWorkload) -> bool {
         let with_it =
             self.records.iter().filter(|it| it.trial.recipe.workloads.contains(&workload.name));
-        let last = with_it.filter_map(|it| it.outcome.as_ref()).next_back();
+        let checked = with_it.filter(|it| matches!(it.end(), Some(End::Checked { .. })));
+        let last = checked.filter_map(|it| it.outcome.as_ref()).next_back();
         last.is_some_and(|outcome| outcome.undecided.contains_key(&workload.name))
     }
 

@@ -1,7 +1,6 @@
 //! Starting and stopping the nodes of a lab.
 
 use std::fs;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -45,11 +44,6 @@ impl LabNode {
     /// Returns the node's name, `n1` to `n9`, which also names its bridge port.
     pub fn name(&self) -> String {
         node_name(self.index)
-    }
-
-    /// Returns the node's IPv4 address.
-    pub const fn v4(&self) -> Ipv4Addr {
-        node_v4(self.index)
     }
 
     /// Returns the host pid of the node's init process, or 0 while it is powered off.

@@ -12,15 +12,17 @@ use super::planner::{Injection, Planner};
 use crate::validate::layout::{Fault, Target};
 use crate::validate::trial::Topic;
 
-/// Damages one node in one of several ways, and relies on it.
+/// Damages one node after another in each way, since surviving a wipe says nothing about corruption.
 pub(super) fn of_a_minority(p: &mut Planner<'_>) {
-    let faults = p.faults.iter().filter(|fault| fault.family == Damage);
-    let moves = faults.flat_map(|fault| fault.targets.iter().map(move |&target| (fault, target)));
-    let describe = |&(fault, target): &(&Fault, Target)| (fault.move_name(target), 1.0);
-    let Some((fault, target)) = p.deal(Topic::Move, moves, describe) else { return };
+    p.faults.iter().filter(|it| it.family == Damage).for_each(|fault| play(p, fault));
+}
+
+fn play<'a>(p: &mut Planner<'a>, fault: &'a Fault) {
+    let describe = |&target: &Target| (fault.move_name(target), 1.0);
+    let Some(target) = p.deal(Topic::Move, fault.targets.clone(), describe) else { return };
     let (mut choice, kill) = (std::mem::take(&mut p.pending), p.layout.plain(Crash));
     // A store refuses most corruptions within seconds, and each tries only one place in one file.
-    let rounds = if fault.usage == Usage::Damage { p.count(2, 10) } else { 1 };
+    let rounds = if fault.usage == Usage::Damage { p.count(4, 10) } else { 1 };
     for _ in 0..rounds {
         p.aim_at(target);
         let damage = damage(p, fault, target, kill);

@@ -30,7 +30,7 @@ fn dropped_lab_can_be_replaced_at_once() {
         let lab = Lab::up(&hub, &spec).unwrap();
         println!("5 nodes up in {:?}", start.elapsed());
         let pids: Vec<i32> = lab.nodes().iter().map(LabNode::pid).collect();
-        assert_eq!(lab.nodes()[4].v4().to_string(), "10.73.0.5");
+        assert_eq!(deposed_lab::node_v4(5).to_string(), "10.73.0.5");
         for file in ["id", "known_hosts", "cluster.toml"] {
             assert!(lab.directory().join(file).exists(), "{file}");
         }
