@@ -30,7 +30,7 @@ fn pings(node: LabNode) -> bool {
 
 fn pings_within(node: LabNode, limit: Duration) -> bool {
     let mut ping = Command::new("ping");
-    ping.args(["-c", "1", "-W", &limit.as_secs().to_string(), &node.v4().to_string()]);
+    ping.args(["-c", "1", "-W", &limit.as_secs().to_string(), &address_of(node).to_string()]);
     ping.stdout(Stdio::null()).status().unwrap().success()
 }
 
@@ -39,7 +39,7 @@ fn sshd_responds(node: LabNode) -> bool {
 }
 
 fn sshd_responds_within(node: LabNode, limit: Duration) -> bool {
-    let address = SocketAddr::from((node.v4(), 22));
+    let address = SocketAddr::from((address_of(node), 22));
     let Ok(mut stream) = TcpStream::connect_timeout(&address, limit) else { return false };
     stream.set_read_timeout(Some(limit)).unwrap();
     matches!(stream.read(&mut [0]), Ok(1))
@@ -142,4 +142,8 @@ fn release_boots_a_dead_node() {
     assert!(error.contains("n1 does not run"), "{error}");
     held.request(Action::Release).unwrap();
     assert!(sshd_responds(node));
+}
+
+fn address_of(node: LabNode) -> std::net::Ipv4Addr {
+    deposed_lab::node_v4(node.name()[1..].parse().unwrap())
 }
