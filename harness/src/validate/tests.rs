@@ -658,14 +658,17 @@ fn a_cause_takes_over_its_consequence_whichever_was_found_first() {
 #[test]
 fn a_finding_whose_first_sighting_was_luck_is_reduced_from_a_later_one() {
     let is_first = std::cell::Cell::new(true);
-    let records = simulate(|trial, outcome| {
-        if trial.purpose == Purpose::Walk && is_first.take() {
-            outcome.injections.truncate(3);
-            violate(outcome, "lost-element", |_| true);
-        } else {
-            violate(outcome, "lost-element", |it| it.point().is_some_and(|it| it.subject == "f9"));
-        }
-    });
+    let records =
+        simulate_with(&store_of("toy"), 40 * MINUTE, &Ledger::default(), |trial, outcome| {
+            if trial.sweeps && is_first.take() {
+                outcome.injections.truncate(3);
+                violate(outcome, "lost-element", |_| true);
+            } else {
+                violate(outcome, "lost-element", |it| {
+                    it.point().is_some_and(|it| it.subject == "f9")
+                });
+            }
+        });
     let known = investigate(&findings_of(&records)[0], &records, &store_of("toy"));
     assert!(known.reduction.repeats.hits > 0);
     let steps = &known.simplest.trial.recipe.faults.scenario.as_ref().unwrap().steps;
