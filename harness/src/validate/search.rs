@@ -43,7 +43,7 @@ const LAPSE_ROUNDS: usize = 8;
 const OWN_SIZE_WEIGHT: u32 = 4;
 /// The number of walks of the usual length that fit into the budget of one worker.
 const WALKS_PER_BUDGET: u32 = 12;
-/// Of this many walks on a cluster, the first tests only its quorums.
+/// The number of walks on a cluster from one that tests only quorums to the next.
 const WALKS_PER_QUORUM_WALK: usize = 3;
 /// The bounds of the usual length, unless the store needs longer for a few long faults.
 const WALK_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));

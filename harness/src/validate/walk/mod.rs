@@ -46,7 +46,7 @@ use super::trial::{Entry, Topic};
 /// adds none if the walk lacks the faults or the nodes for it.
 type Situation = (&'static str, f64, fn(&mut Planner<'_>));
 
-/// These end in an election, which a defect decides wrongly only some of the time. So they need many
+/// The situations that end in an election. A defect spoils only some elections, so these need many
 /// repetitions, and have walks of their own.
 const QUORUM_SITUATIONS: [Situation; 4] = [
     ("succession", 24.0, quorum::succession),
