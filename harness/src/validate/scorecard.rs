@@ -37,7 +37,8 @@ impl Validation<'_> {
         let (plan, groups) = (&self.manifest.plan, group(self.records, self.store));
         let findings = Vec::from_iter(groups.iter().map(|finding| self.describe(finding)));
         let trials =
-            Vec::from_iter(self.records.iter().filter_map(|it| result(it, &groups, &findings)));
+            self.records.iter().filter_map(|it| result(self.store, it, &groups, &findings));
+        let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for (group, finding) in groups.iter().zip(&findings).filter(|(_, it)| !it.reduced) {
             judgement.guarantees.suspect(&finding.id(), &group.suspects(), finding.first_trial);
@@ -289,14 +290,15 @@ impl Validation<'_> {
 }
 
 /// Returns the table of a scorecard, without the ids of its findings.
-pub(super) fn table(scope: &Scope, records: &[Record]) -> GuaranteeTable {
-    let trials = Vec::from_iter(records.iter().filter_map(|record| result(record, &[], &[])));
+pub(super) fn table(store: &Store, scope: &Scope, records: &[Record]) -> GuaranteeTable {
+    let trials = Vec::from_iter(records.iter().filter_map(|it| result(store, it, &[], &[])));
     Judgement::new(scope, &trials, None).guarantees
 }
 
 /// Returns what the judgement needs of a trial that has a verdict. Each violation refers to the
 /// finding that it was counted for.
 fn result<'a>(
+    store: &Store,
     record: &'a Record,
     groups: &[FindingGroup<'_>],
     findings: &[scorecard::ScorecardFinding],
@@ -309,6 +311,7 @@ fn result<'a>(
     Some(TrialResult {
         number: record.number,
         verdict,
+        is_unreplicated: store.is_unreplicated(record.trial.recipe.nodes),
         guarantees: &outcome.guarantees,
         findings: outcome.findings.iter().map(|found| (found, id(found))).collect(),
         gaps: &outcome.gaps,

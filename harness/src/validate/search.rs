@@ -214,7 +214,7 @@ impl<'a> Search<'a> {
         let last = self.trials().filter(|it| it.purpose == Purpose::FullLoad).last();
         let scope =
             Scope { columns: [Column::NoFaults].into(), guarantees: self.store.guarantees() };
-        let table = scorecard::table(&scope, self.records);
+        let table = scorecard::table(self.store, &scope, self.records);
         let is_open = |it: &&StoreWorkload| {
             let cell = |&guarantee| table.cell(guarantee, Column::NoFaults.title());
             last.is_none()
@@ -264,7 +264,8 @@ impl<'a> Search<'a> {
         let may_upgrade = rng.random_ratio(if aims.contains(&UPGRADES) { 3 } else { 1 }, 4);
         aims.retain(|column| *column != UPGRADES);
         aims.shuffle(rng);
-        let fills_table = fewest == 0 && !(tests_quorums && turn == 0);
+        let can_wait = tests_quorums && turn == 0 || self.store.is_unreplicated(layout.nodes);
+        let fills_table = fewest == 0 && !can_wait;
         aims.truncate(if fills_table { room.max(1) } else { usize::from(!tests_quorums) });
 
         let kept = if tests_quorums { Vec::from_iter(layout.columns()) } else { aims.clone() };
@@ -303,7 +304,7 @@ impl<'a> Search<'a> {
     /// layout, and the columns of the cells that have so few.
     fn least_challenged(&self, workloads: &[String], layout: &Layout) -> (u64, Vec<Column>) {
         let scope = Scope { columns: layout.columns(), guarantees: self.store.guarantees() };
-        let table = scorecard::table(&scope, self.records);
+        let table = scorecard::table(self.store, &scope, self.records);
         let own = self.store.workloads.iter().filter(|it| workloads.contains(&it.name));
         let own = BTreeSet::from_iter(own.flat_map(|it| &it.guarantees));
         let mut counts = BTreeSet::new();

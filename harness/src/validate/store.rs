@@ -203,6 +203,12 @@ impl Store {
         plan
     }
 
+    /// Whether a size of cluster has one replica, although the user's has more.
+    pub(super) fn is_unreplicated(&self, nodes: usize) -> bool {
+        let is_lone = self.layouts.iter().any(|it| it.nodes == nodes && it.replicas == 1);
+        is_lone && self.layouts[0].replicas > 1
+    }
+
     /// Whether a fault is an operation that only adds load.
     pub(super) fn is_bulk_load(&self, fault: &str) -> bool {
         let mut faults = self.layouts.iter().flat_map(|layout| &layout.faults);

@@ -89,7 +89,7 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
         sandbox.run(&format!("{run} --scenario {}", file.display()))
     };
     let heal = r#"{ heal = "kill:spares" },"#;
-    run("wipe", heal, "").exits(0).prints(&["Damage is not served or spread"]);
+    run("wipe", heal, "").exits(0).prints(&["Damage is not served or spread", "no damaged data"]);
     run("wipe:at-once", "", heal).exits(1).prints(&["Damage is not served or spread", "lost"]);
 }
 

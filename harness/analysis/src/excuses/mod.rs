@@ -18,7 +18,7 @@ use deposed_history::{Effect, FaultImpact, History, Injection, injections};
 use crate::checker_result::Check;
 use crate::record::RunRecord;
 use rules::{Excuse, Rules};
-pub(crate) use rules::{active, failed_on, time};
+pub(crate) use rules::{active, failed_on, is_wipe, time};
 pub use symptom::Symptom;
 
 /// The end of every run: the time at which to ask what a fault still explains.

@@ -171,7 +171,7 @@ impl<'a> Rules<'a> {
             until.push((Symptom::Damage, if is_left { THE_END } else { healed }));
             // Wrong contents stay until someone looks at them.
             until.push((Symptom::WrongContents, THE_END));
-            if is_hasty_wipe(fault) {
+            if is_wipe(fault) && fault.choice.get("waits") == Some(&Value::Bool(false)) {
                 until.push((Symptom::Amnesia, THE_END));
             }
         }
@@ -305,10 +305,9 @@ fn is_damage_left(fault: &Injection, node: &str) -> bool {
     damages_data(fault) && !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)
 }
 
-/// Returns whether a fault started a node on an empty disk without waiting for its peers.
-fn is_hasty_wipe(fault: &Injection) -> bool {
+/// Returns whether a fault started a node on an empty disk.
+pub(crate) fn is_wipe(fault: &Injection) -> bool {
     fault.choice.get("corruption").and_then(Value::as_str) == Some("wipe")
-        && fault.choice.get("waits") == Some(&Value::Bool(false))
 }
 
 /// Returns the time from the beginning of a fault until its nodes were ready again.

@@ -66,6 +66,8 @@ pub struct TrialResult<'a> {
     pub number: usize,
     /// Its verdict.
     pub verdict: Verdict,
+    /// Whether it ran a replicated store on one node. That can break a guarantee, but shows none to hold.
+    pub is_unreplicated: bool,
     /// Its result for each guarantee.
     pub guarantees: &'a [GuaranteeResult],
     /// Its anomalies, each with the id by which the scorecard refers to it.
@@ -126,7 +128,7 @@ impl Judgement {
         let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
         for trial in trials {
             trial.record_bad_news(&mut table);
-            if trial.verdict == Verdict::Valid {
+            if trial.verdict == Verdict::Valid && !trial.is_unreplicated {
                 for (column, injections) in trial.proven_by_column() {
                     trial.record_evidence(&mut table, scope, column, &injections);
                     untested.remove(&column);

@@ -24,6 +24,7 @@ enum News {
 #[derive(Debug, Clone)]
 struct Trial {
     verdict: Verdict,
+    is_unreplicated: bool,
     guarantees: Vec<GuaranteeResult>,
     finding: FindingRecord,
     gaps: Vec<Gap>,
@@ -61,6 +62,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
     let signature = Signature::new("toy", "lost-element");
     Trial {
         verdict,
+        is_unreplicated: false,
         guarantees: vec![
             GuaranteeResult { guarantee, standing },
             GuaranteeResult { guarantee: Guarantee::NoCrash, standing: held },
@@ -77,6 +79,7 @@ fn judge(trials: &[Trial]) -> Judgement {
     let results = trials.iter().zip(1..).map(|(trial, number)| TrialResult {
         number,
         verdict: trial.verdict,
+        is_unreplicated: trial.is_unreplicated,
         guarantees: &trial.guarantees,
         findings: vec![(&trial.finding, "id".into())],
         gaps: &trial.gaps,
@@ -105,6 +108,14 @@ fn a_cell_names_its_faults_and_counts_their_challenges() {
     assert_eq!(judgement.verdict(), Verdict::Valid);
     let interrupted = Judgement { interrupted: Some("SIGINT".into()), ..judgement };
     assert_eq!(interrupted.verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn one_node_of_a_replicated_store_can_only_break_a_guarantee() {
+    for (news, expected) in [(News::Held, "not challenged"), (News::Violated, "violated")] {
+        let lone = Trial { is_unreplicated: true, ..trial(Durability, news, &[Crash]) };
+        assert_eq!(label(&judge(&[lone]), Durability, "crashes"), expected);
+    }
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn play<'a>(p: &mut Planner<'a>, fault: &'a Fault) {
     let Some(target) = p.deal(Topic::Move, fault.targets.clone(), describe) else { return };
     let (mut choice, kill) = (std::mem::take(&mut p.pending), p.layout.plain(Crash));
     // A store refuses most corruptions within seconds, and each tries only one place in one file.
-    let rounds = if fault.usage == Usage::Damage { p.count(4, 10) } else { 1 };
+    let rounds = if fault.usage == Usage::Damage { p.count(2, 10) } else { 1 };
     for _ in 0..rounds {
         p.aim_at(target);
         let damage = damage(p, fault, target, kill);

@@ -3,7 +3,7 @@
 //! Moves that are dealt one by one rarely form these sequences, because the chances of their parts
 //! multiply. So a situation fixes the shape of a few moves, and leaves the rest open.
 
-use deposed_core::FaultFamily::{Crash, Partition, Pause, PowerLoss};
+use deposed_core::FaultFamily::{Crash, Disk, Partition, Pause, PowerLoss};
 use deposed_core::scenario::{Condition, Load, Role};
 use rand::seq::IndexedRandom;
 
@@ -30,7 +30,7 @@ pub(super) fn succession(p: &mut Planner<'_>) {
         let Ok(&(family, _)) = families.choose_weighted(p.rng, |it| it.1) else { return };
         // There is only one partition at a time, so a crash keeps its victim away until the next.
         let is_cut_off = p.active.iter().any(|it| it.fault.holds_network());
-        if let Some(kill) = p.layout.plain(Crash).filter(|_| family == Partition && is_cut_off) {
+        if let Some(kill) = p.plain(Crash).filter(|_| family == Partition && is_cut_off) {
             p.inject(kill, Target::LEADER);
             p.heal_where(|it| it.fault.holds_network());
         }
@@ -111,7 +111,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     p.write(Load::Normal, 3, 100);
     for _ in 0..p.count(1, 4) {
         if !(p.sometimes() && crash_points::strike_at_work(p)) {
-            trouble_victim(p, is_bare_quorum);
+            trouble_victim(p, is_bare_quorum, |it| it.leaves_machine_up() || it.is_event);
         }
         p.heal_all_but(&lag);
         p.await_ready(Role::Victim);
@@ -123,8 +123,11 @@ pub(super) fn relay(p: &mut Planner<'_>) {
         p.lead(Role::Victim);
         return p.sleep_briefly();
     }
-    // Memory may hold what the disk lacks, most of all just before a sync. Not every store syncs.
-    if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
+    // Memory may hold what the disk lacks: while the disk fails, or just before a sync.
+    if p.sometimes() {
+        trouble_victim(p, true, |it| it.family == Disk && it.leaves_machine_up());
+        p.inject(kill, Target::FOLLOWER);
+    } else if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
         if power_loss.at_crash_points && !p.sometimes() {
             p.write(Load::Full, 3, 50);
             let cut = p.inject_with(power_loss, Target::FOLLOWER, None, " before sync *");
@@ -141,8 +144,8 @@ pub(super) fn relay(p: &mut Planner<'_>) {
 }
 
 /// Injects a fault on the victim, and keeps it for some writes if there can be any.
-fn trouble_victim(p: &mut Planner<'_>, is_bare_quorum: bool) {
-    let troubles = moves::on(p, Target::FOLLOWER, |it| it.leaves_machine_up() || it.is_event);
+fn trouble_victim(p: &mut Planner<'_>, is_bare_quorum: bool, suits: fn(&Fault) -> bool) {
+    let troubles = moves::on(p, Target::FOLLOWER, suits);
     let Some((fault, target)) = moves::deal(p, Relation::Overlap, troubles) else { return };
     let trouble = p.inject(fault, target);
     if fault.is_event {

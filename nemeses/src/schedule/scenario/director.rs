@@ -311,7 +311,8 @@ impl<'a> Director<'a> {
         self.has_run_out_of_points = false;
         let is_offered =
             matches!(self.load.order().load, Load::Normal | Load::Full | Load::Writes(_));
-        let absent = self.absent_minority().filter(|it| self.tolerance.expects_service(it));
+        let leader = self.incumbent.as_ref();
+        let absent = self.absent_minority().filter(|it| self.tolerance.expects_service(it, leader));
         let Some(absent) = absent.filter(|_| is_offered) else { return Ok(()) };
         // A later fault could get a stuck store going again, and so hide that it does not recover.
         if self.scenario.walk && absent.is_empty() {

@@ -26,9 +26,13 @@ pub(super) struct Tolerance {
 }
 
 impl Tolerance {
-    /// Returns whether the store should serve without a minority of its nodes.
-    pub(super) fn expects_service(&self, absent: &BTreeSet<String>) -> bool {
-        !self.may_need_nodes || self.has_served(absent)
+    /// Returns whether the store should serve without a minority. It must do without its leader.
+    pub(super) fn expects_service(
+        &self,
+        absent: &BTreeSet<String>,
+        leader: Option<&String>,
+    ) -> bool {
+        !self.may_need_nodes || absent.iter().eq(leader) || self.has_served(absent)
     }
 
     /// Notes whether it did.
@@ -116,9 +120,11 @@ mod tests {
         let mut tolerance = Tolerance::default();
         tolerance.observe(absent("n1 n2"), true);
         tolerance.observe(absent("n1"), false);
-        assert!(tolerance.expects_service(&absent("n3")));
+        assert!(tolerance.expects_service(&absent("n3"), None));
         tolerance.observe(absent("n3"), false);
-        let expected = ["", "n2", "n3", "n4"].map(|it| tolerance.expects_service(&absent(it)));
+        let expected =
+            ["", "n2", "n3", "n4"].map(|it| tolerance.expects_service(&absent(it), None));
         assert_eq!(expected, [true, true, false, false]);
+        assert!(tolerance.expects_service(&absent("n3"), Some(&"n3".into())));
     }
 }

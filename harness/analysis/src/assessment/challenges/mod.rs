@@ -31,6 +31,7 @@ use self::data::ReadBack;
 use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
 use super::standing::{NOT_PROMISED, Standing};
 use crate::column::Column;
+use crate::excuses::is_wipe;
 use crate::stale_writes::stale_writes;
 use crate::{Assessment, Gap, Interval, SECOND};
 
@@ -144,9 +145,11 @@ impl<'a> Scene<'a> {
             }
             Guarantee::Recovery => Box::new(|it| liveness::recovery(accesses, it)),
             Guarantee::Progress => Box::new(|it| liveness::progress(assessment, accesses, it)),
-            Guarantee::NoCrash | Guarantee::Damage => {
-                Box::new(|it| liveness::served_since(accesses, it))
-            }
+            Guarantee::NoCrash => Box::new(|it| liveness::served_since(accesses, it)),
+            Guarantee::Damage => Box::new(|it| {
+                require(!it.fault.is_some_and(is_wipe), "it left no damaged data to serve")?;
+                liveness::served_since(accesses, it)
+            }),
             Guarantee::LeaseExpiry | Guarantee::Other => Box::new(|it| {
                 liveness::served_since(accesses, it)?;
                 require(it.fault.is_none(), "its checker does not say which faults challenge it")
