@@ -149,6 +149,12 @@ impl Ledger {
         self.sweeps.iter().find(|sweep| sweep.site == *site).map_or(0, |sweep| sweep.round)
     }
 
+    /// Whether nothing has struck in a phase, although rounds 1 and 2 would have taken any point.
+    pub(super) fn has_no_points(&self, phase: &str) -> bool {
+        let own = || self.sweeps.iter().filter(|sweep| sweep.site.phase == phase);
+        own().all(|sweep| sweep.hits.is_empty()) && own().any(|sweep| sweep.round > 2)
+    }
+
     /// Returns the name and the contents of the list of points that a trigger passes over.
     pub(super) fn list(&self, site: &Site, round: u32) -> (String, BTreeSet<CrashPoint>) {
         let Site { fault, phase } = site;

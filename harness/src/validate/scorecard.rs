@@ -16,6 +16,7 @@ use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
 use super::follow_up::{Investigation, investigate};
 use super::layout::Fault;
+use super::ledger::Ledger;
 use super::store::Store;
 use super::trial::{End, Outcome, Purpose, Record, Site, Topic};
 use super::walk::Phase;
@@ -142,13 +143,13 @@ impl Validation<'_> {
         if self.shows_no_crash_points() {
             columns.remove(&Column::CrashPoints);
         }
-        Scope { columns, guarantees: self.store.guarantees() }
+        scope(self.store, columns, &self.manifest.earlier.clone().with(self.records))
     }
 
     /// Whether `valid` trials have played through situations without the store passing any point.
     fn shows_no_crash_points(&self) -> bool {
         let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
-        let sweeps = super::ledger::Ledger::default().with(&Vec::from_iter(valid.cloned())).sweeps;
+        let sweeps = Ledger::default().with(&Vec::from_iter(valid.cloned())).sweeps;
         sweeps.len() > 1
             && sweeps.iter().all(|sweep| {
                 sweep.hits.is_empty() && self.manifest.earlier.list(&sweep.site, 0).1.is_empty()
@@ -260,9 +261,11 @@ impl Validation<'_> {
                 Omission::of("trial", &trials, format!("not decided; the first says: {why}"));
             omissions.push(Omission { what: format!("{check} in {}", trials.what), ..trials });
         }
+        let why = "the store showed none; writes through mmap or io_uring are invisible".into();
         if self.shows_no_crash_points() {
-            let why = "the store showed none; writes through mmap or io_uring are invisible";
-            omissions.push(Omission { what: "crash points".into(), why: why.into() });
+            omissions.push(Omission { what: "crash points".into(), why });
+        } else if self.scope().writes_unseen {
+            omissions.push(Omission { what: "crash points amid clients' writes".into(), why });
         }
         if self.faults().any(|fault| fault.family == FaultFamily::PowerLoss) {
             let why = "the disk model keeps an unsynced directory entry once any file is synced, \
@@ -287,6 +290,12 @@ impl Validation<'_> {
     fn checked(&self) -> impl Iterator<Item = (Verdict, &Outcome)> {
         self.records.iter().filter_map(|record| Some((record.verdict()?, record.outcome.as_ref()?)))
     }
+}
+
+/// Returns the scope of a table with some columns.
+pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, ledger: &Ledger) -> Scope {
+    let phase = Phase::taking_writes(&store.layouts[0]).name();
+    Scope { columns, guarantees: store.guarantees(), writes_unseen: ledger.has_no_points(&phase) }
 }
 
 /// Returns the table of a scorecard, without the ids of its findings.

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_analysis::validation::{Cell, Column, Scope};
+use deposed_analysis::validation::{Cell, Column};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Load, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily};
@@ -212,8 +212,7 @@ impl<'a> Search<'a> {
         let mut recipe = Recipe { settings, nodes, time, ..Recipe::default() };
         // Every guarantee has to hold without any fault too. Every other trial may be spent on that.
         let last = self.trials().filter(|it| it.purpose == Purpose::FullLoad).last();
-        let scope =
-            Scope { columns: [Column::NoFaults].into(), guarantees: self.store.guarantees() };
+        let scope = scorecard::scope(self.store, [Column::NoFaults].into(), self.earlier);
         let table = scorecard::table(self.store, &scope, self.records);
         let is_open = |it: &&StoreWorkload| {
             let cell = |&guarantee| table.cell(guarantee, Column::NoFaults.title());
@@ -303,7 +302,8 @@ impl<'a> Search<'a> {
     /// Returns the fewest challenges in any cell of the scorecard that some workloads can add to on a
     /// layout, and the columns of the cells that have so few.
     fn least_challenged(&self, workloads: &[String], layout: &Layout) -> (u64, Vec<Column>) {
-        let scope = Scope { columns: layout.columns(), guarantees: self.store.guarantees() };
+        let ledger = self.earlier.clone().with(self.records);
+        let scope = scorecard::scope(self.store, layout.columns(), &ledger);
         let table = scorecard::table(self.store, &scope, self.records);
         let own = self.store.workloads.iter().filter(|it| workloads.contains(&it.name));
         let own = BTreeSet::from_iter(own.flat_map(|it| &it.guarantees));

@@ -18,6 +18,8 @@ pub struct Scope {
     pub columns: BTreeSet<Column>,
     /// The guarantees that its workloads exist to test.
     pub guarantees: BTreeSet<Guarantee>,
+    /// Whether the store takes writes without passing any crash point.
+    pub writes_unseen: bool,
 }
 
 impl Scope {
@@ -27,6 +29,9 @@ impl Scope {
         if guarantee == Guarantee::Fencing && !self.guarantees.contains(&Guarantee::MutualExclusion)
         {
             return column == Column::Family(FaultFamily::Pause);
+        }
+        if column == Column::CrashPoints && self.writes_unseen {
+            return matches!(guarantee, Guarantee::Recovery | Guarantee::NoCrash);
         }
         column.can_challenge(guarantee)
     }

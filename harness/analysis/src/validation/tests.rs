@@ -75,7 +75,8 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
 
 fn judge(trials: &[Trial]) -> Judgement {
     let columns = [Column::NoFaults, Column::Family(Partition), Column::Family(Crash)];
-    let scope = Scope { columns: columns.into(), guarantees: [Durability].into() };
+    let scope =
+        Scope { columns: columns.into(), guarantees: [Durability].into(), ..Scope::default() };
     let results = trials.iter().zip(1..).map(|(trial, number)| TrialResult {
         number,
         verdict: trial.verdict,
@@ -116,6 +117,14 @@ fn one_node_of_a_replicated_store_can_only_break_a_guarantee() {
         let lone = Trial { is_unreplicated: true, ..trial(Durability, news, &[Crash]) };
         assert_eq!(label(&judge(&[lone]), Durability, "crashes"), expected);
     }
+}
+
+#[test]
+fn crash_points_cannot_challenge_writes_that_pass_none() {
+    let scope = Scope { writes_unseen: true, ..Scope::default() };
+    assert!(!scope.applies(Durability, Column::CrashPoints));
+    assert!(scope.applies(Guarantee::Recovery, Column::CrashPoints));
+    assert!(Scope::default().applies(Durability, Column::CrashPoints));
 }
 
 #[test]

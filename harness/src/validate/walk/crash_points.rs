@@ -67,6 +67,22 @@ pub(super) fn sweep(p: &mut Planner<'_>) {
     }
 }
 
+/// A kill strikes amid the work for clients, and the others go on. Unlike a crash in a start or a
+/// shutdown, that challenges the guarantees about writes.
+pub(super) fn amid_writes(p: &mut Planner<'_>) {
+    let kill = Action::all(p).into_iter().find(|action| action.fault.family == Crash);
+    let (Some(kill), phase) = (kill, Phase::taking_writes(p.layout)) else { return any(p) };
+    phase.bring_about(p, |p| {
+        // A point that has been tried in another phase will do.
+        let round = p.ledger.round(&kill.site(phase)).max(1);
+        let trigger = trigger(p, kill.site(phase), round, true);
+        p.inject_with(kill.fault, Target::FOLLOWER, None, &trigger)
+    });
+    if p.has_majority() {
+        p.write(Load::Normal, 100, 300);
+    }
+}
+
 /// Has an action strike in one of the phases that are not beyond `last_round`.
 fn visit<'a>(p: &mut Planner<'a>, action: Action<'a>, last_round: u32) {
     let with_round = |phase: Phase<'a>| (phase, p.ledger.round(&action.site(phase)));

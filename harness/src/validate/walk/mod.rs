@@ -198,7 +198,7 @@ fn challenge(p: &mut Planner<'_>, column: Column) {
                 play(p, family, 2);
             }
         }
-        Column::CrashPoints => crash_points::any(p),
+        Column::CrashPoints => crash_points::amid_writes(p),
         Column::Mixes if play(p, FaultFamily::Clock, 2) => {}
         Column::Mixes => moves::mix(p),
         Column::NoFaults => {}

@@ -56,6 +56,11 @@ impl<'a> Phase<'a> {
         all
     }
 
+    /// Returns the phase of a node that acknowledges writes.
+    pub(in crate::validate) const fn taking_writes(layout: &Layout) -> Self {
+        Self::Serving(if layout.can_move_leader { Target::LEADER } else { Target::FOLLOWER })
+    }
+
     pub(in crate::validate) fn name(self) -> String {
         match self {
             Self::Serving(Target::LEADER) => "leading".into(),
