@@ -166,6 +166,8 @@ anomaly_kinds! {
     EpochRegression = "epoch-regression" breaks [OneLeader];
     /// Replicas still returned different data after recovery.
     ReplicaDivergence = "replica-divergence" breaks [Convergence];
+    /// A replica stayed behind the others after recovery.
+    StuckReplica = "stuck-replica" breaks [Convergence];
     /// Nodes at the same position had different data.
     DigestMismatch = "digest-mismatch" breaks [Convergence];
     /// A node's committed position went back.

@@ -30,7 +30,7 @@ impl Impact {
     pub fn of_kind(kind: &AnomalyKind) -> Self {
         match kind {
             AnomalyKind::NoProgress => Self::Availability,
-            AnomalyKind::DamageNotRepaired => Self::Operations,
+            AnomalyKind::DamageNotRepaired | AnomalyKind::StuckReplica => Self::Operations,
             _ if Self::is_safety(kind.guarantees()[0]) => Self::Safety,
             _ => Self::Operations,
         }

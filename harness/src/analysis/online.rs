@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use deposed_analysis::{Excuses, Interval, RunRecord};
-use deposed_checkers::{Anomaly, Guarantee, Guarantees};
+use deposed_checkers::{Anomaly, AnomalyKind, Guarantee, Guarantees};
 use deposed_core::Workload;
 use deposed_core::plan::{Limits, Plan};
 use deposed_history::{Header, History, Op};
@@ -69,7 +69,9 @@ fn violation(history: &History, workload: &dyn Workload, settings: &Guarantees) 
     anomalies.find(|Anomaly { kind, .. }| {
         // Whether a fault so far explains this very witness is left to the offline analysis.
         let may_be_waived = excuses.waiver(kind, Interval { from: 0, to: u64::MAX }).is_some();
-        !may_be_waived && (reads_are_fresh || !kind.is_loss())
+        // The audit log, which is collected at the end, may show that the resource kept the write.
+        let awaits_log = *kind == AnomalyKind::DualLeaderEffect && workload.needs_audit_log();
+        !may_be_waived && !awaits_log && (reads_are_fresh || !kind.is_loss())
     })
 }
 

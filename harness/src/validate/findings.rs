@@ -87,13 +87,13 @@ impl<'a> FindingGroup<'a> {
     fn explains(&self, other: &Self) -> bool {
         // A crash message names the cause by itself.
         if other.main.signature.message.is_some() {
-            return self.is_same(other.main, other.reduced.unwrap_or(other.first));
+            return self.is_same(other.main, other.simplest());
         }
         // A suspicion does not overrule what follow-ups have shown.
         if self.reduced.is_none() && other.reduced.is_some() {
             return false;
         }
-        let trial = other.reduced.unwrap_or(other.first);
+        let trial = other.simplest();
         self.symptom.accounts_for(other.symptom, self.recurs_in(trial))
             && (trial.number == self.first.number || self.has_faults_in(trial, other))
     }
@@ -126,7 +126,7 @@ impl<'a> FindingGroup<'a> {
             [only] => Some((only.fault.clone(), only.point()?)),
             _ => None,
         };
-        let own = only_fault(self.reduced.unwrap_or(self.first));
+        let own = only_fault(self.simplest());
         let (main, other) = (&self.main.signature, &violation.signature);
         main.has_symptom_of(other)
             || main.anomaly == other.anomaly && own.is_some() && own == only_fault(record)
@@ -156,9 +156,14 @@ impl<'a> FindingGroup<'a> {
         impacts.min().unwrap_or_default()
     }
 
+    /// The simplest trial that has shown it. None of that trial's faults is known to be needless.
+    pub(super) fn simplest(&self) -> &'a Record {
+        self.reduced.unwrap_or(self.first)
+    }
+
     /// What it takes at most. A bulk load is no fault.
     pub(super) fn faults_needed(&self, store: &Store) -> FaultsNeeded {
-        let mut injections = self.suspect_injections();
+        let mut injections = Vec::from_iter(self.simplest().applied());
         injections.retain(|injection| !store.is_bulk_load(&injection.fault));
         FaultsNeeded::of(&injections)
     }

@@ -42,7 +42,8 @@ impl Validation<'_> {
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for (group, finding) in groups.iter().zip(&findings).filter(|(_, it)| !it.reduced) {
-            judgement.guarantees.suspect(&finding.id(), &group.suspects(), finding.first_trial);
+            let columns = group.simplest().columns();
+            judgement.guarantees.suspect(&finding.id(), &columns, finding.first_trial);
         }
         let outcomes = || self.checked().map(|(_, outcome)| outcome);
         Scorecard {

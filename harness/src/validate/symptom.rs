@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::Column;
+use deposed_analysis::{FindingRecord, Impact};
 use deposed_checkers::Guarantee::{self, *};
 use deposed_core::FaultFamily;
 
@@ -71,7 +71,7 @@ impl<'a> Symptom<'a> {
         // Had this been the cause of an exact symptom, that symptom's checker would have named it.
         let is_ruled_out = other.is_exact && !(self.guarantee() == Durability && is_beside);
         self.violation.signature.has_symptom_of(&other.violation.signature)
-            || precedes(DATA) && !is_ruled_out
+            || precedes(DATA) && self.violation.impact == Impact::Safety && !is_ruled_out
             || precedes(SERVICE) && is_beside
     }
 

@@ -8,8 +8,8 @@
 //!   fault in between. The replica that committed the write must have had everything before it; or
 //! - after recovery, a node stays below its own earlier position for the convergence time.
 //!
-//! A node that stays below another's position for that time has diverged, and so have two nodes that
-//! end with different digests at one position.
+//! A node that stays below another's position for that time is stuck. Two nodes that end with
+//! different digests at one position have diverged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -174,7 +174,7 @@ impl<'a> Samples<'a> {
             None => {
                 let (other, position) = (&ahead.state.node, last.state.position);
                 let summary = format!("{node} stays at position {position}, behind {other}");
-                self.anomaly(AnomalyKind::ReplicaDivergence, summary, [ahead, last], &why)
+                self.anomaly(AnomalyKind::StuckReplica, summary, [ahead, last], &why)
             }
         }))
     }
@@ -355,7 +355,7 @@ mod tests {
             ("final: 5,4 6,5 7,6 8,7 9,8", "valid"),
             ("final: 9,1 9,1 9,1 9,1 9,1 9,1 9,9", "valid"),
             ("final: 9,1 9,2 9,3 9,4 9,5 9,6", "unknown"),
-            ("final: 9,1 9,1 9,1 9,1 9,1 9,1", "replica-divergence"),
+            ("final: 9,1 9,1 9,1 9,1 9,1 9,1", "stuck-replica"),
             ("5,5 final: 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),
             ("5,5 final: refuse-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "valid"),
             ("5,5 final: ok-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),

@@ -76,7 +76,9 @@ pub(super) fn failure(signature: &Signature) -> String {
         Guarantee::Damage => "does not repair damage",
         Guarantee::Recovery => "does not recover",
         Guarantee::Progress => match AnomalyKind::from(&*signature.anomaly) {
-            AnomalyKind::NoCatchUp => "does not catch up with its peers",
+            AnomalyKind::NoCatchUp | AnomalyKind::StuckReplica => {
+                "does not catch up with its peers"
+            }
             AnomalyKind::NeverQuiet => "keeps working while idle",
             _ => "stops serving despite a healthy majority",
         },

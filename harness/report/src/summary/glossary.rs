@@ -235,6 +235,11 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "Nodes still returned different data long after all faults were healed.",
             DEFECT,
         ),
+        Kind::StuckReplica => (
+            "stuck replica{s}",
+            "A replica stayed at an earlier position than another, long after all faults were healed.",
+            DEFECT,
+        ),
         Kind::DigestMismatch => (
             "mismatched data digest{s}",
             "Nodes that had applied the same writes held different data.",

@@ -125,8 +125,8 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     }
     // Memory may hold what the disk lacks: while the disk fails, or just before a sync.
     if p.sometimes() {
+        // Healing a disk restarts its node.
         trouble_victim(p, true, |it| it.family == Disk && it.leaves_machine_up());
-        p.inject(kill, Target::FOLLOWER);
     } else if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
         if power_loss.at_crash_points && !p.sometimes() {
             p.write(Load::Full, 3, 50);
