@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 /// A consistency level of transactions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Display, IntoStaticStr)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Display, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Consistency {
     /// Adya's PL-1: the writes of transactions do not interleave.
@@ -39,7 +39,7 @@ use Consistency::{
     StrictSerializable, StrongSessionSerializable, StrongSessionSnapshotIsolation,
     StrongSnapshotIsolation,
 };
-use strum::{Display, IntoStaticStr};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 /// The error for an unrecognized consistency level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -87,17 +87,7 @@ const ANOMALIES: &[(&str, &[Consistency])] = &[
 
 impl Consistency {
     /// Every level. None implies a later one.
-    pub const ALL: [Self; 9] = [
-        ReadUncommitted,
-        ReadCommitted,
-        RepeatableRead,
-        SnapshotIsolation,
-        StrongSessionSnapshotIsolation,
-        StrongSnapshotIsolation,
-        Serializable,
-        StrongSessionSerializable,
-        StrictSerializable,
-    ];
+    pub const ALL: [Self; 9] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Parses the name of a level. `strong-serializable` is Elle's name for `strict-serializable`.
     ///

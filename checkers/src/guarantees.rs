@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strum::VariantArray;
 
 use crate::Consistency;
 use crate::UnknownLevel;
 
 /// A property that a run can put to the test: one row of its table of guarantees.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, VariantArray,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Guarantee {
     /// Acknowledged writes survive.
@@ -54,27 +57,7 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// All guarantees, in the order in which tables list them.
-    pub const ALL: [Self; 19] = [
-        Self::Durability,
-        Self::LinearizableReads,
-        Self::Linearizability,
-        Self::Isolation,
-        Self::WritesOnce,
-        Self::Fifo,
-        Self::Integrity,
-        Self::CounterBounds,
-        Self::ChangeEvents,
-        Self::MutualExclusion,
-        Self::LeaseExpiry,
-        Self::Fencing,
-        Self::OneLeader,
-        Self::Convergence,
-        Self::Damage,
-        Self::Recovery,
-        Self::Progress,
-        Self::NoCrash,
-        Self::Other,
-    ];
+    pub const ALL: [Self; 19] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Returns the name that files use: `linearizable_reads`.
     pub fn name(self) -> String {
