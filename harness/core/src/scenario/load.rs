@@ -1,13 +1,13 @@
 //! The kinds of client load that a scenario can switch between.
 
-use std::fmt;
 use std::str::FromStr;
 
 use super::Role;
 use crate::InputError;
 
 /// The operations that clients invoke from a [`Step::Load`](super::Step::Load) until the next one.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Load {
     /// `normal`: the workload at the plan's rate.
     #[default]
@@ -23,9 +23,11 @@ pub enum Load {
     Reads,
     /// `writes:N`: one write at a time, through nodes that no fault holds, until this many have been
     /// acknowledged. Then none.
+    #[strum(to_string = "writes:{0}")]
     Writes(usize),
     /// `burst:ROLE`: only writes, only through the nodes of a role, and without a rate limit. A
     /// client does not wait long for an answer, so a node that is cut off gets many too.
+    #[strum(to_string = "burst:{0}")]
     Burst(Role),
 }
 
@@ -45,19 +47,5 @@ impl FromStr for Load {
             )
             .into()
         })
-    }
-}
-
-impl fmt::Display for Load {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Normal => f.write_str("normal"),
-            Self::Full => f.write_str("full"),
-            Self::Large => f.write_str("large"),
-            Self::Idle => f.write_str("idle"),
-            Self::Reads => f.write_str("reads"),
-            Self::Writes(count) => write!(f, "writes:{count}"),
-            Self::Burst(role) => write!(f, "burst:{role}"),
-        }
     }
 }

@@ -7,12 +7,13 @@ use std::str::FromStr;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
+use strum::VariantArray;
 
 use crate::InputError;
 
 /// A group of nodes in a scenario. The first five get their nodes when a step first names them,
 /// and keep them until a new victim is chosen. The next four [follow events](Role::follows_events).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub enum Role {
     /// The one node that the scenario is about; see [`Victim`].
     Victim,
@@ -41,18 +42,7 @@ pub enum Role {
 
 impl Role {
     /// Every role.
-    pub const ALL: [Self; 10] = [
-        Self::Victim,
-        Self::Leader,
-        Self::Others,
-        Self::Partners,
-        Self::Spares,
-        Self::Successor,
-        Self::FormerLeader,
-        Self::FurthestBehind,
-        Self::Returned,
-        Self::FirstStart,
-    ];
+    pub const ALL: [Self; 10] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Returns whether the role gets its node anew each time that a step names it.
     pub const fn follows_events(self) -> bool {

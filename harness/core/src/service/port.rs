@@ -1,6 +1,5 @@
 //! The ports and IP protocols on which a service receives traffic.
 
-use std::fmt;
 use std::str::FromStr;
 
 use crate::InputError;
@@ -8,13 +7,16 @@ use crate::InputError;
 /// A port on which a service listens, or an IP protocol without ports that it receives.
 ///
 /// It is written as `7000` or `tcp/7000`, `udp/8301`, and `ip/112`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
 pub enum ServicePort {
     /// A TCP port.
+    #[strum(to_string = "{0}")]
     Tcp(u16),
     /// A UDP port.
+    #[strum(to_string = "udp/{0}")]
     Udp(u16),
     /// The number of an IP protocol that the service reads from a raw socket, such as 112 for VRRP.
+    #[strum(to_string = "ip/{0}")]
     Ip(u8),
 }
 
@@ -24,16 +26,6 @@ impl ServicePort {
         match self {
             Self::Tcp(number) | Self::Udp(number) => number,
             Self::Ip(number) => number.into(),
-        }
-    }
-}
-
-impl fmt::Display for ServicePort {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp(number) => write!(f, "{number}"),
-            Self::Udp(number) => write!(f, "udp/{number}"),
-            Self::Ip(number) => write!(f, "ip/{number}"),
         }
     }
 }
