@@ -1,7 +1,5 @@
 //! Log lines, faults, changes of leader and the operations of a witness as one list in run time.
 
-use std::fmt;
-
 use deposed_analysis::{Interval, LogExcerpt};
 use deposed_core::Span;
 use deposed_history::{Injection, leadership};
@@ -24,9 +22,11 @@ pub struct JournalEntry {
 }
 
 /// The origin of a [`JournalEntry`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum JournalSource {
     /// A node's log, such as `n1/etcd`.
+    #[strum(transparent)]
     Log(String),
     /// A step of a fault.
     Fault,
@@ -36,18 +36,6 @@ pub enum JournalSource {
     Death,
     /// An operation of the first witness.
     Witness,
-}
-
-impl fmt::Display for JournalSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Log(name) => name,
-            Self::Fault => "FAULT",
-            Self::Leader => "LEADER",
-            Self::Death => "DEATH",
-            Self::Witness => "WITNESS",
-        })
-    }
 }
 
 impl JournalEntry {
