@@ -120,16 +120,6 @@ pub enum ReadError {
     Malformed(Diagnostics),
 }
 
-impl ReadError {
-    /// The diagnostics, unless this is an I/O error.
-    pub const fn diagnostics(&self) -> Option<&Diagnostics> {
-        match self {
-            Self::Io(_) => None,
-            Self::Malformed(diagnostics) => Some(diagnostics),
-        }
-    }
-}
-
 impl From<Diagnostic> for ReadError {
     fn from(diagnostic: Diagnostic) -> Self {
         let mut diagnostics = Diagnostics::default();

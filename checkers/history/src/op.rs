@@ -1,6 +1,5 @@
 //! One event of a history: an invocation or a completion.
 
-use std::fmt;
 use std::sync::Arc;
 
 use strum::{Display, EnumString, IntoStaticStr};
@@ -32,9 +31,11 @@ impl OpType {
 }
 
 /// A logical thread that performs one operation at a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Process {
     /// A client. After an indeterminate operation, its worker continues as `id + concurrency`.
+    #[strum(transparent)]
     Client(u32),
     /// The fault injector.
     Nemesis,
@@ -49,16 +50,6 @@ impl Process {
         match self {
             Self::Client(id) => Some(ClientId(id)),
             Self::Nemesis | Self::Log => None,
-        }
-    }
-}
-
-impl fmt::Display for Process {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Client(id) => write!(f, "{id}"),
-            Self::Nemesis => f.write_str("nemesis"),
-            Self::Log => f.write_str("log"),
         }
     }
 }

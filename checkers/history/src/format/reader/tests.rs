@@ -816,7 +816,8 @@ fn pairing_errors_are_reported_together() {
         (log.concat(), [(2, 1), (7, 1), (9, 1)]),
     ] {
         let error = read_str(&text).expect_err("malformed input");
-        let found = error.diagnostics().expect("it was read").listed();
+        let ReadError::Malformed(diagnostics) = &error else { panic!("{error}") };
+        let found = diagnostics.listed();
         let found_at: Vec<_> =
             found.iter().map(|diagnostic| (diagnostic.line, diagnostic.column)).collect();
         assert_eq!(found_at, places.map(|(line, column)| (line, Some(column))), "{error}");
