@@ -1,8 +1,6 @@
 //! The replacement clock functions and the calling conventions for AArch64. See `x86_64.rs` for the
 //! contract of each item.
 
-#![expect(unsafe_code, reason = "the injected code is written in assembly")]
-
 pub(in crate::clock::vdso) use libc::user_regs_struct as Registers;
 
 pub(in crate::clock::vdso) const FUNCTIONS: [&str; 2] =
@@ -17,8 +15,6 @@ pub(in crate::clock::vdso) const ALIGNMENT: usize = 4;
 pub(in crate::clock::vdso) const BREAKPOINT: &[u8] = &[0x00, 0x00, 0x20, 0xd4];
 
 pub(in crate::clock::vdso) const JUMP: usize = 16;
-
-const CODE_SIZE: usize = 512;
 
 // Position-independent code that is copied into the target. It may clobber x0 to x17.
 std::arch::global_asm!(
@@ -101,25 +97,8 @@ deposed_clock_code:
     .org deposed_clock_code + {size}
     .popsection
 "#,
-    size = const CODE_SIZE,
+    size = const super::CODE_SIZE,
 );
-
-// SAFETY: the assembler fills the section above up to exactly this size, and nothing writes there.
-unsafe extern "C" {
-    #[link_name = "deposed_clock_code"]
-    safe static CODE: [u8; CODE_SIZE];
-}
-
-pub(in crate::clock::vdso) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
-    let mut code = CODE.to_vec();
-    let entry = |index: usize| {
-        let at = 8 + 4 * index;
-        u64::from(u32::from_le_bytes([code[at], code[at + 1], code[at + 2], code[at + 3]]))
-    };
-    let entries = std::array::from_fn(entry);
-    code[..8].copy_from_slice(&cell.to_le_bytes());
-    (code, entries)
-}
 
 /// `ldr x16, #8; br x16`, before the address.
 const LOAD_AND_BRANCH: [u8; 8] = [0x50, 0x00, 0x00, 0x58, 0x00, 0x02, 0x1f, 0xd6];

@@ -1,10 +1,8 @@
 //! The replacement clock functions and the calling conventions for x86-64.
 
-#![expect(unsafe_code, reason = "the injected code is written in assembly")]
-
 pub(in crate::clock::vdso) use libc::user_regs_struct as Registers;
 
-/// The vDSO functions to patch, in the order of the entry points of [`code`].
+/// The vDSO functions to patch, in the order of the entry points of [`super::code`].
 pub(in crate::clock::vdso) const FUNCTIONS: [&str; 3] =
     ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
 
@@ -19,8 +17,6 @@ pub(in crate::clock::vdso) const BREAKPOINT: &[u8] = &[0xcc];
 
 /// Length of a [`jump`].
 pub(in crate::clock::vdso) const JUMP: usize = 12;
-
-const CODE_SIZE: usize = 512;
 
 // Position-independent code that is copied into the target. It may clobber rax, rcx, rdx, rsi, rdi
 // and r8 to r11.
@@ -117,26 +113,8 @@ deposed_clock_code:
     .org deposed_clock_code + {size}
     .popsection
 "#,
-    size = const CODE_SIZE,
+    size = const super::CODE_SIZE,
 );
-
-// SAFETY: the assembler fills the section above up to exactly this size, and nothing writes there.
-unsafe extern "C" {
-    #[link_name = "deposed_clock_code"]
-    safe static CODE: [u8; CODE_SIZE];
-}
-
-/// Returns the code for a cell mapped at `cell`, and the offset of each entry point.
-pub(in crate::clock::vdso) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
-    let mut code = CODE.to_vec();
-    let entry = |index: usize| {
-        let at = 8 + 4 * index;
-        u64::from(u32::from_le_bytes([code[at], code[at + 1], code[at + 2], code[at + 3]]))
-    };
-    let entries = std::array::from_fn(entry);
-    code[..8].copy_from_slice(&cell.to_le_bytes());
-    (code, entries)
-}
 
 /// Encodes a jump through rax, which carries no argument.
 pub(in crate::clock::vdso) fn jump(to: u64) -> [u8; JUMP] {
@@ -213,6 +191,7 @@ pub(in crate::clock::vdso) fn is_saved_position(words: &[u64]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::vdso::arch::{CODE_SIZE, code};
 
     #[test]
     fn jumps_round_trip() {
