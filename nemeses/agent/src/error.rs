@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 pub type Result<T> = std::result::Result<T, AgentError>;
 
 /// A failed action on the node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{attempted}: {reason}")]
 pub struct AgentError {
     /// The action, such as `stop pid 71`.
     pub attempted: String,
@@ -28,11 +29,3 @@ impl AgentError {
         move |reason| Self::new(format!("{verb} {}", path.display()), reason)
     }
 }
-
-impl fmt::Display for AgentError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.attempted, self.reason)
-    }
-}
-
-impl std::error::Error for AgentError {}

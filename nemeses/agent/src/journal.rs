@@ -40,8 +40,7 @@ impl Journal {
             let file = File::options().create(true).truncate(false).write(true).open(&path)?;
             Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| io::Error::from(errno))
         };
-        let lock =
-            open().map_err(|error| AgentError::new(format!("lock {}", path.display()), error))?;
+        let lock = open().map_err(AgentError::at("lock", &path))?;
         Ok(Self { state: state.clone(), _lock: lock })
     }
 
