@@ -7,8 +7,8 @@ mod operations;
 mod reads;
 
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
+use deposed_core::generator::nanos;
 use deposed_core::recovery::ServingNodes;
 use deposed_core::{Context, Generator, Generators, Invocation, Next, Thread, WorkloadOptions};
 use deposed_history::Op;
@@ -30,7 +30,6 @@ pub(super) fn with_final_phase(
     script: impl FnMut(&[Op]) -> Option<Invocation> + Send + 'static,
     read_back: Option<ReadBack>,
 ) -> Generators {
-    let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     let notes = Notes {
         nodes: options.nodes.min(options.concurrency),
         time_limit_ns: nanos(options.limits.time),
