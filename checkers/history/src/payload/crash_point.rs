@@ -8,13 +8,15 @@ use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use strum::{EnumString, IntoStaticStr};
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use super::monitor::decode;
 use crate::{Evidence, Injection};
 
 /// A class of system calls that a tracer can stop at.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, VariantArray,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum PointCall {
     /// Creating a file or a link.
@@ -37,16 +39,7 @@ pub enum PointCall {
 
 impl PointCall {
     /// All calls.
-    pub const ALL: [Self; 8] = [
-        Self::Create,
-        Self::Write,
-        Self::Sync,
-        Self::Rename,
-        Self::Unlink,
-        Self::Truncate,
-        Self::Mkdir,
-        Self::Log,
-    ];
+    pub const ALL: [Self; 8] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Returns the name used in triggers and histories.
     pub const fn as_str(self) -> &'static str {
