@@ -1,7 +1,5 @@
 //! The model of a lock with an owner.
 
-use std::fmt;
-
 use deposed_history::{ClientId, Outcome, Value, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -33,26 +31,19 @@ pub struct Lock {
 }
 
 /// The identity under which a lock is acquired or released.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
 pub enum Owner {
     /// The client process, if the operation has no value.
+    #[strum(to_string = "process {0}")]
     Process(ClientId),
     /// The operation's argument or result.
+    #[strum(to_string = "{0}")]
     Name(Value),
 }
 
 impl Owner {
     fn named(name: ValueRef<'_>) -> Option<Self> {
         (!name.is_nil()).then(|| Self::Name(name.to_value()))
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Process(process) => write!(f, "process {process}"),
-            Self::Name(name) => write!(f, "{name}"),
-        }
     }
 }
 
