@@ -29,7 +29,8 @@ pub const HISTORY: &str = "history.jsonl";
 const COMPRESSED_HISTORY: &str = "history.jsonl.zst";
 
 /// The progress of a run, stored in the file `status`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum RunStatus {
     /// The run is in progress, or its controller was killed.
     Running,
@@ -39,18 +40,6 @@ pub enum RunStatus {
     Analysed,
     /// The run ended before it recorded a history.
     Crashed,
-}
-
-impl RunStatus {
-    /// The word in the `status` file.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Recorded => "recorded",
-            Self::Analysed => "analysed",
-            Self::Crashed => "crashed",
-        }
-    }
 }
 
 /// The directory of one run.
@@ -282,7 +271,7 @@ impl RunDir {
 
     /// Updates the `status` file.
     pub(crate) fn set_status(&self, status: RunStatus) -> Result<(), Failure> {
-        self.write("status", format!("{}\n", status.as_str()).as_bytes())
+        self.write("status", format!("{status}\n").as_bytes())
     }
 }
 
