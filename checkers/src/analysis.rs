@@ -79,7 +79,7 @@ impl Undecided {
     }
 
     /// Covers a whole history.
-    pub(crate) fn whole(history: &History, reason: impl Into<String>) -> Self {
+    pub fn whole(history: &History, reason: impl Into<String>) -> Self {
         Self::since(history, Position::FIRST, reason)
     }
 

@@ -8,7 +8,7 @@ use anyhow::Context;
 use deposed_analysis::Check;
 use deposed_checkers::{Analysis, Budget, Checker, Undecided};
 use deposed_core::plan::Limits;
-use deposed_history::{History, Position, ReadOptions};
+use deposed_history::{History, ReadOptions};
 
 use crate::Failure;
 use crate::event::{Event, Events};
@@ -69,7 +69,7 @@ pub fn run_checker(
     let budget =
         Budget::new(move || start.elapsed(), limits.check_time, limits.check_memory_bytes, threads);
     let analysis = catch_panic(|| checker.check(history, &budget)).unwrap_or_else(|panic| {
-        let reason = undecided(history, format!("the checker {panic}"));
+        let reason = Undecided::whole(history, format!("the checker {panic}"));
         Analysis::from_findings(
             checker.name(),
             "the checker crashed; please report this bug",
@@ -80,11 +80,6 @@ pub fn run_checker(
     let check = Check { analysis, elapsed_ms: start.elapsed().as_millis() as u64 };
     events.emit(Event::Checked { check: Box::new(check.clone()) });
     check
-}
-
-/// Builds a reason for `unknown` that concerns the whole history.
-fn undecided(history: &History, reason: String) -> Undecided {
-    Undecided { key: None, window: (Position::FIRST, history.last_position()), reason, known: None }
 }
 
 #[cfg(test)]

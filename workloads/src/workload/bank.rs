@@ -9,7 +9,7 @@ use deposed_checkers::{
 };
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
-use deposed_history::{History, OpType, Position};
+use deposed_history::{History, OpType};
 use rand::RngExt;
 use serde_json::json;
 
@@ -45,9 +45,8 @@ impl Checker for BankAtLevel {
         let mut balances = reads.filter_map(|op| op.value().as_list()).flat_map(|list| list.iter());
         if analysis.verdict == Verdict::Valid && balances.all(|balance| balance.as_int() == Some(0))
         {
-            let reason = "no read ever showed the effect of a transfer".into();
-            let window = (Position::FIRST, history.last_position());
-            analysis.undecided.push(Undecided { key: None, window, reason, known: None });
+            let reason = "no read ever showed the effect of a transfer";
+            analysis.undecided.push(Undecided::whole(history, reason));
             analysis.verdict = Verdict::Unknown;
         }
         let only_totals =
