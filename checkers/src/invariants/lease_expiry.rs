@@ -2,7 +2,7 @@
 //!
 //! A lease starts between the invocation and completion of its put, which bounds its end. Stores
 //! restart leases when the leader changes, so a lease gets its full length again after any time in
-//! which a fault may have left the store [`leaderless`]. Leases whose start is unknown are not checked.
+//! which the store may have been [`leaderless`]. Leases whose start is unknown are not checked.
 //!
 //! A put of a 5 s lease that runs from 1 s to 2 s expires between 5.95 s and 7 s. A read that misses
 //! the key by 5 s shows a `lease-cut-short`. With a tolerance of 1 s, a read that finds it after 8 s

@@ -1,12 +1,11 @@
-//! The times in which a fault may have left a store without a working leader, so that no lease could
-//! expire.
+//! The times in which a store may have been without a working leader, so that no lease could expire.
 
 use crate::{Effect, History, Injection, Leadership, injections, leadership, polls_during};
 
 /// A time in which a store may have had no leader, in nanoseconds since the start of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leaderless {
-    /// The beginning of the fault.
+    /// The beginning of the fault or the election.
     pub from: u64,
     /// The time by which there had to be a leader again. `u64::MAX` if the fault was not proven healed.
     pub to: u64,
@@ -17,6 +16,9 @@ pub struct Leaderless {
 /// Each lasts from the beginning of a fault until the [failover time](crate::Header::failover_ms)
 /// after its healing, or until a write shows that the election is over. A clock fault has none, and
 /// neither has a fault under which the same leaders are seen to go on taking writes.
+///
+/// Every election that the polls show has one too. A node that returns with a higher term can depose
+/// the leader seconds after its fault was healed.
 pub fn leaderless(history: &History, write: &str) -> Vec<Leaderless> {
     let (polls, mut faults) = (leadership(history), injections(history));
     faults.retain(|fault| fault.effect() != Effect::Skipped && fault.fault != "clock");
@@ -45,7 +47,16 @@ pub fn leaderless(history: &History, write: &str) -> Vec<Leaderless> {
         let is_harmless = took_writes && spares_leaders(fault, polls_during(&polls, from, to));
         (!is_harmless).then_some(Leaderless { from, to })
     };
-    faults.iter().filter_map(period).collect()
+    let mut periods = Vec::from_iter(faults.iter().filter_map(period));
+    for (at, poll) in polls.iter().enumerate().skip(1) {
+        if poll.leaders != polls[at - 1].leaders {
+            let elected = polls[at..].iter().find(|later| !later.leaders.is_empty());
+            let from = poll.time.saturating_sub(poll.within_ns);
+            periods.push(Leaderless { from, to: elected.map_or(u64::MAX, |it| it.time) });
+        }
+    }
+    periods.sort_by_key(|period| period.from);
+    periods
 }
 
 /// Returns whether all polls show the same leaders, and the fault did not hit them.

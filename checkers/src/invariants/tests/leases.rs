@@ -157,12 +157,21 @@ fn no_lease_expires_during_an_election_that_keeps_to_the_failover_time() {
     assert!(!may_remain(3700, Some(8000), vec![kill(), elected]));
 }
 
+fn leads(ms: u64, node: &str) -> Vec<Op> {
+    let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
+    vec![Op { time: ms * MS, ..Leadership { leaders, ..Leadership::default() }.to_op() }]
+}
+
+#[test]
+fn an_election_without_a_fault_restarts_a_lease_that_is_not_yet_late() {
+    assert!(may_remain(2400, None, vec![leads(0, "n1"), leads(1000, "n2")]));
+    assert!(!may_remain(2600, None, vec![leads(0, "n1"), leads(1000, "n2")]));
+    assert!(!may_remain(2400, None, vec![leads(0, "n1"), leads(1000, "n1")]));
+    assert!(!may_remain(2400, None, vec![leads(0, "n1"), leads(2000, "n2")]));
+}
+
 #[test]
 fn a_fault_under_which_the_same_leader_takes_writes_extends_no_lease() {
-    let leads = |ms: u64, node: &str| {
-        let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
-        vec![Op { time: ms * MS, ..Leadership { leaders, ..Leadership::default() }.to_op() }]
-    };
     let on = |node: &str| {
         let ops = History::from_ops(Header::default(), &fault("backup", 200, 9000));
         let moved = |op| FaultEvent { nodes: vec![node.into()], ..FaultEvent::parse(op).unwrap() };
