@@ -296,7 +296,8 @@ impl Validation<'_> {
 /// Returns the scope of a table with some columns.
 pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, ledger: &Ledger) -> Scope {
     let phase = Phase::taking_writes(&store.layouts[0]).name();
-    Scope { columns, guarantees: store.guarantees(), writes_unseen: ledger.has_no_points(&phase) }
+    let (guarantees, waived) = (store.guarantees(), store.waived.clone());
+    Scope { columns, guarantees, waived, writes_unseen: ledger.has_no_points(&phase) }
 }
 
 /// Returns the table of a scorecard, without the ids of its findings.

@@ -25,6 +25,8 @@ const USUAL_SIZES: [usize; 2] = [3, 5];
 pub(crate) struct Store {
     /// The workloads that the client supports.
     pub(super) workloads: Vec<StoreWorkload>,
+    /// The guarantees that it does not promise.
+    pub(super) waived: BTreeSet<Guarantee>,
     /// The stress values of the options that the user has not set.
     pub(super) stress: BTreeMap<String, String>,
     /// The alternative values of those options.
@@ -132,7 +134,16 @@ impl Store {
             longest,
             clock_error: Duration::from_millis(plan.system.guarantees.clock_error_ms),
         };
-        Self { workloads, stress, alternatives, layouts, timers, left_out }
+        let waived = Guarantee::ALL.iter().copied().filter(|&it| plan.system.guarantees.waives(it));
+        Self {
+            workloads,
+            waived: waived.collect(),
+            stress,
+            alternatives,
+            layouts,
+            timers,
+            left_out,
+        }
     }
 
     /// Returns the guarantees that the workloads exist to test.

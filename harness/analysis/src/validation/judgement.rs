@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cell, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
-use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Standing};
+use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Impact, Standing};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +18,8 @@ pub struct Scope {
     pub columns: BTreeSet<Column>,
     /// The guarantees that its workloads exist to test.
     pub guarantees: BTreeSet<Guarantee>,
+    /// The guarantees that the store does not promise with the user's settings.
+    pub waived: BTreeSet<Guarantee>,
     /// Whether the store takes writes without passing any crash point.
     pub writes_unseen: bool,
 }
@@ -45,7 +47,6 @@ impl Scope {
                 && !cells
                     .iter()
                     .any(|cell| matches!(cell, Cell::Held { .. } | Cell::Violated { .. }));
-            let is_waived = cells.contains(&Cell::Waived { anomalies: 0 });
             let why = cells.into_iter().find_map(|cell| match cell {
                 Cell::NotChallenged { why } => why,
                 _ => None,
@@ -53,9 +54,8 @@ impl Scope {
             for &column in columns {
                 if !self.applies(guarantee, column) {
                     table.record(guarantee, column, Cell::NotApplicable { why: None });
-                } else if is_waived {
-                    let why = Some("the store does not promise it".into());
-                    table.record(guarantee, column, Cell::NotApplicable { why });
+                } else if self.waived.contains(&guarantee) {
+                    table.record(guarantee, column, Cell::Waived { anomalies: 0 });
                 } else if is_hidden {
                     table.record(guarantee, column, Cell::NotApplicable { why: why.clone() });
                 }
@@ -116,11 +116,14 @@ pub struct Judgement {
 /// particular guarantees untested or undecided is `valid` evidence for the others.
 /// Other trials must test those.
 pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap]) -> Verdict {
-    let is_local = |gap: &Gap| gap.cause == GapCause::Test && gap.guarantee.is_some();
     match verdict {
         Verdict::Unknown if gaps.iter().all(is_local) => Verdict::Valid,
         _ => verdict,
     }
+}
+
+fn is_local(gap: &Gap) -> bool {
+    gap.cause == GapCause::Test && gap.guarantee.is_some()
 }
 
 impl Judgement {
@@ -133,7 +136,7 @@ impl Judgement {
         let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
         for trial in trials {
             trial.record_bad_news(&mut table);
-            if trial.verdict == Verdict::Valid && !trial.is_unreplicated {
+            if trial.is_evidence() {
                 for (column, injections) in trial.proven_by_column() {
                     trial.record_evidence(&mut table, scope, column, &injections);
                     untested.remove(&column);
@@ -184,6 +187,20 @@ impl Judgement {
 }
 
 impl TrialResult<'_> {
+    /// Returns whether its challenges count. A crash that the store got over takes nothing away from
+    /// them, or a frequent one would leave every cell empty.
+    fn is_evidence(&self) -> bool {
+        let is_mild = |it: &FindingRecord| !it.is_violation() || it.impact != Impact::Safety;
+        let was_checked = match self.verdict {
+            Verdict::Valid => true,
+            Verdict::Unknown => false,
+            Verdict::Invalid => {
+                self.findings.iter().all(|it| is_mild(it.0)) && self.gaps.iter().all(is_local)
+            }
+        };
+        was_checked && !self.is_unreplicated
+    }
+
     /// Records the guarantees that the trial broke or put in doubt.
     fn record_bad_news(&self, table: &mut GuaranteeTable) {
         let column = self.blamed_column();
@@ -207,7 +224,7 @@ impl TrialResult<'_> {
         }
     }
 
-    /// Records what a `valid` trial has shown with its `injections` in one column.
+    /// Records what a trial has shown with its `injections` in one column.
     fn record_evidence(
         &self,
         table: &mut GuaranteeTable,
@@ -235,11 +252,9 @@ impl TrialResult<'_> {
                 Standing::NotTested { reason, .. } => {
                     Cell::NotChallenged { why: Some(reason.clone()) }
                 }
-                // Any of the trial's faults may have caused the anomalies.
-                Standing::Waived { anomalies } if !anomalies.is_empty() => {
-                    Cell::NotApplicable { why: Some("it is waived, and broke in a trial".into()) }
-                }
-                Standing::Waived { .. } => Cell::Waived { anomalies: 0 },
+                Standing::Waived { .. } => Cell::NotChallenged {
+                    why: Some("a fault or a setting excused the store".into()),
+                },
                 Standing::Violated { .. } => continue,
             };
             table.record(*guarantee, column, outcome);

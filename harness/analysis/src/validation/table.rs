@@ -29,7 +29,7 @@ pub struct Row {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum Cell {
-    /// Some `valid` trials challenged the guarantee, and it survived.
+    /// Some trials challenged the guarantee, and it survived.
     Held {
         /// The number of those trials.
         trials: u64,

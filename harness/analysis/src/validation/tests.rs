@@ -128,6 +128,24 @@ fn crash_points_cannot_challenge_writes_that_pass_none() {
 }
 
 #[test]
+fn an_excused_anomaly_leaves_the_cells_of_a_promised_guarantee_open() {
+    let excused = trial(Durability, News::WaivedAndBroken, &[Partition, Crash]);
+    let judgement = judge(&[trial(Durability, News::Held, &[]), excused]);
+    assert_eq!(label(&judgement, Durability, "crashes"), "not challenged");
+    assert_eq!(judgement.verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn a_crash_voids_the_challenges_of_its_trial_only_if_it_spoiled_the_checks() {
+    let mut crashed = trial(Durability, News::Held, &[Crash]);
+    crashed.verdict = Verdict::Invalid;
+    crashed.finding = FindingRecord::new(Signature::new("toy", "crash"), Severity::Violation);
+    assert_eq!(label(&judge(std::slice::from_ref(&crashed)), Durability, "crashes"), "held");
+    crashed.gaps.push(Gap::new("the run was stopped early"));
+    assert_eq!(label(&judge(&[crashed]), Durability, "crashes"), "not challenged");
+}
+
+#[test]
 fn every_family_and_every_guarantee_needs_a_valid_trial() {
     let mut trials = complete();
     trials[1].injections[0].effect = Effect::Indeterminate;

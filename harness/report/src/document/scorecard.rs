@@ -152,7 +152,7 @@ fn entry(card: &Scorecard, cell: &Cell) -> Entry {
             let color = Some(Color::Impact(worst.unwrap_or_default()));
             return Entry { color, label: cell.label(), detail: links };
         }
-        Cell::Waived { anomalies: 0, .. } => (None, "not seen broken".into()),
+        Cell::Waived { anomalies: 0, .. } => (None, Text::default()),
         Cell::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
         Cell::NotChallenged { .. } => (Some(Verdict::Unknown), Text::default()),
         Cell::NotApplicable { .. } => (None, Text::default()),

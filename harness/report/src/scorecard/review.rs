@@ -50,6 +50,13 @@ impl Scorecard {
         cells.filter(|cell| Impact::is_safety(cell.0)).map(|cell| cell.2)
     }
 
+    /// Returns the guarantees whose anomalies were seen, but waived.
+    pub(super) fn waived_and_broken(&self) -> impl Iterator<Item = Guarantee> {
+        let is_broken = |cell: &Cell| matches!(cell, Cell::Waived { anomalies: 1.. });
+        let rows = self.judgement.guarantees.rows.iter();
+        rows.filter(move |row| row.cells.iter().any(is_broken)).map(|row| row.guarantee)
+    }
+
     /// Names the families of faults that challenged the store's safety, and did not break it.
     fn survived(&self) -> Option<String> {
         let violations = || self.findings.iter().filter(|finding| finding.impact == Impact::Safety);
@@ -69,6 +76,8 @@ impl Scorecard {
         }
         let start = if violations().any(|finding| finding.families.is_empty()) {
             "Apart from what breaks without any fault, no"
+        } else if self.waived_and_broken().next().is_some() {
+            "Apart from what is waived, no"
         } else {
             "No"
         };
@@ -136,6 +145,9 @@ impl Scorecard {
             Some(Cell::InDoubt { .. }) => "in doubt".into(),
             Some(held @ Cell::Held { .. }) => {
                 format!("not in {}", counted(held.challenges(), "challenge"))
+            }
+            Some(Cell::Waived { .. }) if self.waived_and_broken().any(|it| it == guarantee) => {
+                "waived; seen under other or mixed faults".into()
             }
             Some(Cell::Waived { .. }) => "waived".into(),
             Some(Cell::NotApplicable { .. }) => "does not apply".into(),

@@ -29,7 +29,10 @@ impl Scorecard {
     pub fn title(&self) -> String {
         let store = self.store();
         let challenges = counted(self.safety_challenges(), "challenge");
-        let safe = format!("{store}: no safety violation in {challenges}");
+        let mut safe = format!("{store}: no safety violation in {challenges}");
+        if let broken @ 1.. = self.waived_and_broken().count() as u64 {
+            safe += &format!(", apart from {} that it waives", counted(broken, "guarantee"));
+        }
         if let Some(worst) = self.findings.first() {
             let what = format!("{}, which {}", failure(&worst.signature), worst.takes_phrase());
             return match worst.impact {
@@ -38,17 +41,11 @@ impl Scorecard {
                 Impact::Operations => format!("{safe}; at worst, a node {what}"),
             };
         }
-        let rows = self.judgement.guarantees.rows.iter();
-        let is_broken = |cell: &Cell| matches!(cell, Cell::Waived { anomalies: 1.., .. });
-        let broken = rows.filter(|row| row.cells.iter().any(is_broken)).count();
         match (self.verdict(), self.judgement.doubts.first()) {
             (_, Some(Suspicion { trial, reason })) => {
                 format!("{store} is in doubt: in trial {trial}, {reason}")
             }
-            (Verdict::Valid, _) if broken == 0 => safe,
-            (Verdict::Valid, _) => {
-                format!("{safe}, apart from {} that it waives", counted(broken as u64, "guarantee"))
-            }
+            (Verdict::Valid, _) => safe,
             _ => format!("{store} was not tested enough for a verdict, with {challenges} so far"),
         }
     }
