@@ -1,6 +1,6 @@
 //! A correct store is valid under faults, each of which is proven and healed.
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Finished, Sandbox};
 
 #[test]
 fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_directory() {
@@ -104,6 +104,42 @@ fn a_store_that_repeats_a_failed_sync_loses_its_data() {
     let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/end_to_end/retried_sync");
     let run = format!("run {store} --rate 40 --scenario sync.toml --time 5m");
     sandbox.run(&run).exits(1).prints(&["lost"]);
+}
+
+/// Runs a scenario on the store above, whose start script begins with some commands and which is not
+/// ready while the file `/tmp/gave-up` exists.
+fn run_with_prelude(prelude: &str, scenario: &str) -> Finished {
+    let sandbox = Sandbox::new();
+    let system = include_str!("retried_sync/system.toml")
+        .replace("exec ", &format!("{prelude} exec "))
+        .replace(r#"port = "client""#, r#"run = "test ! -e /tmp/gave-up""#);
+    sandbox.write("toy.toml", &system);
+    sandbox.write("server.py", include_str!("retried_sync/server.py"));
+    sandbox.write("client.py", include_str!("retried_sync/client.py"));
+    sandbox.write("steps.toml", scenario);
+    sandbox.run("run ./toy.toml --rate 40 --scenario steps.toml --time 5m")
+}
+
+#[test]
+fn a_scenario_can_spare_what_the_setup_has_not_synced() {
+    let prelude = "[ -e id ] || echo 1 >id; grep -q 1 id || rm journal;";
+    let steps = r#"steps = [
+        { wait = "writes:5" }, { inject = "disk-power-loss:n1" }, { heal = "disk-power-loss:n1" },
+        { wait = "writes:5" },
+    ]"#;
+    run_with_prelude(prelude, &format!("sync_first = true\n{steps}")).exits(0);
+    run_with_prelude(prelude, steps).exits(1).prints(&["lost"]);
+}
+
+#[test]
+fn a_node_that_gives_up_on_a_full_disk_is_restarted() {
+    let prelude = "rm -f /tmp/gave-up; \
+        (while head -c 99999 /dev/zero >>pad; do sleep 0.2; done; touch /tmp/gave-up) &";
+    let steps = r#"steps = [
+        { wait = "writes:5" }, { load = "idle" }, { wait = "drained" }, { inject = "disk-full:n1" },
+        { wait = "3s" }, { heal = "disk-full:n1" }, { load = "normal" }, { wait = "writes:5" },
+    ]"#;
+    run_with_prelude(prelude, steps).exits(0).prints(&["restarted"]);
 }
 
 /// No client reads the replica's own copy, and healing puts the bit right.

@@ -1,12 +1,18 @@
 //! The `disk-full` fault, which takes all free space on the store's file system.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use deposed_agent::{Observation, Spec, disk};
-use deposed_core::quote;
+use deposed_core::{Service, quote};
+use tokio::time::timeout;
 
 use crate::Result;
 use crate::evidence::ensure;
 use crate::node_fault::{FaultScope, NodeFault, TargetNode};
+
+/// The time in which a node may recover by itself once there is space again.
+const RECOVERY_TIME: Duration = Duration::from_secs(15);
 
 /// Proven if neither the agent nor `dd` can write to the data directory.
 pub(super) struct DiskFull;
@@ -49,8 +55,14 @@ impl NodeFault for DiskFull {
     }
 
     async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
-        let observation = node.undo().await?;
+        let mut observation = node.undo().await?;
         ensure!(is_writable(node).await?, "dd still cannot write to the data directory");
+        // A store is right to stay out of service until an operator restarts it.
+        if timeout(RECOVERY_TIME, node.cx.system.ready(&*node.remote)).await.is_err() {
+            node.sh(node.script(Service::stop_script)).await?;
+            node.sh(node.start_script()).await?;
+            observation.summary += ", but the store was not ready and was restarted";
+        }
         Ok(observation)
     }
 }

@@ -33,6 +33,10 @@ pub struct Scenario {
     /// cannot be taken, goes on when a wait runs out, and may end at the run's time limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub walk: bool,
+    /// Whether the data directories are synced before the first step, as those of a cluster that has
+    /// run for a while are. Otherwise a power loss can also take what the store wrote during its setup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sync_first: bool,
     /// The steps in order.
     pub steps: Vec<Step>,
 }

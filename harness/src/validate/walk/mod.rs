@@ -126,7 +126,7 @@ pub(super) fn plan(request: &Request<'_>, ledger: Ledger, rng: &mut ChaCha8Rng) 
         }
     }
     fill(p, injections);
-    planner.into_walk("walk")
+    planner.into_walk("walk", !tests_quorums)
 }
 
 /// Plans a part of the floor. Each long fault comes with its name in the ledger.
@@ -143,7 +143,7 @@ pub(super) fn floor(
         p.pending.push(Entry::Choice { topic: Topic::Floor, name: name.clone() });
         long::play(p, long, false);
     }
-    planner.into_walk("floor")
+    planner.into_walk("floor", false)
 }
 
 /// Plans a walk of administrative operations alone. The plan is empty if the store has none.
@@ -152,7 +152,11 @@ pub(super) fn only_operations(layout: &Layout, time: Duration, rng: &mut ChaCha8
         Planner::new((layout, &layout.faults), Timers::default(), Ledger::default(), rng);
     let p = &mut planner;
     operations::one_after_another(p, time);
-    if p.steps.is_empty() { FaultPlan::default() } else { planner.into_walk("operations").faults }
+    if p.steps.is_empty() {
+        FaultPlan::default()
+    } else {
+        planner.into_walk("operations", false).faults
+    }
 }
 
 /// Adds the situation that has had the least of its share of the time, and returns whether any is possible.

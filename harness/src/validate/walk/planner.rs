@@ -84,13 +84,17 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(super) fn into_walk(self, name: &str) -> Walk {
+    pub(super) fn into_walk(self, name: &str, tests_first_start: bool) -> Walk {
         let Self { steps, entries, mut tried, ledger, .. } = self;
         // No trigger names this list. It lets the tracer tell recurring log lines and files from noise.
         if !tried.is_empty() {
             tried.insert("seen".into(), ledger.seen);
         }
-        let scenario = Scenario { name: name.into(), walk: true, steps, ..Scenario::default() };
+        // A setup that does not sync would end every trial at its first power loss. So only the walks
+        // that test the first start meet it.
+        let sync_first = !tests_first_start;
+        let scenario =
+            Scenario { name: name.into(), walk: true, sync_first, steps, ..Scenario::default() };
         let (scenario, corruptions) = (Some(scenario), ledger.corruptions);
         Walk { faults: FaultPlan { scenario, tried, corruptions, ..FaultPlan::default() }, entries }
     }

@@ -125,7 +125,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     }
     // Memory may hold what the disk lacks: while the disk fails, or just before a sync.
     if p.sometimes() {
-        // Healing a disk restarts its node.
+        // Healing a disk that has failed restarts its node.
         trouble_victim(p, true, |it| it.family == Disk && it.leaves_machine_up());
     } else if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
         if power_loss.at_crash_points && !p.sometimes() {

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use deposed_core::scenario::{Condition, Load, Role, Scenario, Step};
-use deposed_core::{ClusterView, EventSender, LoadControl, StateDetail, Stop, sample_states};
+use deposed_core::{
+    ClusterView, Command, EventSender, LoadControl, StateDetail, Stop, quote, sample_states,
+};
 use deposed_history::OpType;
 use futures_util::future::{join_all, select_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -80,6 +82,9 @@ impl<'a> Director<'a> {
     pub(super) async fn direct(mut self, mut stop: Stop) {
         let Scenario { steps, walk, name, .. } = self.scenario;
         self.incumbent = self.cast.await_leaders(&[]).await.into_iter().next();
+        if self.scenario.sync_first {
+            self.sync_data().await;
+        }
         for (position, step) in steps.iter().enumerate() {
             let (number, count) = (position + 1, steps.len());
             tracing::info!(scenario = name, "step {number}: {step}");
@@ -114,6 +119,18 @@ impl<'a> Director<'a> {
         }
         if self.load.order().load != Load::Normal {
             let _ = self.set_load(Load::Normal).await;
+        }
+    }
+
+    async fn sync_data(&self) {
+        for remote in self.cast.free_remotes(&[]) {
+            let services = self.run.cx.system.services(remote.node());
+            for data in services.into_iter().filter_map(|service| service.data) {
+                let sync = Command::new(format!("sync -f {}", quote(&data))).idempotent();
+                if let Err(error) = remote.run(sync).await {
+                    tracing::warn!(%error, data, "cannot sync");
+                }
+            }
         }
     }
 
