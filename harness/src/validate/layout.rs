@@ -258,7 +258,7 @@ impl Target {
     }
 
     /// The target's name in the ledger.
-    pub(super) const fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Node(Victim::Leader) => "leader",
             Self::Node(Victim::Follower) => "follower",

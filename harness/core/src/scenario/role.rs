@@ -1,19 +1,21 @@
 //! The roles by which a scenario names nodes, and the assignment of nodes to them.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
-use strum::VariantArray;
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::InputError;
 
 /// A group of nodes in a scenario. The first five get their nodes when a step first names them,
 /// and keep them until a new victim is chosen. The next four [follow events](Role::follows_events).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Role {
     /// The one node that the scenario is about; see [`Victim`].
     Victim,
@@ -50,19 +52,8 @@ impl Role {
     }
 
     /// Returns the word for the role in fault specifications and conditions.
-    pub const fn keyword(self) -> &'static str {
-        match self {
-            Self::Victim => "victim",
-            Self::Leader => "leader",
-            Self::Others => "others",
-            Self::Partners => "partners",
-            Self::Spares => "spares",
-            Self::Successor => "successor",
-            Self::FormerLeader => "former-leader",
-            Self::FurthestBehind => "furthest-behind",
-            Self::Returned => "returned",
-            Self::FirstStart => "first-start",
-        }
+    pub fn keyword(self) -> &'static str {
+        self.into()
     }
 
     /// Returns the size of the smallest cluster in which the role has a node.
@@ -72,12 +63,6 @@ impl Role {
             Self::Others | Self::Partners | Self::FormerLeader | Self::FurthestBehind => 2,
             Self::Spares => 3,
         }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.keyword())
     }
 }
 
