@@ -374,6 +374,9 @@ impl Runner<'_> {
         };
         let controls = self.deployment.cluster.remotes().iter().filter_map(|r| r.machine_control());
         let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
+        // A wait for readiness that is cut short would blame the harness for a node that stays down.
+        let services = plan.cluster.nodes.iter().flat_map(|node| self.test.system.services(node));
+        let ready_time: Duration = services.map(|service| service.ready_timeout).sum();
         let spec = RunSpec {
             generator: generators.main,
             recovery: Some(Box::pin(recovery)),
@@ -388,7 +391,7 @@ impl Runner<'_> {
             start_limit: RunSpec::START_LIMIT,
             start_time,
             time_limit: plan.limits.time,
-            heal_limit: RunSpec::HEAL_LIMIT + boot_time,
+            heal_limit: RunSpec::HEAL_LIMIT + boot_time + ready_time,
             resume_limit: plan.limits.recovery_time() + FAILING_WRITES_TIME,
             final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
             cut_short: Arc::clone(&self.violated),

@@ -182,6 +182,14 @@ fn a_hung_node_is_a_violation_only_if_nothing_else_explains_it() {
 }
 
 #[test]
+fn a_node_that_stays_down_casts_doubt_on_the_store_even_if_the_run_is_incomplete() {
+    let record = &RunRecord { missing: vec!["the scenario ended early".into()], ..record(0.5) };
+    let (plan, history) = (&three_nodes(), &history(&hung("partition:n2 heal:n2", 16)));
+    let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
+    assert!(Assessment::new(run).gaps.iter().any(|gap| gap.cause == crate::GapCause::Store));
+}
+
+#[test]
 fn failures_under_a_fault_or_in_a_stall_do_not_count() {
     let under_fault = format!("partition:n2 {} heal:n2", "refuse:n2 ".repeat(16));
     assert_eq!(problem(&record(0.5), &history(&hung(&under_fault, 2))).1, Some(Doubt::Brief));

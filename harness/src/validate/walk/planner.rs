@@ -92,9 +92,8 @@ impl<'a> Planner<'a> {
         }
         // A setup that does not sync would end every trial at its first power loss. So only the walks
         // that test the first start meet it.
-        let sync_first = !tests_first_start;
-        let scenario =
-            Scenario { name: name.into(), walk: true, sync_first, steps, ..Scenario::default() };
+        let (name, sync_first) = (name.into(), !tests_first_start);
+        let scenario = Scenario { name, walk: true, sync_first, steps, ..Scenario::default() };
         let (scenario, corruptions) = (Some(scenario), ledger.corruptions);
         Walk { faults: FaultPlan { scenario, tried, corruptions, ..FaultPlan::default() }, entries }
     }

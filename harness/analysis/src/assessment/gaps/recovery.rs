@@ -15,7 +15,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         gap = gap.of(Guarantee::Recovery);
     }
     let doubt = problem.failure().and_then(|failure| failure.doubt);
-    if problem.failure().is_some() && !matches!(doubt, Some(Doubt::Harness | Doubt::DiskFault)) {
+    if problem.failure().is_some() && doubt != Some(Doubt::DiskFault) {
         gap = gap.by_store();
     }
     let advice = match doubt {
