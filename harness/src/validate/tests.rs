@@ -406,8 +406,8 @@ fn each_crash_point_is_tried_before_any_is_repeated_even_across_validations() {
 
 #[test]
 fn every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
-    // As much time as the default budget gives to two jobs.
-    let records = simulate_with(&store_of("toy"), 40 * MINUTE, &Ledger::default(), |_, _| {});
+    // The default budget of four jobs. With that of two, some seeds leave an action out.
+    let records = simulate_with(&store_of("toy"), 80 * MINUTE, &Ledger::default(), |_, _| {});
     let sweeps = Ledger::default().with(&records).sweeps;
     let sites = Vec::from_iter(sweeps.iter().filter(|it| !it.hits.is_empty()).map(|it| &it.site));
     for action in ["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"] {
@@ -483,7 +483,8 @@ fn the_steps_before_a_single_lapse_of_progress_are_played_again_and_again() {
 
 #[test]
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
-    let records = simulate(|_, outcome| {
+    // As much time as the default budget gives to two jobs.
+    let records = simulate_with(&store_of("toy"), 40 * MINUTE, &Ledger::default(), |_, outcome| {
         violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
         violate(outcome, "replica-divergence", |it| {
             it.point().is_some_and(|it| it.subject == "f9")

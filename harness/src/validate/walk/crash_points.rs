@@ -67,9 +67,9 @@ pub(super) fn sweep(p: &mut Planner<'_>) {
     }
 }
 
-/// A kill strikes amid the work for clients, and the others go on. Unlike a crash in a start or a
-/// shutdown, that challenges the guarantees about writes.
-pub(super) fn amid_writes(p: &mut Planner<'_>) {
+/// Fills the column of crash points. First a kill strikes amid the work for clients, since a crash in
+/// a start or a shutdown challenges no guarantee about writes. Then [`any`] fault does.
+pub(super) fn challenge(p: &mut Planner<'_>) {
     let kill = Action::all(p).into_iter().find(|action| action.fault.family == Crash);
     let (Some(kill), phase) = (kill, Phase::taking_writes(p.layout)) else { return any(p) };
     phase.bring_about(p, |p| {
@@ -78,9 +78,9 @@ pub(super) fn amid_writes(p: &mut Planner<'_>) {
         let trigger = trigger(p, kill.site(phase), round, true);
         p.inject_with(kill.fault, Target::FOLLOWER, None, &trigger)
     });
-    if p.has_majority() {
-        p.write(Load::Normal, 100, 300);
-    }
+    p.write(Load::Normal, 100, 300);
+    p.recover();
+    any(p);
 }
 
 /// Has an action strike in one of the phases that are not beyond `last_round`.

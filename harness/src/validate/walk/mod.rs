@@ -202,7 +202,7 @@ fn challenge(p: &mut Planner<'_>, column: Column) {
                 play(p, family, 2);
             }
         }
-        Column::CrashPoints => crash_points::amid_writes(p),
+        Column::CrashPoints => crash_points::challenge(p),
         Column::Mixes if play(p, FaultFamily::Clock, 2) => {}
         Column::Mixes => moves::mix(p),
         Column::NoFaults => {}
