@@ -134,16 +134,9 @@ impl Store {
             longest,
             clock_error: Duration::from_millis(plan.system.guarantees.clock_error_ms),
         };
-        let waived = Guarantee::ALL.iter().copied().filter(|&it| plan.system.guarantees.waives(it));
-        Self {
-            workloads,
-            waived: waived.collect(),
-            stress,
-            alternatives,
-            layouts,
-            timers,
-            left_out,
-        }
+        let mut waived = BTreeSet::from(Guarantee::ALL);
+        waived.retain(|&it| plan.system.guarantees.waives(it));
+        Self { workloads, waived, stress, alternatives, layouts, timers, left_out }
     }
 
     /// Returns the guarantees that the workloads exist to test.

@@ -12,7 +12,7 @@ use crate::evidence::ensure;
 use crate::node_fault::{FaultScope, NodeFault, TargetNode};
 
 /// The time in which a node may recover by itself once there is space again.
-const RECOVERY_TIME: Duration = Duration::from_secs(15);
+const RESTART_AFTER: Duration = Duration::from_secs(15);
 
 /// Proven if neither the agent nor `dd` can write to the data directory.
 pub(super) struct DiskFull;
@@ -58,7 +58,7 @@ impl NodeFault for DiskFull {
         let mut observation = node.undo().await?;
         ensure!(is_writable(node).await?, "dd still cannot write to the data directory");
         // A store is right to stay out of service until an operator restarts it.
-        if timeout(RECOVERY_TIME, node.cx.system.ready(&*node.remote)).await.is_err() {
+        if timeout(RESTART_AFTER, node.cx.system.ready(&*node.remote)).await.is_err() {
             node.sh(node.script(Service::stop_script)).await?;
             node.sh(node.start_script()).await?;
             observation.summary += ", but the store was not ready and was restarted";

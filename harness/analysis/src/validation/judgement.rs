@@ -104,7 +104,7 @@ pub struct Judgement {
     /// The lapses of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lapses: Vec<Suspicion>,
-    /// The headings of the columns in the scope whose faults took effect in no `valid` trial.
+    /// The headings of the columns in the scope whose faults took effect in no trial that is evidence.
     pub untested_families: Vec<String>,
     /// The number of trials with a violation.
     pub invalid_trials: u64,
@@ -122,6 +122,7 @@ pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap]) -> Verdict {
     }
 }
 
+/// Returns whether a gap only leaves one guarantee untested.
 fn is_local(gap: &Gap) -> bool {
     gap.cause == GapCause::Test && gap.guarantee.is_some()
 }

@@ -1,6 +1,7 @@
 //! The verdict of a validation, which follows from the results of its trials.
 //!
-//! Only a `valid` trial is evidence that a guarantee holds. Any other can only make a cell or the
+//! A trial is evidence that a guarantee holds only if it is `valid`, apart from crashes or stalls that
+//! the store got over. Any other can only make a cell or the
 //! verdict worse, so no number of good trials outweighs a bad one.
 
 mod injected;

@@ -72,13 +72,14 @@ pub(super) fn failure(signature: &Signature) -> String {
         Guarantee::LeaseExpiry => "does not end leases on time",
         Guarantee::Fencing => "breaks fencing",
         Guarantee::OneLeader => "has two leaders at once",
+        Guarantee::Convergence if signature.anomaly == AnomalyKind::StuckReplica.as_str() => {
+            "does not catch up with its peers"
+        }
         Guarantee::Convergence => "has replicas that disagree",
         Guarantee::Damage => "does not repair damage",
         Guarantee::Recovery => "does not recover",
         Guarantee::Progress => match AnomalyKind::from(&*signature.anomaly) {
-            AnomalyKind::NoCatchUp | AnomalyKind::StuckReplica => {
-                "does not catch up with its peers"
-            }
+            AnomalyKind::NoCatchUp => "does not catch up with its peers",
             AnomalyKind::NeverQuiet => "keeps working while idle",
             _ => "stops serving despite a healthy majority",
         },
