@@ -39,9 +39,9 @@ pub(super) struct PlanArgs {
     /// Set an option of the workload
     #[arg(long, short = 'o', value_name = "NAME=N", value_parser = workload_option, help_heading = "Workload", hide_short_help = true)]
     workload_option: Vec<(String, u64)>,
-    /// Duration of the faults [default: 60s, or a turn for each]
+    /// Duration of the faults [default: 60s]
     ///
-    /// The workload goes on while the store recovers.
+    /// The run goes on until every fault has had one whole turn, and while the store recovers.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     time: Option<Duration>,
     /// Total operations per second, or max for no limit [default: 300]
@@ -94,15 +94,9 @@ pub(super) struct PlanArgs {
     check_time: Option<Duration>,
 }
 
-/// The longest prolongation of a run whose duration the user did not choose.
-const OVERTIME: Duration = Duration::from_secs(300);
-
 impl PlanArgs {
     /// Applies the flags.
     pub(super) fn apply(self, plan: &mut Plan) -> Result<(), Failure> {
-        // A stored plan keeps its own duration.
-        let is_default = plan.id.is_empty() && plan.limits.time == Plan::default().limits.time;
-        let overtime = if is_default { Some(OVERTIME) } else { plan.faults.overtime };
         let Plan { system, workload, faults, required, load, limits, .. } = plan;
         system.set.extend(self.set);
         system.guarantee_overrides.extend(self.guarantees.assignments());
@@ -142,7 +136,10 @@ impl PlanArgs {
         if let Some(source) = &self.scenario {
             *faults = FaultPlan { scenario: Some(read_scenario(source)?), ..FaultPlan::default() };
         }
-        faults.overtime = overtime.filter(|_| self.time.is_none() && faults.scenario.is_none());
+        // The overtime of a stored plan belongs to its own time.
+        if self.time.is_some() {
+            faults.overtime = None;
+        }
 
         required.failovers = self.min_failovers.or(required.failovers);
         plan.fail_fast |= self.fail_fast;

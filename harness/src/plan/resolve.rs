@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::Utc;
@@ -31,6 +32,8 @@ const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
 /// One more in a lab. On real hosts it may set a machine's clock, or stamp data that outlives the run.
 const DEFAULT_CLOCK_FAULT: &str = "clock:jump";
 const CLIENTS_PER_NODE: usize = 3;
+/// The bounds of the default overtime, which is five times the time of the run.
+const OVERTIME: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(300));
 
 /// The user's permissions for one run. They are not part of the plan, so that repeating someone
 /// else's plan never inherits them.
@@ -277,6 +280,11 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo, fallback_workload: &str) {
         plan.faults.faults.retain(|spec| spec.trim() != "none");
         plan.faults.faults.insert(0, UPGRADE_FAULT.into());
     }
+    // A fault that ends before the store has reacted tests nothing, however short the run is meant to be.
+    if !is_fixed && !plan.faults.is_empty() {
+        let overtime = plan.limits.time.saturating_mul(5).clamp(OVERTIME.0, OVERTIME.1);
+        plan.faults.overtime.get_or_insert(overtime);
+    }
     if plan.cluster.nodes.is_empty() {
         let nodes = defaults.nodes.map(|nodes| nodes.clamp(1, MAX_NODES.into()) as u8);
         plan.cluster = embedded_lab(nodes.unwrap_or(LabSpec::default().nodes));
@@ -469,6 +477,19 @@ mod tests {
             let second = validate(stored, &registry, Consent::default()).unwrap().plan;
             assert_eq!(Plan { id: first.id.clone(), created: first.created, ..second }, first);
         }
+    }
+
+    #[test]
+    fn a_run_with_faults_has_overtime_however_short_it_is() {
+        let overtime = |faults: &str, seconds| {
+            let mut plan = Plan::new("etcd", 1);
+            plan.faults.faults = vec![faults.into()];
+            plan.limits.time = Duration::from_secs(seconds);
+            let plan = validate(plan, &Registry::builtin(), Consent::default()).unwrap().plan;
+            plan.faults.overtime.map(|time| time.as_secs())
+        };
+        assert_eq!([1, 60, 3600].map(|time| overtime("kill", time)), [120, 300, 300].map(Some));
+        assert_eq!(overtime("none", 60), None);
     }
 
     #[test]

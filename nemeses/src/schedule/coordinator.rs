@@ -36,6 +36,7 @@ pub(crate) struct Coordinator {
     /// Taken before `turn`. Tokio's mutex is fair, so turns go round robin.
     queue: Mutex<()>,
     leader_seen: AtomicBool,
+    failover_missed: AtomicBool,
     next_id: AtomicU64,
 }
 
@@ -65,6 +66,7 @@ impl Coordinator {
             turn: Mutex::default(),
             queue: Mutex::default(),
             leader_seen: false.into(),
+            failover_missed: false.into(),
             next_id: 1.into(),
         }
     }
@@ -92,6 +94,16 @@ impl Coordinator {
     /// Returns whether any node has been seen to lead. Until then, waiting for one may be futile.
     pub(super) fn has_seen_leader(&self) -> bool {
         self.leader_seen.load(Ordering::Relaxed)
+    }
+
+    /// Notes that a fault has waited for a new leader in vain.
+    pub(super) fn miss_failover(&self) {
+        self.failover_missed.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether any fault has waited for a new leader in vain.
+    pub(super) fn has_missed_failover(&self) -> bool {
+        self.failover_missed.load(Ordering::Relaxed)
     }
 
     /// Returns the current primaries by group, highest epoch first, or none if they are not known.

@@ -191,9 +191,15 @@ impl<'a> Injector<'a> {
         let mut successor = None;
         let election =
             async { successor = Some(source.await_successor(&cx.cluster, former).await) };
-        self.driver.wait(since + timing.failover_wait(since, id), election).await;
+        // A store that does not fail over at all costs the run only one long wait.
+        let is_patient = self.prolongation.is_some() && !run.has_missed_failover();
+        let limits = if is_patient { timing.patient() } else { timing.clone() };
+        self.driver.wait(since + limits.failover_wait(since, id), election).await;
         let elected = self.now();
-        let Some(successor) = successor else { return elected };
+        let Some(successor) = successor else {
+            run.miss_failover();
+            return elected;
+        };
 
         let limit = elected + timing.failover_wait(elected, id);
         let (activity, former) = (self.driver.events.activity().clone(), names(former));

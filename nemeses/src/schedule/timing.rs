@@ -11,6 +11,9 @@ use rand_chacha::ChaCha8Rng;
 const SECOND: Duration = Duration::from_secs(1);
 /// The time reserved for choosing and applying a fault.
 const OVERHEAD: Duration = Duration::from_millis(500);
+/// The failover times for which a fault waits in its first turn. An election can fail, and a store
+/// then backs off for longer than a failover usually takes.
+const PATIENT_FAILOVERS: u32 = 10;
 /// The time that a majority stays down in its turn: so short that nothing has timed out by then.
 pub(super) const QUICK_RESTART: Duration = Duration::from_millis(200);
 
@@ -29,8 +32,10 @@ pub(crate) struct Timing {
     warm_up: Duration,
     /// The fault-free time between turns.
     pub(crate) rest: Duration,
-    /// The longest wait for a new leader.
+    /// The usual limit of a wait for a new leader.
     pub(crate) failover_limit: Duration,
+    /// The limit that allows for several failed elections.
+    patient_failover_limit: Duration,
     lanes: u32,
     end: Duration,
     overtime: Duration,
@@ -57,6 +62,8 @@ impl Timing {
         let detection = failover_time
             .filter(|_| plan.duration.is_none())
             .map_or(Duration::ZERO, |time| time + time / 4);
+        let failover_limit = failover_time.map_or(SECOND * 15, |time| (time * 2).max(SECOND * 6));
+        let failed_elections = failover_time.unwrap_or_default() * PATIENT_FAILOVERS;
         Self {
             interval,
             duration,
@@ -64,7 +71,8 @@ impl Timing {
             detection: plan.interval.map_or(detection, |interval| detection.min(interval / 2)),
             warm_up: scaled(SECOND * 2).min(slack),
             rest: scaled(SECOND * 4).min(slack),
-            failover_limit: failover_time.map_or(SECOND * 15, |time| (time * 2).max(SECOND * 6)),
+            failover_limit,
+            patient_failover_limit: failover_limit.max(failed_elections),
             lanes,
             end,
             overtime: plan.overtime.unwrap_or_default(),
@@ -74,6 +82,11 @@ impl Timing {
     /// Returns the timing of a lane's first turn, for which the run is prolonged if the plan allows.
     pub(crate) fn with_overtime(&self) -> Self {
         Self { end: self.latest_end(), overtime: Duration::ZERO, ..self.clone() }
+    }
+
+    /// Returns the timing under which a wait for a new leader allows for several failed elections.
+    pub(crate) fn patient(&self) -> Self {
+        Self { failover_limit: self.patient_failover_limit, ..self.clone() }
     }
 
     pub(crate) fn has_overtime(&self) -> bool {
@@ -211,6 +224,14 @@ mod tests {
             assert_eq!(timing.with_overtime().detection_wait(late, 2), SECOND * 15);
         }
         assert!(!timing.fits(SECOND * 90), "later turns get no overtime");
+    }
+
+    #[test]
+    fn a_patient_wait_outlasts_failed_elections_and_the_time_of_the_run() {
+        let plan = FaultPlan { overtime: Some(SECOND * 120), ..FaultPlan::default() };
+        let timing = Timing::new(&plan, 1, SECOND * 15, Some(SECOND * 6)).with_overtime();
+        assert_eq!(timing.failover_wait(SECOND * 2, 1), SECOND * 12);
+        assert_eq!(timing.patient().failover_wait(SECOND * 2, 1), SECOND * 60);
     }
 
     #[test]

@@ -46,7 +46,7 @@ fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
         None if faults.scenario.is_some() || faults.schedule.is_some() => {
             Gap::new(reason).advice("each injection of `upgrade` moves one node")
         }
-        None => Gap::new(reason).advice("raise --time; without it, the run waits for the upgrade"),
+        None => Gap::new(reason).advice("raise --time"),
     })
 }
 
