@@ -13,6 +13,8 @@ use super::timers::{Skew, Timers};
 
 /// The floor comes before everything else in the first of this many parts of the budget.
 pub(super) const FLOOR_PARTS: u32 = 3;
+/// The default budget, unless the floor needs more.
+const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
 /// The most long faults in one trial, so that several workers can share the floor.
 const FAULTS_PER_TRIAL: usize = 4;
 /// The time that injecting a fault and recovering from it is expected to take.
@@ -129,6 +131,11 @@ impl Estimate {
     /// The least budget, in whole minutes, whose first part has room for the floor.
     pub(crate) fn budget(&self) -> Duration {
         Duration::from_secs((self.time * FLOOR_PARTS).as_secs().next_multiple_of(60))
+    }
+
+    /// The budget of a validation for which the user gives none.
+    pub(crate) fn default_budget(&self) -> Duration {
+        self.budget().max(DEFAULT_BUDGET)
     }
 }
 

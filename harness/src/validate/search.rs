@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::validation::{Cell, Column};
-use deposed_checkers::Verdict;
+use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::scenario::{Load, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use deposed_nemeses::{AT_CRASH_POINTS, Usage};
@@ -57,6 +57,13 @@ const OVERHEAD: Duration = Duration::from_secs(4);
 const INJECTIONS_PER_SECOND: f64 = 1.5;
 
 const UPGRADES: Column = Column::Family(FaultFamily::Upgrade);
+
+/// A cell of the scorecard that is neither decided nor inapplicable.
+struct OpenCell {
+    guarantee: Guarantee,
+    column: Column,
+    challenges: u64,
+}
 
 /// The inputs of a choice.
 pub(crate) struct Search<'a> {
@@ -248,14 +255,18 @@ impl<'a> Search<'a> {
         let turn = self.trials().filter(is_alike).count();
         let tests_quorums = layout.can_move_leader && turn.is_multiple_of(WALKS_PER_QUORUM_WALK);
 
+        let ledger = self.earlier.clone().with(self.records);
+        let own_size = self.open_cells(&self.usable(&self.store.layouts[0]), &ledger);
         let (workloads, concurrency) = if !tests_quorums && rng.random_ratio(1, 8) {
             self.one_workload(Purpose::Walk, layout, rng)
         } else {
             let spoiling = &avoided.workloads | &avoided.workloads_in_walks;
-            (self.unspoilt(self.neediest_group(), &spoiling, rng), 0)
+            (self.unspoilt(self.neediest_group(&own_size), &spoiling, rng), 0)
         };
         // A cell without a challenge keeps the verdict open, so those get up to half of the walk.
-        let (fewest, mut aims) = self.least_challenged(&workloads, layout);
+        let is_own_size = layout.nodes == self.store.layouts[0].nodes;
+        let cells = if is_own_size { own_size } else { self.open_cells(layout, &ledger) };
+        let (fewest, mut aims) = self.least_challenged(&workloads, &cells);
         let room = (time / 2).div_duration_f64(LongFault::time(timers)) as usize;
         aims.retain(
             |it| !matches!(it, Column::Family(family) if avoided.families.contains(family)),
@@ -269,7 +280,7 @@ impl<'a> Search<'a> {
 
         let kept = if tests_quorums { Vec::from_iter(layout.columns()) } else { aims.clone() };
         let mut faults = self.faults(layout, &kept, avoided, rng);
-        let may_upgrade = may_upgrade && layout.nodes == self.store.layouts[0].nodes;
+        let may_upgrade = may_upgrade && is_own_size;
         faults.retain(|fault| fault.usage != Usage::Series || may_upgrade);
         let is_upgrade = faults.iter().any(|fault| fault.usage == Usage::Series);
         let injections = match is_upgrade {
@@ -281,7 +292,7 @@ impl<'a> Search<'a> {
         let is_swept = self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none());
         let (faults, aims, sweeps) = (&faults, &aims, !is_swept && !tests_quorums);
         let request = Request { layout, faults, timers, aims, sweeps, tests_quorums, injections };
-        let walk = walk::plan(&request, self.earlier.clone().with(self.records), rng);
+        let walk = walk::plan(&request, ledger, rng);
         let recipe = Recipe {
             workloads,
             settings: self.settings(avoided, rng),
@@ -299,25 +310,32 @@ impl<'a> Search<'a> {
         usual.max(LongFault::time(self.store.timers) * 4)
     }
 
-    /// Returns the fewest challenges in any cell of the scorecard that some workloads can add to on a
-    /// layout, and the columns of the cells that have so few.
-    fn least_challenged(&self, workloads: &[String], layout: &Layout) -> (u64, Vec<Column>) {
-        let ledger = self.earlier.clone().with(self.records);
-        let scope = scorecard::scope(self.store, layout.columns(), &ledger);
-        let table = scorecard::table(self.store, &scope, self.records);
+    /// Returns the cells of the scorecard that a walk on a layout can add to.
+    fn open_cells(&self, layout: &Layout, ledger: &Ledger) -> Vec<OpenCell> {
+        let scope = scorecard::scope(self.store, layout.columns(), ledger);
+        let mut open = Vec::new();
+        for (guarantee, title, cell) in scorecard::table(self.store, &scope, self.records).cells() {
+            if matches!(cell, Cell::NotChallenged { .. } | Cell::Held { .. })
+                && let Some(&column) = scope.columns.iter().find(|column| column.title() == title)
+            {
+                open.push(OpenCell { guarantee, column, challenges: cell.challenges() });
+            }
+        }
+        open
+    }
+
+    /// Returns the fewest challenges in any of the cells that some workloads can add to, and the
+    /// columns of the cells that have so few.
+    fn least_challenged(&self, workloads: &[String], cells: &[OpenCell]) -> (u64, Vec<Column>) {
         let own = self.store.workloads.iter().filter(|it| workloads.contains(&it.name));
         let own = BTreeSet::from_iter(own.flat_map(|it| &it.guarantees));
-        let mut counts = BTreeSet::new();
-        for (guarantee, title, cell) in table.cells() {
-            // Some guarantees belong to no workload, and so to all.
-            let is_own = own.contains(&guarantee) || !scope.guarantees.contains(&guarantee);
-            let column = scope.columns.iter().find(|it| is_own && it.title() == title);
-            match (cell, column) {
-                (Cell::NotChallenged { .. }, Some(&column)) => counts.insert((0, column)),
-                (Cell::Held { .. }, Some(&column)) => counts.insert((cell.challenges(), column)),
-                _ => false,
-            };
-        }
+        // Some guarantees belong to no workload, and so to all.
+        let of_workloads = self.store.guarantees();
+        let is_own = |cell: &&OpenCell| {
+            own.contains(&cell.guarantee) || !of_workloads.contains(&cell.guarantee)
+        };
+        let counts = cells.iter().filter(is_own).map(|cell| (cell.challenges, cell.column));
+        let counts = BTreeSet::from_iter(counts);
         let fewest = counts.first().map_or(u64::MAX, |it| it.0);
         (fewest, counts.into_iter().filter(|it| it.0 == fewest).map(|it| it.1).collect())
     }
@@ -403,10 +421,9 @@ impl<'a> Search<'a> {
 
     /// The group of workloads that has had the least time for its size. One that has a cell without a
     /// challenge counts as the largest.
-    fn neediest_group(&self) -> Vec<String> {
-        let layout = &self.usable(&self.store.layouts[0]);
+    fn neediest_group(&self, cells: &[OpenCell]) -> Vec<String> {
         let used = |group: &Vec<String>| {
-            let is_open = self.least_challenged(group, layout).0 == 0;
+            let is_open = self.least_challenged(group, cells).0 == 0;
             let size = if is_open { self.store.workloads.len() } else { group.len() };
             self.spent(|it| it.purpose == Purpose::Walk && it.runs_any_of(group)) / size as u32
         };

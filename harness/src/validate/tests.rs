@@ -1,6 +1,12 @@
 //! Tests of the search against a simulated store, in simulated time.
+//!
+//! The search is random, so a test of what it achieves must hold for each of [`SEEDS`], within the
+//! default budget of a machine with two cores.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use deposed_analysis::validation::{Cell, Column, Injected};
@@ -26,6 +32,8 @@ use crate::plan::{self, Consent, Plan, Test};
 use crate::shrink::Recipe;
 
 const MINUTE: Duration = Duration::from_secs(60);
+const SEEDS: std::ops::Range<u64> = 0..20;
+const JOBS: usize = 2;
 
 /// A description that offers everything the search can use.
 const TOY: &str = r#"
@@ -58,6 +66,8 @@ fn store_of(system: &str) -> Store {
     base.faults.faults = vec!["none".into()];
     Store::new(&test, &base, Consent::default(), true)
 }
+
+static TOY_STORE: LazyLock<Store> = LazyLock::new(|| store_of("toy"));
 
 /// The number of steps that a simulated trial gets through, at one a second.
 const STEPS_MAX: usize = 250;
@@ -121,44 +131,77 @@ fn violate(outcome: &mut Outcome, anomaly: &str, is_cause: impl Fn(&Injected) ->
     outcome.end = End::Checked { verdict: Verdict::Invalid };
 }
 
-/// Runs a validation on one worker. `react` may change each trial's outcome.
-fn simulate_with(
-    store: &Store,
-    budget: Duration,
-    earlier: &Ledger,
-    react: impl Fn(&Trial, &mut Outcome),
-) -> Vec<Record> {
-    simulate_seed(1, store, budget, earlier, react)
+/// Runs a test with each seed, and names all those with which it fails.
+fn for_each_seed(test: impl Fn(u64)) {
+    let fails = |&seed: &u64| catch_unwind(AssertUnwindSafe(|| test(seed))).is_err();
+    let failed = Vec::from_iter(SEEDS.filter(fails));
+    assert!(failed.is_empty(), "failed with the seeds {failed:?}");
 }
 
-fn simulate_seed(
+fn default_budget(store: &Store) -> Duration {
+    floor::estimate(store, JOBS).default_budget()
+}
+
+/// Runs a validation with the default budget. `react` may change each trial's outcome.
+fn simulate_with(
     seed: u64,
     store: &Store,
-    budget: Duration,
     earlier: &Ledger,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
-    let (mut records, mut now) = (Vec::new(), Duration::ZERO);
+    simulate_for(default_budget(store), seed, store, earlier, react)
+}
+
+fn simulate_for(
+    budget: Duration,
+    seed: u64,
+    store: &Store,
+    earlier: &Ledger,
+    react: impl Fn(&Trial, &mut Outcome),
+) -> Vec<Record> {
+    let (mut records, mut now) = (Vec::<Record>::new(), Duration::ZERO);
+    // The outcome that each running trial will have, with its position among the records.
+    let mut running: Vec<(usize, Outcome)> = Vec::new();
     loop {
         let remaining = budget.saturating_sub(now);
         let search =
             Search { store, seed, records: &records, earlier, budget, remaining, focus: None };
-        let Some(trial) = search.next() else { return records };
-        let took = trial.estimate + Duration::from_secs(2);
-        now += took;
-        let mut outcome = Outcome { took, ended_after: now, ..play(store, &trial.recipe) };
-        react(&trial, &mut outcome);
-        records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });
+        let next = if running.len() < JOBS { search.next() } else { None };
+        if let Some(trial) = next {
+            let took = trial.estimate + Duration::from_secs(2);
+            let mut outcome =
+                Outcome { took, ended_after: now + took, ..play(store, &trial.recipe) };
+            react(&trial, &mut outcome);
+            running.push((records.len(), outcome));
+            records.push(Record { number: records.len() + 1, trial, outcome: None });
+            continue;
+        }
+        running.sort_by_key(|(_, outcome)| Reverse(outcome.ended_after));
+        let Some((position, outcome)) = running.pop() else { return records };
+        now = outcome.ended_after;
+        records[position].outcome = Some(outcome);
     }
 }
 
-/// Runs a first validation of [`TOY`] with the default budget.
-fn simulate(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
-    simulate_with(&store_of("toy"), 20 * MINUTE, &Ledger::default(), react)
+/// Runs a first validation of [`TOY`].
+fn simulate(seed: u64, react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
+    simulate_with(seed, &TOY_STORE, &Ledger::default(), react)
+}
+
+/// Returns the trials of a first validation of [`TOY`] in which nothing goes wrong.
+fn healthy(seed: u64) -> &'static [Record] {
+    static ALL: LazyLock<Vec<Vec<Record>>> =
+        LazyLock::new(|| SEEDS.map(|seed| simulate(seed, |_, _| {})).collect());
+    &ALL[seed as usize]
+}
+
+/// Returns the record of some walk, for tests that make up their own outcomes.
+fn any_walk() -> Record {
+    healthy(0).iter().find(|record| record.trial.purpose == Purpose::Walk).unwrap().clone()
 }
 
 fn scorecard(records: &[Record]) -> Scorecard {
-    let (plan, store) = (test_of("toy").plan, &store_of("toy"));
+    let (plan, store) = (test_of("toy").plan, &*TOY_STORE);
     let (deadline, earlier) = (plan.created, Ledger::default());
     let manifest =
         &Manifest { plan, budget: MINUTE, deadline, earlier, target: Vec::new(), focus: None };
@@ -167,7 +210,7 @@ fn scorecard(records: &[Record]) -> Scorecard {
 }
 
 fn findings_of(records: &[Record]) -> Vec<FindingGroup<'_>> {
-    group(records, &store_of("toy"))
+    group(records, &TOY_STORE)
 }
 
 fn is_follow_up(record: &&Record) -> bool {
@@ -180,7 +223,8 @@ fn every_trial_for_every_bundled_store_has_a_valid_plan() {
     for name in registry.systems.keys() {
         let base = Plan { cluster: test_of(name).plan.cluster, ..Plan::new(name, 1) };
         let store = store_of(name);
-        for Record { trial, .. } in simulate_with(&store, 8 * MINUTE, &Ledger::default(), |_, _| {})
+        for Record { trial, .. } in
+            simulate_for(8 * MINUTE, 1, &store, &Ledger::default(), |_, _| {})
         {
             let plan = store.plan(&trial.recipe, &base, 1);
             if let Err(error) = plan::validate(plan, &registry, Consent::default()) {
@@ -216,7 +260,7 @@ fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
     let mut store = store_of("etcd");
     store.timers.clock_error = Duration::from_millis(100);
     // etcd fails over in 3 s, and a lease of 3 s may end 5 s late.
-    let (timers, budget) = (Duration::from_secs(11), floor::estimate(&store, 1).budget());
+    let (timers, budget) = (Duration::from_secs(11), default_budget(&store));
     let families = ["pause", "partition", "kill", "disk-power-loss", "packets", "disk-full"];
     let mut expected = vec!["disk-power-loss:all".to_owned()];
     for fault in families.into_iter().chain(["clock:jump=-125000ms", "clock:jump=125000ms"]) {
@@ -232,8 +276,8 @@ fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
         deposed_core::MEMBERSHIP_FAULT,
     ];
     expected.extend(on_leader.map(|fault| format!("{fault}:leader")));
-    for seed in 0..3 {
-        let mut records = simulate_seed(seed, &store, budget, &Ledger::default(), |_, _| {});
+    for seed in SEEDS {
+        let mut records = simulate_for(budget, seed, &store, &Ledger::default(), |_, _| {});
         records.retain(|it| it.outcome.as_ref().unwrap().ended_after <= budget / 3);
         let played = faults_longer_than(timers, &records);
         assert_eq!(played[0], "pause:leader");
@@ -266,259 +310,300 @@ fn the_floor_follows_the_timers_and_is_shared_by_the_workers() {
 
 #[test]
 fn the_floor_gets_past_a_finding_and_comes_before_its_follow_ups() {
-    let records = simulate(|_, outcome| {
-        violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
-        if let Some(last) = outcome.injections.last().filter(|_| !outcome.findings.is_empty()) {
-            outcome.steps_taken = last.step + 1;
-        }
+    for_each_seed(|seed| {
+        let records = simulate(seed, |_, outcome| {
+            violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
+            if let Some(last) = outcome.injections.last().filter(|_| !outcome.findings.is_empty()) {
+                outcome.steps_taken = last.step + 1;
+            }
+        });
+        let before = records.iter().position(|it| is_follow_up(&it)).unwrap();
+        let ledger = Ledger::default().with(&records[..before]);
+        assert_eq!(ledger.tallies[&Topic::Floor].len(), floor::estimate(&TOY_STORE, 1).faults);
     });
-    let before = records.iter().position(|it| is_follow_up(&it)).unwrap();
-    let ledger = Ledger::default().with(&records[..before]);
-    assert_eq!(ledger.tallies[&Topic::Floor].len(), floor::estimate(&store_of("toy"), 1).faults);
 }
 
 #[test]
 fn most_walks_get_past_a_finding_that_needs_no_fault() {
-    let records = simulate(|trial, outcome| {
-        if trial.recipe.workloads.iter().any(|it| it == "register") {
-            let found =
-                FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
-            let (workload, first_ms) = (Some("register".into()), Some(0));
-            outcome.findings = vec![FindingRecord { workload, first_ms, ..found }];
-            outcome.end = End::Checked { verdict: Verdict::Invalid };
-            if !trial.goes_on {
-                (outcome.injections, outcome.steps_taken) = (Vec::new(), 1);
+    for_each_seed(|seed| {
+        let records = simulate(seed, |trial, outcome| {
+            if trial.recipe.workloads.iter().any(|it| it == "register") {
+                let found =
+                    FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
+                let (workload, first_ms) = (Some("register".into()), Some(0));
+                outcome.findings = vec![FindingRecord { workload, first_ms, ..found }];
+                outcome.end = End::Checked { verdict: Verdict::Invalid };
+                if !trial.goes_on {
+                    (outcome.injections, outcome.steps_taken) = (Vec::new(), 1);
+                }
             }
-        }
+        });
+        let walks = Vec::from_iter(records.iter().filter(|it| it.trial.purpose == Purpose::Walk));
+        let valid = walks.iter().filter(|it| it.verdict() == Some(Verdict::Valid)).count();
+        assert!(valid * 2 > walks.len(), "{valid} of {}", walks.len());
+        assert!(walks.iter().all(|it| it.applied().count() > 0));
     });
-    let walks = Vec::from_iter(records.iter().filter(|it| it.trial.purpose == Purpose::Walk));
-    let valid = walks.iter().filter(|it| it.verdict() == Some(Verdict::Valid)).count();
-    assert!(valid * 2 > walks.len(), "{valid} of {}", walks.len());
-    assert!(walks.iter().all(|it| it.applied().count() > 0));
 }
 
 #[test]
 fn a_fault_that_breaks_one_workload_still_challenges_the_others() {
-    let (store, earlier) = (&store_of("toy"), &Ledger::default());
-    let records = simulate_with(store, 40 * MINUTE, earlier, |trial, outcome| {
-        if trial.recipe.workloads.iter().any(|it| it == "lock") {
-            violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
-            outcome.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
-        }
+    for_each_seed(|seed| {
+        let (store, earlier) = (&*TOY_STORE, &Ledger::default());
+        let records = simulate_with(seed, store, earlier, |trial, outcome| {
+            if trial.recipe.workloads.iter().any(|it| it == "lock") {
+                violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
+                outcome.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
+            }
+        });
+        let mut mixed = records.iter().filter(|it| it.trial.recipe.workloads.len() > 1);
+        let pauses = Column::Family(FaultFamily::Pause);
+        assert!(
+            mixed.any(|it| it.verdict() == Some(Verdict::Valid) && it.columns().contains(&pauses))
+        );
     });
-    let mut mixed = records.iter().filter(|it| it.trial.recipe.workloads.len() > 1);
-    let pauses = Column::Family(FaultFamily::Pause);
-    assert!(mixed.any(|it| it.verdict() == Some(Verdict::Valid) && it.columns().contains(&pauses)));
 }
 
 #[test]
 fn walks_begin_with_the_column_that_lacks_a_challenge() {
-    let mut store = store_of("toy");
-    store.layouts.truncate(1);
-    let records = simulate_with(&store, 60 * MINUTE, &Ledger::default(), |_, outcome| {
-        for injection in
-            outcome.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
-        {
-            injection.challenged.remove(&Guarantee::Durability);
+    for_each_seed(|seed| {
+        let mut store = store_of("toy");
+        store.layouts.truncate(1);
+        let records = simulate_with(seed, &store, &Ledger::default(), |_, outcome| {
+            for injection in
+                outcome.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
+            {
+                injection.challenged.remove(&Guarantee::Durability);
+            }
+        });
+        let walks = records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
+        for walk in walks.skip(2).filter(|it| it.trial.recipe.workloads.len() > 1) {
+            let first = walk.applied().find(|it| it.step > 0).unwrap();
+            assert_eq!(first.family, FaultFamily::Packets, "trial {}", walk.number);
         }
     });
-    let walks = records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
-    for walk in walks.skip(2).filter(|it| it.trial.recipe.workloads.len() > 1) {
-        let first = walk.applied().find(|it| it.step > 0).unwrap();
-        assert_eq!(first.family, FaultFamily::Packets, "trial {}", walk.number);
-    }
 }
 
 #[test]
 fn only_the_trials_with_an_upgrade_get_the_second_build() {
-    let (registry, consent) = (Registry::builtin(), Consent::default());
-    let mut base = Plan { cluster: plan::embedded_lab(3), ..Plan::new("etcd", 1) };
-    base.system.upgrade = Some(deposed_core::BuildChoice::Version("3.5".into()).into());
-    let test = plan::validate(base.clone(), &registry, consent).unwrap();
-    let (store, mut seen) = (Store::new(&test, &base, consent, true), BTreeSet::new());
-    for record in simulate_with(&store, 10 * MINUTE, &Ledger::default(), |_, _| {}) {
-        let plan = store.plan(&record.trial.recipe, &base, 1);
-        let plan = plan::validate(plan, &registry, consent).unwrap().plan;
-        assert_eq!(plan.system.upgrade.is_some(), plan.has_upgrade());
-        seen.insert(plan.has_upgrade());
-    }
-    assert_eq!(seen.len(), 2);
+    for_each_seed(|seed| {
+        let (registry, consent) = (Registry::builtin(), Consent::default());
+        let mut base = Plan { cluster: plan::embedded_lab(3), ..Plan::new("etcd", 1) };
+        base.system.upgrade = Some(deposed_core::BuildChoice::Version("3.5".into()).into());
+        let test = plan::validate(base.clone(), &registry, consent).unwrap();
+        let (store, mut seen) = (Store::new(&test, &base, consent, true), BTreeSet::new());
+        for record in simulate_with(seed, &store, &Ledger::default(), |_, _| {}) {
+            let plan = store.plan(&record.trial.recipe, &base, 1);
+            let plan = plan::validate(plan, &registry, consent).unwrap().plan;
+            assert_eq!(plan.system.upgrade.is_some(), plan.has_upgrade());
+            seen.insert(plan.has_upgrade());
+        }
+        assert_eq!(seen.len(), 2);
+    });
 }
 
 #[test]
 fn a_validation_tries_every_family_size_and_crash_point() {
-    let card = scorecard(&simulate(|_, _| {}));
-    assert_eq!(card.judgement.untested_families, [""; 0]);
-    assert_eq!(card.judgement.unchallenged().next(), None);
-    assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
-    assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
+    for_each_seed(|seed| {
+        let card = scorecard(healthy(seed));
+        assert_eq!(card.judgement.untested_families, [""; 0]);
+        assert_eq!(card.judgement.unchallenged().next(), None);
+        assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
+        assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
+    });
 }
 
 #[test]
 fn an_hour_of_walks_tries_most_moves() {
-    let records = simulate_with(&store_of("toy"), 60 * MINUTE, &Ledger::default(), |_, _| {});
-    let depth = scorecard(&records).depth;
-    assert!(depth.moves_tried * 3 > depth.moves * 2, "{depth:?}");
+    for_each_seed(|seed| {
+        let records = healthy(seed);
+        let depth = scorecard(records).depth;
+        assert!(depth.moves_tried * 3 > depth.moves * 2, "{depth:?}");
+    });
 }
 
 #[test]
 fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
-    let specs = |settings: &[&str]| {
-        let mut test = test_of("toy");
-        settings.iter().for_each(|setting| test.plan.system.guarantees.apply(setting).unwrap());
-        let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new("toy", 1) };
-        let mut store = Store::new(&test, &base, Consent::default(), false);
-        store.layouts.truncate(1);
-        let records = simulate_with(&store, 20 * MINUTE, &Ledger::default(), |_, _| {});
-        let scenarios = records.iter().filter_map(|it| it.trial.recipe.faults.scenario.as_ref());
-        let mut specs = BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(String::from)));
-        specs.retain(|spec| spec.starts_with("corrupt") || spec.starts_with("wipe"));
-        Vec::from_iter(specs)
-    };
-    assert_eq!(specs(&["damage=false"]), [""; 0]);
-    assert_eq!(specs(&[]), ["corrupt:victim", "wipe:victim"]);
-    assert!(specs(&["survives_amnesia=true"]).contains(&"wipe:at-once:victim".into()));
+    for_each_seed(|seed| {
+        let specs = |settings: &[&str]| {
+            let mut test = test_of("toy");
+            settings.iter().for_each(|setting| test.plan.system.guarantees.apply(setting).unwrap());
+            let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new("toy", 1) };
+            let mut store = Store::new(&test, &base, Consent::default(), false);
+            store.layouts.truncate(1);
+            let records = simulate_with(seed, &store, &Ledger::default(), |_, _| {});
+            let scenarios =
+                records.iter().filter_map(|it| it.trial.recipe.faults.scenario.as_ref());
+            let mut specs =
+                BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(String::from)));
+            specs.retain(|spec| spec.starts_with("corrupt") || spec.starts_with("wipe"));
+            Vec::from_iter(specs)
+        };
+        assert_eq!(specs(&["damage=false"]), [""; 0]);
+        assert_eq!(specs(&[]), ["corrupt:victim", "wipe:victim"]);
+        assert!(specs(&["survives_amnesia=true"]).contains(&"wipe:at-once:victim".into()));
+    });
 }
 
 #[test]
 fn walks_use_both_the_default_and_the_alternative_of_an_option() {
-    let records = simulate(|_, _| {});
-    let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
-    let uses = Vec::from_iter(walks.map(|it| it.trial.recipe.settings.contains_key("session")));
-    assert!(uses[0] != uses[1], "{uses:?}");
+    for_each_seed(|seed| {
+        let records = healthy(seed);
+        let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
+        let uses = Vec::from_iter(walks.map(|it| it.trial.recipe.settings.contains_key("session")));
+        assert!(uses[0] != uses[1], "{uses:?}");
+    });
 }
 
 #[test]
 fn each_crash_point_is_tried_before_any_is_repeated_even_across_validations() {
-    let (store, mut ledger) = (store_of("toy"), Ledger::default());
-    let (mut all, mut after_setup) = (BTreeSet::new(), BTreeSet::new());
-    while all.len() < FILES {
-        let records = simulate_with(&store, MINUTE, &ledger, |_, _| {});
-        for kill in records.iter().flat_map(Record::applied).filter(|it| it.fault == "kill") {
-            let Some(point) = kill.point() else { continue };
-            // The first start, at step 0, is swept on its own.
-            assert!(kill.step == 0 || after_setup.insert(point.clone()) || all.len() == FILES);
-            all.insert(point);
+    for_each_seed(|seed| {
+        let (store, mut ledger) = (store_of("toy"), Ledger::default());
+        let (mut all, mut after_setup) = (BTreeSet::new(), BTreeSet::new());
+        while all.len() < FILES {
+            let records = simulate_for(MINUTE, seed, &store, &ledger, |_, _| {});
+            for kill in records.iter().flat_map(Record::applied).filter(|it| it.fault == "kill") {
+                let Some(point) = kill.point() else { continue };
+                // The first start, at step 0, is swept on its own.
+                assert!(kill.step == 0 || after_setup.insert(point.clone()) || all.len() == FILES);
+                all.insert(point);
+            }
+            ledger = ledger.with(&records);
         }
-        ledger = ledger.with(&records);
-    }
+    });
 }
 
 #[test]
 fn every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
-    // The default budget of four jobs. With that of two, some seeds leave an action out.
-    let records = simulate_with(&store_of("toy"), 80 * MINUTE, &Ledger::default(), |_, _| {});
-    let sweeps = Ledger::default().with(&records).sweeps;
-    let sites = Vec::from_iter(sweeps.iter().filter(|it| !it.hits.is_empty()).map(|it| &it.site));
-    for action in ["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"] {
-        assert!(sites.iter().any(|site| site.fault == action), "{action}");
-    }
-    assert!(sites.iter().any(|site| site.phase == "first-start"));
+    for_each_seed(|seed| {
+        let records = healthy(seed);
+        let sweeps = Ledger::default().with(records).sweeps;
+        let sites =
+            Vec::from_iter(sweeps.iter().filter(|it| !it.hits.is_empty()).map(|it| &it.site));
+        for action in ["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"] {
+            assert!(sites.iter().any(|site| site.fault == action), "{action}");
+        }
+        assert!(sites.iter().any(|site| site.phase == "first-start"));
+    });
 }
 
 #[test]
 fn a_sweep_gets_to_every_phase_although_none_runs_out_of_points() {
-    let mut store = store_of("toy");
-    store.layouts.truncate(1);
-    let records = simulate_with(&store, 60 * MINUTE, &Ledger::default(), |trial, outcome| {
-        for injection in outcome.injections.iter_mut().filter(|it| it.effect == Effect::Skipped) {
-            let subject = format!("{:?} {}", trial.estimate, injection.step);
-            injection.hit =
-                Some(CrashPoint { call: PointCall::Log, subject }.trigger(When::After, 1));
-            injection.effect = Effect::Proven;
+    for_each_seed(|seed| {
+        let mut store = store_of("toy");
+        store.layouts.truncate(1);
+        let records = simulate_with(seed, &store, &Ledger::default(), |trial, outcome| {
+            for injection in outcome.injections.iter_mut().filter(|it| it.effect == Effect::Skipped)
+            {
+                let subject = format!("{:?} {}", trial.estimate, injection.step);
+                injection.hit =
+                    Some(CrashPoint { call: PointCall::Log, subject }.trigger(When::After, 1));
+                injection.effect = Effect::Proven;
+            }
+        });
+        let ledger = Ledger::default().with(&records);
+        for phase in Phase::all(&store.layouts[0]) {
+            let site = format!("kill in {}", phase.name());
+            assert!(ledger.tally(Topic::Variant, &site).tried > 0, "{site}");
         }
     });
-    let ledger = Ledger::default().with(&records);
-    for phase in Phase::all(&store.layouts[0]) {
-        let site = format!("kill in {}", phase.name());
-        assert!(ledger.tally(Topic::Variant, &site).tried > 0, "{site}");
-    }
 }
 
 #[test]
 fn a_crash_point_whose_trials_were_inconclusive_does_not_count_as_tried() {
-    let records = simulate(|_, outcome| {
-        if outcome.injections.iter().filter_map(Injected::point).any(|it| it.subject == "f0") {
-            outcome.end = End::Checked { verdict: Verdict::Unknown };
-        }
+    for_each_seed(|seed| {
+        let records = simulate(seed, |_, outcome| {
+            if outcome.injections.iter().filter_map(Injected::point).any(|it| it.subject == "f0") {
+                outcome.end = End::Checked { verdict: Verdict::Unknown };
+            }
+        });
+        let depth = scorecard(&records).depth;
+        assert!(depth.crash_points_tried < depth.crash_points_seen, "{depth:?}");
     });
-    let depth = scorecard(&records).depth;
-    assert!(depth.crash_points_tried < depth.crash_points_seen, "{depth:?}");
 }
 
 #[test]
 fn the_scorecard_says_so_if_no_walk_could_force_a_snapshot() {
-    let is_left_out = |records: &[Record]| {
-        scorecard(records).left_out.iter().any(|it| it.what == "catching up from a snapshot")
-    };
-    assert!(!is_left_out(&simulate(|_, _| {})));
-    let give_up = |_: &Trial, it: &mut Outcome| it.steps_skipped.extend(0..it.steps_taken);
-    assert!(is_left_out(&simulate(give_up)));
+    for_each_seed(|seed| {
+        let is_left_out = |records: &[Record]| {
+            scorecard(records).left_out.iter().any(|it| it.what == "catching up from a snapshot")
+        };
+        assert!(!is_left_out(healthy(seed)));
+        let give_up = |_: &Trial, it: &mut Outcome| it.steps_skipped.extend(0..it.steps_taken);
+        assert!(is_left_out(&simulate(seed, give_up)));
+    });
 }
 
 #[test]
 fn a_scorecard_names_the_build_that_its_trials_found() {
-    let records = simulate(|_, outcome| outcome.build = Some("5d41402a".into()));
-    assert_eq!(scorecard(&records).build.as_deref(), Some("5d41402a"));
+    for_each_seed(|seed| {
+        let records = simulate(seed, |_, outcome| outcome.build = Some("5d41402a".into()));
+        assert_eq!(scorecard(&records).build.as_deref(), Some("5d41402a"));
+    });
 }
 
 #[test]
 fn the_steps_before_a_single_lapse_of_progress_are_played_again_and_again() {
-    let is_first = std::cell::Cell::new(true);
-    let records = simulate(|_, outcome| {
-        if outcome.injections.len() > 10 && is_first.take() {
-            outcome.single_lapse_ms = Some(outcome.injections[10].begin_ms);
-        }
+    for_each_seed(|seed| {
+        let is_first = std::cell::Cell::new(true);
+        let records = simulate(seed, |_, outcome| {
+            if outcome.injections.len() > 10 && is_first.take() {
+                outcome.single_lapse_ms = Some(outcome.injections[10].begin_ms);
+            }
+        });
+        let repeating = Vec::from_iter(records.iter().filter(|it| it.trial.repeats.is_some()));
+        let [again] = repeating[..] else { panic!("expected one repetition") };
+        let scenario = again.trial.recipe.faults.scenario.as_ref().unwrap();
+        let (first, second) = scenario.steps.split_at(scenario.steps.len() / 2);
+        assert!(first == second && scenario.faults().count() > 0);
+        let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
+        let plan = store_of("toy").plan(&again.trial.recipe, &base, 1);
+        let registry = Registry::builtin().with_system_toml("toy", TOY);
+        plan::validate(plan, &registry, Consent::default()).unwrap();
     });
-    let repeating = Vec::from_iter(records.iter().filter(|it| it.trial.repeats.is_some()));
-    let [again] = repeating[..] else { panic!("expected one repetition") };
-    let scenario = again.trial.recipe.faults.scenario.as_ref().unwrap();
-    let (first, second) = scenario.steps.split_at(scenario.steps.len() / 2);
-    assert!(first == second && scenario.faults().count() > 0);
-    let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
-    let plan = store_of("toy").plan(&again.trial.recipe, &base, 1);
-    let registry = Registry::builtin().with_system_toml("toy", TOY);
-    plan::validate(plan, &registry, Consent::default()).unwrap();
 }
 
 #[test]
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
-    // As much time as the default budget gives to two jobs.
-    let records = simulate_with(&store_of("toy"), 40 * MINUTE, &Ledger::default(), |_, outcome| {
-        violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
-        violate(outcome, "replica-divergence", |it| {
-            it.point().is_some_and(|it| it.subject == "f9")
+    for_each_seed(|seed| {
+        let records = simulate(seed, |_, outcome| {
+            violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
+            violate(outcome, "replica-divergence", |it| {
+                it.point().is_some_and(|it| it.subject == "f9")
+            });
         });
+        let findings = findings_of(&records);
+        let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.main.signature.anomaly));
+        assert_eq!(names, ["lost-element", "replica-divergence"].into());
+        let spent: Duration = records.iter().filter(is_follow_up).map(Record::cost).sum();
+        assert!(spent < 10 * MINUTE, "{spent:?}");
     });
-    let findings = findings_of(&records);
-    let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.main.signature.anomaly));
-    assert_eq!(names, ["lost-element", "replica-divergence"].into());
-    let spent: Duration = records.iter().filter(is_follow_up).map(Record::cost).sum();
-    assert!(spent < 10 * MINUTE, "{spent:?}");
 }
 
 #[test]
 fn a_finding_that_needs_no_fault_does_not_take_in_another_workloads_that_needs_one() {
-    let records = simulate(|trial, outcome| {
-        if trial.recipe.workloads.iter().any(|it| it == "failover-log") {
-            let found =
-                FindingRecord::new(Signature::new("toy", "lost-acked-write"), Severity::Violation);
-            let workload = Some("failover-log".into());
-            outcome.findings = vec![FindingRecord { workload, first_ms: Some(0), ..found }];
-            outcome.end = End::Checked { verdict: Verdict::Invalid };
-        }
-        violate_in((trial, outcome), "register", "lost-acked-write", |it| {
-            it.family == FaultFamily::Crash && it.hit.is_none()
+    for_each_seed(|seed| {
+        let records = simulate(seed, |trial, outcome| {
+            if trial.recipe.workloads.iter().any(|it| it == "failover-log") {
+                let found = FindingRecord::new(
+                    Signature::new("toy", "lost-acked-write"),
+                    Severity::Violation,
+                );
+                let workload = Some("failover-log".into());
+                outcome.findings = vec![FindingRecord { workload, first_ms: Some(0), ..found }];
+                outcome.end = End::Checked { verdict: Verdict::Invalid };
+            }
+            violate_in((trial, outcome), "register", "lost-acked-write", |it| {
+                it.family == FaultFamily::Crash && it.hit.is_none()
+            });
         });
+        let expected = ["lost-acked-write: ", "lost-acked-write: crashes"];
+        assert_eq!(causes(&records), expected.map(String::from).into());
     });
-    let expected = ["lost-acked-write: ", "lost-acked-write: crashes"];
-    assert_eq!(causes(&records), expected.map(String::from).into());
 }
 
 #[test]
 fn a_crash_and_a_loss_in_one_trial_are_two_findings_and_the_loss_comes_first() {
-    let mut walk =
-        simulate(|_, _| {}).into_iter().find(|it| it.trial.purpose == Purpose::Walk).unwrap();
+    let mut walk = any_walk();
     let outcome = walk.outcome.as_mut().unwrap();
     violate(outcome, "lost-element", |_| true);
     let crash = Signature::new("toy", "crash").with_message("panic", &[]);
@@ -530,25 +615,29 @@ fn a_crash_and_a_loss_in_one_trial_are_two_findings_and_the_loss_comes_first() {
 
 #[test]
 fn one_symptom_under_unrelated_faults_is_two_findings() {
-    let families = [FaultFamily::Pause, FaultFamily::Clock];
-    let records = simulate(|_, outcome| {
-        violate(outcome, "lease-overlap", |it| it.hit.is_none() && families.contains(&it.family));
+    for_each_seed(|seed| {
+        let families = [FaultFamily::Pause, FaultFamily::Clock];
+        let records = simulate(seed, |_, outcome| {
+            violate(outcome, "lease-overlap", |it| {
+                it.hit.is_none() && families.contains(&it.family)
+            });
+        });
+        let card = scorecard(&records);
+        let ids = Vec::from_iter(card.findings.iter().map(|finding| finding.id()));
+        let id = |family: FaultFamily| {
+            let needs = Some(vec![family.title().into()]);
+            Signature { needs, ..Signature::new("toy", "lease-overlap") }.id()
+        };
+        assert_eq!(BTreeSet::from_iter(ids.clone()), families.map(id).into());
+        let blamed = families.map(|family| {
+            let title = Column::Family(family).title();
+            match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
+                Some(Cell::Violated { findings }) => findings.iter().cloned().collect::<String>(),
+                other => panic!("{title}: {other:?}"),
+            }
+        });
+        assert_eq!(BTreeSet::from(blamed), BTreeSet::from_iter(ids));
     });
-    let card = scorecard(&records);
-    let ids = Vec::from_iter(card.findings.iter().map(|finding| finding.id()));
-    let id = |family: FaultFamily| {
-        let needs = Some(vec![family.title().into()]);
-        Signature { needs, ..Signature::new("toy", "lease-overlap") }.id()
-    };
-    assert_eq!(BTreeSet::from_iter(ids.clone()), families.map(id).into());
-    let blamed = families.map(|family| {
-        let title = Column::Family(family).title();
-        match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
-            Some(Cell::Violated { findings }) => findings.iter().cloned().collect::<String>(),
-            other => panic!("{title}: {other:?}"),
-        }
-    });
-    assert_eq!(BTreeSet::from(blamed), BTreeSet::from_iter(ids));
 }
 
 /// Gives a trial a violation in one workload, if it runs that workload and has had no violation.
@@ -574,17 +663,19 @@ fn causes(records: &[Record]) -> BTreeSet<String> {
 
 #[test]
 fn a_duplicate_under_any_absence_is_one_finding_and_a_loss_is_one_for_each_cause() {
-    let under_any_absence = |anomaly| {
-        causes(&simulate(|trial, outcome| {
-            violate_in((trial, outcome), "failover-log", anomaly, |it| {
-                use FaultFamily::{Partition, Pause, PowerLoss};
-                it.hit.is_none() && matches!(it.family, Partition | Pause | PowerLoss)
-            });
-        }))
-    };
-    assert_eq!(under_any_absence("duplicate-apply").len(), 1);
-    let losses = under_any_absence("lost-acked-write");
-    assert!(losses.len() == 2 && losses.contains("lost-acked-write: power loss"), "{losses:?}");
+    for_each_seed(|seed| {
+        let under_any_absence = |anomaly| {
+            causes(&simulate(seed, |trial, outcome| {
+                violate_in((trial, outcome), "failover-log", anomaly, |it| {
+                    use FaultFamily::{Partition, Pause, PowerLoss};
+                    it.hit.is_none() && matches!(it.family, Partition | Pause | PowerLoss)
+                });
+            }))
+        };
+        assert_eq!(under_any_absence("duplicate-apply").len(), 1);
+        let losses = under_any_absence("lost-acked-write");
+        assert!(losses.len() == 2 && losses.contains("lost-acked-write: power loss"), "{losses:?}");
+    });
 }
 
 #[test]
@@ -595,8 +686,7 @@ fn a_log_tells_apart_the_defects_that_look_alike_in_a_register() {
         ("failover-log", "duplicate-apply"),
         ("lease-reads", "stale-read"),
     ];
-    let walk =
-        simulate(|_, _| {}).into_iter().find(|it| it.trial.purpose == Purpose::Walk).unwrap();
+    let walk = any_walk();
     for _ in 0..symptoms.len() {
         symptoms.rotate_left(1);
         let mut records = Vec::new();
@@ -613,54 +703,60 @@ fn a_log_tells_apart_the_defects_that_look_alike_in_a_register() {
 
 #[test]
 fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() {
-    let records = simulate(|trial, outcome| match trial.purpose {
-        Purpose::FullLoad => violate(outcome, "G-nonadjacent-item", |it| it.fault == "vacuum"),
-        Purpose::Floor | Purpose::Walk => {
-            violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition);
-        }
-        Purpose::FollowUp { .. } => {}
+    for_each_seed(|seed| {
+        let records = simulate(seed, |trial, outcome| match trial.purpose {
+            Purpose::FullLoad => violate(outcome, "G-nonadjacent-item", |it| it.fault == "vacuum"),
+            Purpose::Floor | Purpose::Walk => {
+                violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition);
+            }
+            Purpose::FollowUp { .. } => {}
+        });
+        let names =
+            BTreeSet::from_iter(findings_of(&records).iter().map(|it| &*it.main.signature.anomaly));
+        assert!(names.contains("G-nonadjacent-item"), "{names:?}");
     });
-    let names =
-        BTreeSet::from_iter(findings_of(&records).iter().map(|it| &*it.main.signature.anomaly));
-    assert!(names.contains("G-nonadjacent-item"), "{names:?}");
 }
 
 #[test]
 fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
-    let records = simulate(|trial, outcome| {
-        if trial.recipe.settings.contains_key("segment") {
-            violate(outcome, "lost-element", |it| it.fault == "vacuum");
-        }
+    for_each_seed(|seed| {
+        let records = simulate(seed, |trial, outcome| {
+            if trial.recipe.settings.contains_key("segment") {
+                violate(outcome, "lost-element", |it| it.fault == "vacuum");
+            }
+        });
+        let [finding] = &findings_of(&records)[..] else { panic!("expected one finding") };
+        let known = investigate(finding, &records, &TOY_STORE);
+        assert!(known.reduction.is_complete && known.next.is_none());
+        assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), ["segment"]);
+        assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
+        assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
+        assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
     });
-    let [finding] = &findings_of(&records)[..] else { panic!("expected one finding") };
-    let known = investigate(finding, &records, &store_of("toy"));
-    assert!(known.reduction.is_complete && known.next.is_none());
-    assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), ["segment"]);
-    assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
-    assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
-    assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
 }
 
 #[test]
 fn a_cause_takes_over_its_consequence_whichever_was_found_first() {
-    let is_first = std::cell::Cell::new(true);
-    let card = scorecard(&simulate(|_, outcome| {
-        let anomaly = if is_first.get() { "lease-overlap" } else { "lost-element" };
-        violate(outcome, anomaly, |it| it.fault == "disk-power-loss" && it.hit.is_none());
-        is_first.set(is_first.get() && outcome.findings.is_empty());
-    }));
-    let [finding] = &card.findings[..] else { panic!("{:#?}", card.findings) };
-    assert_eq!(finding.symptoms, ["lost-element", "lease-overlap"]);
-    let title = &finding.title;
-    assert!(title.starts_with("toy loses acknowledged writes when"), "{title}");
-    assert!(title.ends_with("power, on 1 node"), "{title}");
+    for_each_seed(|seed| {
+        let is_first = std::cell::Cell::new(true);
+        let card = scorecard(&simulate(seed, |_, outcome| {
+            let anomaly = if is_first.get() { "lease-overlap" } else { "lost-element" };
+            violate(outcome, anomaly, |it| it.fault == "disk-power-loss" && it.hit.is_none());
+            is_first.set(is_first.get() && outcome.findings.is_empty());
+        }));
+        let [finding] = &card.findings[..] else { panic!("{:#?}", card.findings) };
+        assert_eq!(finding.symptoms, ["lost-element", "lease-overlap"]);
+        let title = &finding.title;
+        assert!(title.starts_with("toy loses acknowledged writes when"), "{title}");
+        assert!(title.ends_with("power, on 1 node"), "{title}");
+    });
 }
 
 #[test]
 fn a_finding_whose_first_sighting_was_luck_is_reduced_from_a_later_one() {
-    let is_first = std::cell::Cell::new(true);
-    let records =
-        simulate_with(&store_of("toy"), 40 * MINUTE, &Ledger::default(), |trial, outcome| {
+    for_each_seed(|seed| {
+        let is_first = std::cell::Cell::new(true);
+        let records = simulate(seed, |trial, outcome| {
             if trial.sweeps && is_first.take() {
                 outcome.injections.truncate(3);
                 violate(outcome, "lost-element", |_| true);
@@ -670,37 +766,44 @@ fn a_finding_whose_first_sighting_was_luck_is_reduced_from_a_later_one() {
                 });
             }
         });
-    let known = investigate(&findings_of(&records)[0], &records, &store_of("toy"));
-    assert!(known.reduction.repeats.hits > 0);
-    let steps = &known.simplest.trial.recipe.faults.scenario.as_ref().unwrap().steps;
-    assert!(steps.iter().any(|step| step.to_string().contains("sync f9")), "{steps:?}");
-    let is_patient = |step: &Step| {
-        matches!(step, Step::Wait { any, within: Some(time) }
+        let known = investigate(&findings_of(&records)[0], &records, &TOY_STORE);
+        assert!(known.reduction.repeats.hits > 0);
+        let steps = &known.simplest.trial.recipe.faults.scenario.as_ref().unwrap().steps;
+        assert!(steps.iter().any(|step| step.to_string().contains("sync f9")), "{steps:?}");
+        let is_patient = |step: &Step| {
+            matches!(step, Step::Wait { any, within: Some(time) }
             if matches!(any[..], [Condition::Fired(_)]) && time.as_secs() >= 10)
-    };
-    assert!(steps.iter().any(is_patient), "{steps:?}");
+        };
+        assert!(steps.iter().any(is_patient), "{steps:?}");
+    });
 }
 
 #[test]
 fn a_simplification_that_recurred_only_once_is_not_offered() {
-    let lucky = std::cell::Cell::new(true);
-    let records = simulate(|trial, outcome| {
-        if !trial.recipe.settings.is_empty() || lucky.take() {
-            violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
-        }
+    for_each_seed(|seed| {
+        let lucky = std::cell::Cell::new(true);
+        let records = simulate(seed, |trial, outcome| {
+            if !trial.recipe.settings.is_empty() || lucky.take() {
+                violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
+            }
+        });
+        let known = investigate(&findings_of(&records)[0], &records, &TOY_STORE);
+        assert!(
+            !known.simplest.trial.recipe.settings.is_empty() && known.reduction.repeats.hits > 0
+        );
     });
-    let known = investigate(&findings_of(&records)[0], &records, &store_of("toy"));
-    assert!(!known.simplest.trial.recipe.settings.is_empty() && known.reduction.repeats.hits > 0);
 }
 
 #[test]
 fn a_fault_that_cannot_work_is_planned_only_once_for_each_cluster() {
-    let records = simulate(|_, outcome| {
-        if outcome.injections.extract_if(.., |it| it.fault == "clock").count() > 0 {
-            outcome.unsupported.insert("clock".into(), "no vDSO".into());
-        }
+    for_each_seed(|seed| {
+        let records = simulate(seed, |_, outcome| {
+            if outcome.injections.extract_if(.., |it| it.fault == "clock").count() > 0 {
+                outcome.unsupported.insert("clock".into(), "no vDSO".into());
+            }
+        });
+        let outcomes = records.iter().filter_map(|record| record.outcome.as_ref());
+        assert!((1..=3).contains(&outcomes.filter(|it| !it.unsupported.is_empty()).count()));
+        assert!(scorecard(&records).left_out.iter().any(|omission| omission.why == "no vDSO"));
     });
-    let outcomes = records.iter().filter_map(|record| record.outcome.as_ref());
-    assert!((1..=3).contains(&outcomes.filter(|it| !it.unsupported.is_empty()).count()));
-    assert!(scorecard(&records).left_out.iter().any(|omission| omission.why == "no vDSO"));
 }

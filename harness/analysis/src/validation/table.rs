@@ -63,6 +63,8 @@ pub enum Cell {
     },
 }
 
+const UNTESTED: Cell = Cell::NotChallenged { why: None };
+
 impl Cell {
     /// Orders outcomes so that the greater one is shown: bad news, then good news, then none.
     const fn rank(&self) -> u8 {
@@ -134,14 +136,12 @@ impl GuaranteeTable {
         let known = self.families.iter().position(|title| title == column.title());
         let column = known.unwrap_or_else(|| {
             self.families.push(column.title().into());
+            self.rows.iter_mut().for_each(|row| row.cells.push(UNTESTED));
             self.families.len() - 1
         });
         let row = self.rows.partition_point(|row| row.guarantee < guarantee);
         if self.rows.get(row).is_none_or(|row| row.guarantee != guarantee) {
-            self.rows.insert(row, Row { guarantee, cells: Vec::new() });
-        }
-        for row in &mut self.rows {
-            row.cells.resize(self.families.len(), Cell::NotChallenged { why: None });
+            self.rows.insert(row, Row { guarantee, cells: vec![UNTESTED; self.families.len()] });
         }
         self.rows[row].cells[column].merge(outcome);
     }

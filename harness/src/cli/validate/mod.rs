@@ -31,8 +31,6 @@ use crate::validate::store::Store;
 use crate::validate::trial::FindingKey;
 use crate::{Failure, Registry, exit, runner};
 
-/// The default budget, unless the floor needs more.
-const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
 /// The time by which the last trials may overrun the budget before they are stopped.
 const OVERRUN: Duration = Duration::from_secs(30);
 /// The memory that a lab of five nodes may need, with its checkers.
@@ -96,7 +94,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let clusters = Hosts::files(&pool);
     let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
     let floor = floor::estimate(&store, jobs);
-    let mut dir = args.open(&test, floor.budget().max(DEFAULT_BUDGET))?;
+    let mut dir = args.open(&test, floor.default_budget())?;
     // The validation to resume is found by its plan, so only now is it known where it ran.
     if args.resume && args.cluster.is_empty() {
         let earlier = &dir.manifest.plan.cluster.origin;
