@@ -9,11 +9,8 @@ use crate::waiting::until;
 #[test]
 fn clients_run_on_the_nodes_they_connect_to() {
     let sandbox = Sandbox::new();
-    let turns = sandbox.one_turn_each("6s");
-    let words = format!(
-        "run etcd {turns} --lab-nodes 3 --clients on-nodes --faults partition:one --fault-duration 1s"
-    );
-    let mut run = sandbox.deposed(&words).stdout(Stdio::null()).spawn().unwrap();
+    let words = "run etcd --time 6s --lab-nodes 3 --clients on-nodes --faults partition:one --fault-duration 1s";
+    let mut run = sandbox.deposed(words).stdout(Stdio::null()).spawn().unwrap();
     let network = |pid: u32| std::fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let is_client = |pid: &u32| {
         let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -34,7 +31,7 @@ fn clients_run_on_the_nodes_they_connect_to() {
 #[test]
 fn a_taken_port_is_reported() {
     let sandbox = Sandbox::new();
-    let lab = DetachedLab::new(&sandbox, "used", 3);
+    let lab = DetachedLab::new(&sandbox, "used", 2);
 
     // A foreign process that holds a port is reported, not killed. It forks once it listens.
     let take = "perl -MIO::Socket::INET -e 'our $s = IO::Socket::INET->new(Listen=>1,ReuseAddr=>1,LocalPort=>2379) \
@@ -46,7 +43,7 @@ fn a_taken_port_is_reported() {
 #[test]
 fn a_live_run_excludes_other_runs_and_heal() {
     let sandbox = Sandbox::new();
-    let lab = DetachedLab::new(&sandbox, "claimed", 3);
+    let lab = DetachedLab::new(&sandbox, "claimed", 1);
     let first =
         sandbox.start_recording(lab.deposed("run etcd --time 10m --rate 100 --faults none"));
     lab.run("heal").exits(3).prints(&["is still using this cluster", "--force"]);

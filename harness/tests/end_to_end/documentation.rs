@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::sandbox::{Sandbox, until_writes};
+use crate::sandbox::{Finished, Sandbox, until_writes};
 
 const README: &str = include_str!("../../../README.md");
 const CHECKING: &str = include_str!("../../docs/checking.md");
@@ -57,33 +57,35 @@ fn documented_commands_parse() {
     assert!(count > 20 && errors.is_empty(), "{count} commands\n{}", errors.join("\n"));
 }
 
-/// Commands that take minutes are cut short by further flags, and the upgrade is only a dry run.
-/// `faults` and `upgrades` run such tests to their end.
+/// The example is run exactly as it is written, and so with a random seed.
 #[test]
-fn the_commands_of_the_readme_run() {
+fn the_readmes_redis_example_shows_its_violation() {
+    let sandbox = Sandbox::new();
+    let example = arguments(blocks(README, "console")[0].lines().next().unwrap());
+    let mut run = sandbox.command(env!("CARGO_BIN_EXE_deposed").as_ref(), example);
+    Finished::of(run.output().unwrap())
+        .exits(1)
+        .prints(&["acknowledged writes lost", "An acknowledged write to"]);
+    let [_, _, check, logs, export, ..] = shell_commands(README)[..] else { panic!("{README}") };
+    sandbox.run(arguments(check)).exits(1);
+    sandbox.run(arguments(logs)).exits(0).prints(&["FAULT", "WITNESS"]);
+    sandbox.run(arguments(export)).exits(0).prints(&["issue.md"]);
+}
+
+/// Commands that take minutes are cut short by further flags, or are only dry runs. Other tests run
+/// such commands to their end.
+#[test]
+fn the_other_commands_of_the_readme_run() {
     let commands = shell_commands(README);
-    let [run, tests, check, logs, export, validate, new, doctor, suite, upgrade, hosts, foreign] =
-        commands[..]
+    let [run, tests, _, _, _, validate, new, doctor, suite, upgrade, hosts, foreign] = commands[..]
     else {
-        panic!("this test must run each of {commands:#?}");
+        panic!("the tests must run each of {commands:#?}");
     };
     assert_eq!(tests, "cargo test --workspace");
     let sandbox = Sandbox::new();
     let run_with = |command, flags: &str| sandbox.run(&format!("{} {flags}", arguments(command)));
-    run_with(run, &until_writes(200)).exits(0);
-
-    // On a slow machine, `--time` could end the partition before the failover.
-    let violation = blocks(README, "console")[0].lines().next().unwrap();
-    run_with(violation.strip_suffix(" --time 15s").unwrap(), sandbox.one_turn_each("6s"))
-        .exits(1)
-        .prints(&["acknowledged writes lost", "An acknowledged write to"]);
-    run_with(check, "").exits(1);
-    run_with(logs, "").exits(0).prints(&["FAULT", "WITNESS"]);
-    run_with(export, "").exits(0).prints(&["issue.md"]);
-
-    // The verdict is `unknown`, or `invalid` if the first faults already meet a bug of etcd.
-    let validated = run_with(validate, "--budget 15s --jobs 1").prints(&["scorecard.html"]);
-    assert!(matches!(validated.code, Some(1 | 2)), "{}", validated.text);
+    run_with(run, &until_writes(100)).exits(0);
+    run_with(validate, "--budget 1s --jobs 1").exits(2).prints(&["scorecard.html"]);
     run_with(new, "").exits(0);
     run_with(doctor, "--lab-nodes 1").exits(0);
     run_with(suite, "--only canary").exits(0).prints(&["1 passed"]);

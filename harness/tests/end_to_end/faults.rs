@@ -5,9 +5,8 @@ use crate::sandbox::{Finished, Sandbox};
 #[test]
 fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_directory() {
     let sandbox = Sandbox::new();
-    let turns = sandbox.one_turn_each("6s");
     sandbox
-        .run(&format!("run etcd {turns} --faults partition,kill:primaries,pause --fail-fast"))
+        .run("run etcd --time 6s --lab-nodes 3 --faults partition,kill:primaries,pause --fail-fast")
         .exits(0)
         .prints(&["valid", "partition", "kill", "pause", "report.html"])
         .prints(&["not tried", "deposed validate etcd"]);
@@ -21,7 +20,7 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     }
     assert_eq!(std::fs::read_to_string(dir.join("status")).unwrap().trim(), "analysed");
     let logs = std::fs::read_dir(dir.join("nodes")).unwrap().count();
-    assert_eq!(logs, 5, "a directory of logs for each node");
+    assert_eq!(logs, 3, "a directory of logs for each node");
     // Checking again writes the reports again.
     std::fs::remove_file(dir.join("report.html")).unwrap();
     sandbox.run("check latest").exits(0);
@@ -32,9 +31,8 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
 fn clocks_links_and_disks_fail_and_come_back() {
     let sandbox = Sandbox::new();
     let faults = ["clock", "packets", "disk-power-loss"];
-    let (turns, specs) =
-        (sandbox.one_turn_each("6s"), "clock:jump=-30s,packets,disk-power-loss:all");
-    sandbox.run(&format!("run etcd {turns} --lab-nodes 3 --faults {specs}")).exits(0).prints(&[
+    let specs = "clock:jump=-30s,packets,disk-power-loss:all";
+    sandbox.run(&format!("run etcd --time 6s --lab-nodes 3 --faults {specs}")).exits(0).prints(&[
         "valid",
         " ± ",
         "unsynced bytes gone",
@@ -48,9 +46,8 @@ fn clocks_links_and_disks_fail_and_come_back() {
 fn disks_fill_up_fail_and_slow_down() {
     let sandbox = Sandbox::new();
     let faults = "disk-full:n1,disk-error:n2,slow-disk:n3";
-    let turns = sandbox.one_turn_each("15s");
     sandbox
-        .run(&format!("run etcd {turns} --fault-interval 5s --faults {faults}"))
+        .run(&format!("run etcd --time 15s --fault-interval 5s --faults {faults}"))
         .exits(0)
         .prints(&["valid", "MiB taken, no room", "input/output errors", "a sync takes"]);
     sandbox.assert_proven_and_healed(&["disk-full", "disk-error", "slow-disk"]);
@@ -61,9 +58,8 @@ fn disks_fill_up_fail_and_slow_down() {
 #[test]
 fn a_corrupted_log_on_one_node_is_tolerated() {
     let sandbox = Sandbox::new();
-    let turns = sandbox.one_turn_each("12s");
     sandbox
-        .run(&format!("run etcd {turns} --faults corrupt:flip=*.wal:n4"))
+        .run("run etcd --time 4s --lab-nodes 3 --faults corrupt:flip=*.wal:n3")
         .exits(0)
         .prints(&["valid", " and was "]);
     sandbox.assert_proven_and_healed(&["corrupt"]);

@@ -7,10 +7,10 @@ use crate::sandbox::Sandbox;
 fn a_lease_outlives_a_clock_that_is_set_back() {
     let sandbox = Sandbox::new();
     let steps = r#"steps = [
-        { wait = "writes:3" }, { inject = "clock:jump=-600s:leader" }, { wait = "1m" },
+        { wait = "writes:3" }, { inject = "clock:jump=-600s:leader" }, { wait = "4m" },
     ]"#;
     sandbox.write("jump.toml", steps);
-    let run = "run etcd --store-version 3.4.23 --lab-nodes 3 --workload lease-expiry";
+    let run = "run etcd --store-version 3.4.23 --lab-nodes 1 --workload lease-expiry";
     sandbox.run(&format!("{run} --scenario jump.toml --time 5m --fail-fast")).exits(1).prints(&[
         "INVALID",
         "lease-expiry",
@@ -29,10 +29,15 @@ fn a_lease_outlives_a_clock_that_is_set_back() {
 #[test]
 fn stale_reads_stop_a_run_with_fail_fast() {
     let sandbox = Sandbox::new();
-    sandbox
-        .run("run etcd --set read=serializable --faults partition --time 10m --fail-fast")
-        .exits(1)
-        .prints(&["INVALID", "linearizable", "interrupted by a violation"]);
+    let steps =
+        r#"steps = [{ wait = "writes:10" }, { inject = "partition:victim" }, { wait = "4m" }]"#;
+    sandbox.write("cut.toml", steps);
+    let flags = "--set read=serializable --op-timeout 1s --scenario cut.toml --time 5m --fail-fast";
+    sandbox.run(&format!("run etcd --lab-nodes 3 {flags}")).exits(1).prints(&[
+        "INVALID",
+        "linearizable",
+        "interrupted by a violation",
+    ]);
     let results = sandbox.json("results.json");
     assert_eq!(results["verdict"], "invalid");
     let checks = results["checks"].as_array().unwrap();
@@ -48,12 +53,12 @@ fn acknowledged_writes_are_lost_over_a_partition_of_a_master() {
     let sandbox = Sandbox::new();
     let steps = r#"steps = [
         { wait = "writes:20" }, { victim = "leader" }, { inject = "partition:victim" },
-        { wait = "failover" }, { wait = "3s" },
+        { wait = "failover" }, { wait = "writes:100" },
     ]"#;
     sandbox.write("partition.toml", steps);
     sandbox
         .run(
-            "run redis-sentinel --workload failover-log --scenario partition.toml --time 5m \
+            "run redis-sentinel --lab-nodes 3 --scenario partition.toml --time 5m \
               --set down-after-milliseconds=500 --set failover-timeout=1000",
         )
         .exits(0);

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::sandbox::{Finished, Sandbox, seeded};
+use crate::sandbox::{Finished, Sandbox, with_test_defaults};
 
 /// A lab with etcd installed, which is taken down when dropped.
 pub(crate) struct DetachedLab<'a> {
@@ -20,7 +20,8 @@ impl<'a> DetachedLab<'a> {
 
     /// A command that runs deposed in the lab's network.
     pub(crate) fn deposed(&self, words: &str) -> Command {
-        let (name, binary, words) = (&self.name, env!("CARGO_BIN_EXE_deposed"), seeded(words));
+        let (name, binary, words) =
+            (&self.name, env!("CARGO_BIN_EXE_deposed"), with_test_defaults(words));
         self.sandbox.deposed(&format!("lab exec --name {name} -- {binary} {words}"))
     }
 

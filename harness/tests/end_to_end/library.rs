@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::sandbox::{Finished, Sandbox, seeded};
+use crate::sandbox::{Finished, Sandbox, until_writes, with_test_defaults};
 
 #[test]
 fn a_binary_with_its_own_store_gets_the_whole_command_line() {
@@ -12,13 +12,15 @@ fn a_binary_with_its_own_store_gets_the_whole_command_line() {
         example.is_file(),
         "`cargo test` builds the example, but with --test add --example own_store to a `cargo build` first"
     );
-    let run =
-        |words: &str| Finished::of(sandbox.command(&example, &seeded(words)).output().unwrap());
+    let run = |words: &str| {
+        Finished::of(sandbox.command(&example, &with_test_defaults(words)).output().unwrap())
+    };
     run("list").exits(0).prints(&["cell", "read-write", "stall", "etcd"]);
-    run("run cell --time 2s --lab-nodes 2 --faults none").exits(1).prints(&["linearizable"]);
-    let turns = sandbox.one_turn_each("4s");
+    run(&format!("run cell --lab-nodes 2 {}", until_writes(100)))
+        .exits(1)
+        .prints(&["linearizable"]);
     for fault in ["kill", "stall"] {
-        run(&format!("run cell {turns} --lab-nodes 1 --faults {fault} --fault-duration 1s"))
+        run(&format!("run cell --time 4s --lab-nodes 1 --faults {fault} --fault-duration 1s"))
             .exits(0);
         sandbox.assert_proven_and_healed(&[fault]);
     }

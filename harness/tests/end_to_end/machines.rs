@@ -12,22 +12,21 @@ use crate::waiting::within;
 #[test]
 fn whole_nodes_lose_their_power() {
     let sandbox = Sandbox::new();
-    let turns = sandbox.one_turn_each("6s");
-    sandbox
-        .run(&format!("run etcd {turns} --lab-nodes 3 --faults power-off:one"))
-        .exits(0)
-        .prints(&["valid", "unsynced bytes lost", "no answer over SSH"]);
+    sandbox.run("run etcd --time 6s --lab-nodes 3 --faults power-off:one").exits(0).prints(&[
+        "valid",
+        "unsynced bytes lost",
+        "no answer over SSH",
+    ]);
     sandbox.assert_proven_and_healed(&["power-off"]);
 }
 
 #[test]
 fn faults_on_a_powered_off_node_do_not_fail_the_run() {
     let sandbox = Sandbox::new();
-    let turns = sandbox.one_turn_each("20s");
-    let finished = sandbox.run(&format!(
-        "run etcd {turns} --lab-nodes 3 --fault-interval 6s --fault-duration 5s \
+    let finished = sandbox.run(
+        "run etcd --time 20s --lab-nodes 3 --fault-interval 6s --fault-duration 5s \
          --faults power-off:n2,partition:n1/n2,packets,kill:n3",
-    ));
+    );
     // A fault that was skipped every time makes the verdict unknown.
     assert!(matches!(finished.code, Some(0 | 2)), "{}", finished.text);
     sandbox.assert_proven_and_healed(&["power-off"]);

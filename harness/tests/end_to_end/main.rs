@@ -1,11 +1,15 @@
 //! End-to-end tests of the binary with real labs, stores and faults.
 //!
-//! They need root on a Debian machine and fail without it. At most two run at a time, because more
-//! would distort each other's timing.
+//! They need root on a Debian machine and fail without it. Several run at a time, since they mostly
+//! wait: see `.cargo/config.toml`.
 //!
-//! No test may depend on the speed of the machine. If a fault must have happened, use a scenario or
-//! `Sandbox::one_turn_each`: a run with `--time` ends whether or not its faults have had their turns.
-//! If some work must have been done, use `until_writes`. A time limit should cost time only on failure.
+//! No test may depend on luck or on the speed of the machine:
+//!
+//! - If some work must have been done, wait for it with `until_writes` or a scenario, never with
+//!   `--time`. A time limit should cost time only on failure.
+//! - If a defect must show, use a store whose behaviour the test controls, such as the `toy`.
+//! - A race in a third party's store belongs in `workloads/suites/track-record.toml`, and a random
+//!   search in `.ci/soak`.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 
@@ -31,6 +35,7 @@ mod sharing;
 mod shrinking;
 mod stores;
 mod suites;
+mod toy;
 mod trust;
 mod upgrades;
 mod waiting;

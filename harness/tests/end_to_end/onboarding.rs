@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::sandbox::{Finished, Sandbox};
+use crate::sandbox::{Finished, Sandbox, until_writes};
 
 #[test]
 fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
@@ -10,7 +10,7 @@ fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
     sandbox.run("new toy").exits(0);
     sandbox.run("new toy").exits(64).prints(&["cannot create toy"]);
     sandbox.run("doctor toy/system.toml").exits(0).prints(&["ok    version", "ok    cas"]);
-    sandbox.run("run toy --time 6s --concurrency 3 --rate 50 --faults none").exits(0);
+    sandbox.run(&format!("run toy --concurrency 3 {}", until_writes(50))).exits(0);
 
     let client = std::fs::read_to_string(sandbox.dir.path().join("toy/client.py")).unwrap();
     sandbox.write("toy/client.py", &client.replace("and not result", "and False"));

@@ -2,29 +2,17 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Condvar, Mutex};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-static RUNNING: Mutex<usize> = Mutex::new(0);
-static FINISHED: Condvar = Condvar::new();
-
-/// A temporary working directory, and one of the two slots for running a lab.
+/// A temporary working directory.
 pub(crate) struct Sandbox {
     pub(crate) dir: TempDir,
 }
 
-impl Drop for Sandbox {
-    fn drop(&mut self) {
-        *RUNNING.lock().unwrap() -= 1;
-        FINISHED.notify_one();
-    }
-}
-
 impl Sandbox {
     pub(crate) fn new() -> Self {
-        *FINISHED.wait_while(RUNNING.lock().unwrap(), |running| *running == 2).unwrap() += 1;
         Self { dir: tempfile::tempdir().unwrap() }
     }
 
@@ -34,15 +22,7 @@ impl Sandbox {
 
     /// A command that runs deposed with the given space-separated arguments.
     pub(crate) fn deposed(&self, words: &str) -> Command {
-        self.command(env!("CARGO_BIN_EXE_deposed").as_ref(), &seeded(words))
-    }
-
-    /// Returns the flags of a run that lasts for `time`, and on until every fault has had a full turn.
-    pub(crate) fn one_turn_each(&self, time: &str) -> &'static str {
-        let (limits, faults) = (json!({ "time": time }), json!({ "overtime": "5m" }));
-        let plan = json!({ "schema": 2, "seed": 1, "limits": limits, "faults": faults });
-        self.write("turns.json", &plan.to_string());
-        "--plan turns.json"
+        self.command(env!("CARGO_BIN_EXE_deposed").as_ref(), &with_test_defaults(words))
     }
 
     /// Spawns a run and waits until it has recorded some operations.
@@ -112,14 +92,15 @@ pub(crate) fn until_writes(count: usize) -> String {
     format!("--time 5m --scenario {}", json!({ "steps": [{ "wait": format!("writes:{count}") }] }))
 }
 
-/// Gives a `run` that has no seed a fixed one, so that a test makes the same choices every time.
-pub(crate) fn seeded(words: &str) -> String {
-    match words.strip_prefix("run ") {
-        Some(rest) if !rest.contains("--seed") && !rest.contains("--plan") => {
-            format!("run --seed 1 {rest}")
-        }
-        _ => words.to_owned(),
-    }
+/// Gives a new `run` a fixed seed, so that it makes the same choices every time, and a low rate, which
+/// leaves the processors to the other tests. Its own flags take precedence.
+pub(crate) fn with_test_defaults(words: &str) -> String {
+    let Some(flags) = words.strip_prefix("run ").filter(|_| !words.contains("--plan")) else {
+        return words.to_owned();
+    };
+    let seed = if flags.contains("--seed") { "" } else { "--seed 1" };
+    let rate = if flags.contains("--rate") { "" } else { "--rate 60" };
+    format!("run {seed} {rate} {flags}")
 }
 
 pub(crate) struct Finished {

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, until_writes};
+use crate::toy::{FORGETS_WRITES, write_store};
 
 /// Returns the nodes of each recorded injection of the latest run, by fault specification.
 fn targets(sandbox: &Sandbox) -> Value {
@@ -90,7 +91,7 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
     sandbox.assert_proven_and_healed(&["remove-member", "kill"]);
     assert_eq!(targets(&sandbox)["kill:all"].as_array().unwrap().len(), 3);
     // The partition lasts until the defect has shown.
-    sandbox.write("shrink.toml", &scenario.replace(r#""4s""#, r#""2m""#));
+    sandbox.write("shrink.toml", &scenario.replace(r#""4s""#, r#""4m""#));
     let flags = "--set bug=majority-not-raised --recovery-time 3s --fail-fast";
     sandbox.run(&format!("{run} {flags}")).exits(1);
 }
@@ -102,10 +103,10 @@ fn a_scenario_that_ends_early_is_healed_and_not_valid() {
         { "wait": "writes:20" },
         { "inject": "pause:victim" },
         { "wait": "ready:victim", "within": "200ms" },
-        { "inject": "pause:others" },
+        { "wait": "writes:20" },
     ]);
     let scenario = json!({ "steps": steps });
-    let run = sandbox.run(&format!("run etcd --lab-nodes 3 --scenario {scenario}"));
+    let run = sandbox.run(&format!("run etcd --lab-nodes 1 --scenario {scenario} --time 5m"));
     run.exits(2).prints(&["scenario ended at step 3 of 4", "200ms"]);
     sandbox.assert_proven_and_healed(&["pause"]);
 }
@@ -129,21 +130,15 @@ fn a_walk_goes_on_after_a_wait_that_it_gave_up_and_records_that() {
 #[test]
 fn several_workloads_share_a_history_and_each_is_checked_on_its_own() {
     let sandbox = Sandbox::new();
-    let steps = json!([
-        { "wait": "writes:50" },
-        { "victim": "follower" },
-        { "inject": "partition:victim" },
-        { "wait": "writes:50" },
-        { "load": "reads" },
-        { "wait": "2s" },
-        { "heal": "partition:victim" },
-    ]);
-    let run = format!("run etcd --workload register,set --scenario {}", json!({ "steps": steps }));
-    let run = format!("{run} --lab-nodes 3 --time 5m --op-timeout 1s");
+    let run = format!("run etcd --lab-nodes 1 --workload register,set {}", until_writes(100));
     sandbox.run(&run).exits(0).prints(&["register: ", "set: "]);
-    sandbox.run(&format!("{run} --set read=serializable")).exits(1);
+
+    // Only the keys of one workload are lost.
+    write_store(&sandbox, ":", &format!("{FORGETS_WRITES} if $key =~ /^k/"));
+    sandbox.run(&format!("run toy --workload register,overwrite {}", until_writes(100))).exits(1);
     let findings = sandbox.json("results.json")["findings"].clone();
-    assert!(findings.as_array().unwrap().iter().any(|it| it["workload"] == "register"));
+    let mut workloads = findings.as_array().unwrap().iter().map(|finding| &finding["workload"]);
+    assert!(workloads.all(|workload| workload == "register"), "{findings:#}");
     sandbox.run("check latest").exits(1);
 }
 

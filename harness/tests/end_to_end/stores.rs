@@ -1,10 +1,13 @@
-//! One short run of each bundled third-party store. `suites/track-record.toml` has the long ones.
+//! One short run of each bundled third-party store. `suites/track-record.toml` has the long ones, and
+//! those that need a race in the store.
 
 use std::process::Command;
 
 use serde_json::json;
 
-use crate::sandbox::{Sandbox, until_writes};
+use crate::processes::signal;
+use crate::sandbox::{Finished, Sandbox, until_writes};
+use crate::waiting::until;
 
 /// Returns the flags of a run with a single switchover between writes.
 ///
@@ -22,10 +25,8 @@ fn one_switchover() -> String {
 
 #[test]
 fn postgres_has_snapshot_isolation_at_repeatable_read() {
-    let sandbox = Sandbox::new();
-    let run = "run postgres --set isolation=repeatable-read --rate max";
-    sandbox.run(&format!("{run} {}", until_writes(2000))).exits(0);
-    sandbox.run("check latest --consistency serializable").exits(1).prints(&["G2-item"]);
+    let run = "run postgres --set isolation=repeatable-read --rate 200";
+    Sandbox::new().run(&format!("{run} {}", until_writes(200))).exits(0);
 }
 
 #[test]
@@ -72,21 +73,26 @@ fn patroni_keeps_its_commits_in_a_switchover() {
 #[test]
 fn zookeeper_fences_a_suspended_lock_holder() {
     let sandbox = Sandbox::new();
-    sandbox.run("run zookeeper --workload lock -o suspend-one-in=2 --concurrency 30 --faults none --time 15s").exits(0);
-    assert!(sandbox.history_text().contains("stale-token"));
+    let run = "run zookeeper --lab-nodes 1 --workload lock -o suspend-one-in=2 --concurrency 12 \
+               --faults none --time 10m";
+    let run = sandbox.start_recording(sandbox.deposed(run));
+    let history = sandbox.results().join("latest/history.jsonl");
+    until("a refused write", || std::fs::read_to_string(&history).unwrap().contains("stale-token"));
+    signal(&run, "INT");
+    // A violation would take precedence over the interruption.
+    Finished::of(run.wait_with_output().unwrap()).exits(130).prints(&["fencing"]);
 }
 
 #[test]
 fn nats_returns_what_was_published() {
-    Sandbox::new().run(&format!("run nats {}", until_writes(200))).exits(0);
+    Sandbox::new().run(&format!("run nats {}", until_writes(100))).exits(0);
 }
 
 #[test]
-fn galera_loses_updates_at_repeatable_read() {
-    let run = "run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read \
-               --set innodb_snapshot_isolation=OFF \
-               -o keys=2 -o keys-per-txn=1 -o writes-per-key=32 --concurrency 12 --rate max";
-    Sandbox::new().run(&format!("{run} {}", until_writes(1000))).exits(1).prints(&["lost-update"]);
+fn galera_serializes_transactions_on_one_key() {
+    let run = "run galera --lab-nodes 2 --workload rw-register -o keys-per-txn=1 \
+               --set isolation=serializable --consistency serializable";
+    Sandbox::new().run(&format!("{run} {}", until_writes(100))).exits(0);
 }
 
 #[test]

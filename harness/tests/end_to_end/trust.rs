@@ -1,60 +1,14 @@
 //! `valid` must be earned, a client's bugs are not blamed on the store, and secrets stay secret.
-//!
-//! The store here is one locked file on the controller, which is correct by construction. Its
-//! service does nothing, so each test can introduce exactly one defect.
 
 use std::fs;
 use std::process::{Command, Stdio};
 
 use crate::lab::DetachedLab;
 use crate::sandbox::{Finished, Sandbox, until_writes};
+use crate::toy::{CLIENT, SYSTEM, write_store};
 use crate::waiting::until;
 
-const CLIENT: &str = r#"
-use JSON::PP; use Fcntl ':flock'; $| = 1;
-$hello = decode_json(scalar <STDIN>);
-print qq({"hello":1,"supports":["read","write","cas"]}\n);
-while (<STDIN>) {
-    $op = decode_json($_); ($key, $value) = @{$op->{value}};
-    $reply = {id => $op->{id}, type => 'ok'};
-    open my $file, '+>>', "key-$key"; flock $file, LOCK_EX; seek $file, 0, 0;
-    $current = (<$file>)[-1]; $current += 0 if defined $current;
-    if ($op->{f} eq 'read') { $reply->{value} = [$key, $current] }
-    elsif ($op->{f} eq 'write') { print $file "$value\n" }
-    elsif ($current eq $value->[0]) { print $file "$value->[1]\n" }
-    else { @$reply{'type', 'error'} = ('fail', 'precondition') }
-    close $file;
-    DEFECT;
-    print encode_json($reply), "\n";
-}"#;
-
-/// The service is ready only once it has got past its defect, so one that exits there never is.
-const SYSTEM: &str = r#"schema = 2
-name = "toy"
-supports = ["read", "write", "cas"]
-options.password = { about = "password", default = "" }
-defaults.nodes = 1
-version = "echo 1.0 {{ options.password }}"
-logs.crash = ["^panic:"]
-[service]
-start = '''ready() { echo $$ >/run/toy.pid; }; DEFECT; ready; exec sleep 600'''
-ready = { run = "test -e /proc/$(cat /run/toy.pid)/exe", within = "60s" }
-data = "/var/lib/deposed/toy"
-[client]
-run = ["perl", "client.pl"]
-settings = { password = "{{ options.password }}" }
-"#;
-
 const RUN: &str = "run toy/system.toml --rate 100 --seed 1";
-
-/// Writes an empty store, with shell code to run at each start and Perl to run before each reply.
-fn write_store(sandbox: &Sandbox, at_start: &str, before_reply: &str) {
-    let dir = sandbox.dir.path().join("toy");
-    let _ = fs::remove_dir_all(&dir);
-    fs::create_dir(dir).unwrap();
-    sandbox.write("toy/client.pl", &CLIENT.replace("DEFECT", before_reply));
-    sandbox.write("toy/system.toml", &SYSTEM.replace("DEFECT", at_start));
-}
 
 fn run_store(sandbox: &Sandbox, at_start: &str, before_reply: &str, flags: &str) -> Finished {
     write_store(sandbox, at_start, before_reply);
@@ -133,8 +87,7 @@ fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
     assert_in_every_report(&sandbox, "no leader was ever observed");
 
     let once = "[ ! -e started ] || { echo cannot replay my log; exit 1; }; touch started";
-    let turns = sandbox.one_turn_each("5s");
-    run_store(&sandbox, once, "", &format!("{turns} --faults kill --fault-duration 1s"))
+    run_store(&sandbox, once, "", "--time 3s --faults kill --fault-duration 1s")
         .exits(1)
         .prints(&["restarted after kill", "cannot replay my log"]);
     sandbox.run("logs latest").exits(0).prints(&["kill n1 begins", "cannot replay my log"]);
@@ -190,7 +143,7 @@ fn a_crash_is_a_violation_at_the_first_start_and_at_the_last_stop() {
 
     let stop = "[service]\nstop = 'echo panic: leaked'";
     sandbox.write("toy/system.toml", &SYSTEM.replace("DEFECT", ":").replace("[service]", stop));
-    sandbox.run(&format!("{RUN} --faults none --time 1s")).exits(1).prints(&["panic: leaked"]);
+    sandbox.run(&format!("{RUN} {}", until_writes(20))).exits(1).prints(&["panic: leaked"]);
 }
 
 #[test]
@@ -211,7 +164,7 @@ fn a_crash_before_a_disk_fault_is_a_violation_in_any_copy_of_the_run() {
         &sandbox,
         "echo panic: early",
         "",
-        "--faults disk-full --fault-duration 1s --time 5s",
+        "--faults disk-full --fault-duration 1s --time 3s",
     )
     .exits(1)
     .prints(&["panic: early"]);

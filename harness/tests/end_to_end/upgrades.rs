@@ -36,8 +36,7 @@ database.execute("create table if not exists entries (key primary key, value)")"
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    let turns = sandbox.one_turn_each("4s");
-    let flags = format!("{turns} --lab-nodes 2 --faults none --rate 100 --recovery-time 3s");
+    let flags = format!("--time 4s --lab-nodes 2 --faults none --rate 100 --recovery-time 3s");
     sandbox
         .run(&format!("run toy/system.toml --store-path v0.1 --upgrade-to v0.2 {flags}"))
         .exits(1)

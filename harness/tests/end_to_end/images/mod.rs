@@ -101,8 +101,7 @@ fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
     let start = "exec deposed_entrypoint";
     let named = format!("[ {{{{ node.index }}}} != 1 ] || [ $(hostname) = second ] && {start}");
     sandbox.write("mine/system.toml", &format!("{}\n{client}", text.replace(start, &named)));
-    let turns = sandbox.one_turn_each("5s");
-    let run = format!("run mine {turns} --rate 100 --faults power-off:all --fault-duration 1s");
+    let run = format!("run mine --time 5s --rate 100 --faults power-off:all --fault-duration 1s");
     finish(sandbox.deposed(&run)).exits(0);
     sandbox.assert_proven_and_healed(&["power-off"]);
     finish(sandbox.deposed("run mine --lab-nodes 5")).exits(64).prints(&["hosts: names 3 nodes"]);
@@ -141,8 +140,7 @@ fn etcd_runs_from_an_image_under_faults() {
     assert!(!sandbox.results().exists());
 
     let faults = ["kill", "pause", "partition", "clock", "disk-power-loss"];
-    let turns = sandbox.one_turn_each("15s");
-    let schedule = format!("{turns} --faults {} --fault-duration 2s", faults.join(","));
+    let schedule = format!("--time 15s --faults {} --fault-duration 2s", faults.join(","));
     deposed(&format!("{run} {schedule}")).exits(0);
     sandbox.assert_proven_and_healed(&faults);
     assert_eq!(sandbox.json("plan.json")["system"]["build"]["sha256"], digest);

@@ -45,7 +45,8 @@ fn all_errors_are_reported_before_anything_starts() {
     sandbox.write_suite(
         "known-issues = 'nowhere.toml'
         cells = [
-            { name = 'twice' }, { name = 'twice' }, { worklaod = 'lock' }, { faults = 'meteor' },
+            { name = 'twice' }, { name = 'twice' }, { worklaod = 'lock' }, 
+            { scenario.steps = [{ inject = 'meteor' }] },
             { matrix.set.reads = ['any', 'psychic'] }, { exclude = [{ faults = 'kill' }] },
             { expect.within = 2 }, { allow-data-loss = true }, { set.port = '${NOT_SET}' },
             { expect.absent = ['stale-raed'] }, { validate = '1m', faults = 'kill' },

@@ -1,12 +1,22 @@
 //! The local executor: resumption, limits, failing cells and cluster pools.
 
+use super::{CANARY, ENDLESS};
 use crate::lab::DetachedLab;
 use crate::sandbox::Sandbox;
+use crate::toy::write_store;
 
 #[test]
 fn a_killed_suite_resumes_without_repeating_finished_cells() {
     let sandbox = Sandbox::new();
-    sandbox.write_suite("cells = [{ name = 'a' }, { name = 'b', time = '5s' }]");
+    // The second cell cannot end until the gate is opened.
+    write_store(
+        &sandbox,
+        ":",
+        "select undef, undef, undef, 0.05 until ++$ops < 10 || -e '../gate'",
+    );
+    sandbox.write_suite(
+        "cells = [{ name = 'a' }, { name = 'b', system = 'toy/', op-timeout = '5m' }]",
+    );
     let mut suite = sandbox.start_until(sandbox.deposed("suite run s.toml"), "002-b");
     sandbox.run("suite run s.toml --resume").exits(3).prints(&["still running"]);
     suite.kill().unwrap();
@@ -20,6 +30,7 @@ fn a_killed_suite_resumes_without_repeating_finished_cells() {
         .prints(&["must not mix builds"]);
     // A partial run in between does not take the place of the unfinished night.
     sandbox.run("suite run s.toml --only a").exits(0);
+    sandbox.write("gate", "");
     sandbox.run("suite run s.toml --resume").exits(0);
     assert_eq!(sandbox.cells(), ["a passed 1", "b passed 2"]);
 }
@@ -41,17 +52,16 @@ fn a_suite_without_time_or_space_is_not_green() {
 #[test]
 fn a_run_that_tested_too_little_is_listed_with_its_reason() {
     let sandbox = Sandbox::new();
-    sandbox.write_suite("cells = [{ name = 'short', faults = 'kill,pause', time = '1s' }]");
-    sandbox.run("suite run s.toml").exits(2).prints(&["1 unknown", "was never injected"]);
+    sandbox.write_suite("cells = [{ name = 'calm', min-failovers = 1 }]");
+    sandbox.run("suite run s.toml").exits(2).prints(&["1 unknown", "failover"]);
 }
 
 #[test]
 fn a_hung_cell_does_not_stop_the_others_and_a_passing_canary_fails_the_suite() {
     let sandbox = Sandbox::new();
-    sandbox.write_suite(
-        "retries = 0
-        cells = [{ name = 'hung', time = '1h', timeout = '3s' }, { name = 'canary', expect.finds = ['stale-read'] }]",
-    );
+    let hung = format!("{{ name = 'hung', {ENDLESS}, timeout = '3s' }}");
+    let canary = "{ name = 'canary', expect.finds = ['stale-read'] }";
+    sandbox.write_suite(&format!("retries = 0\ncells = [{hung}, {canary}]"));
     sandbox
         .run("suite run s.toml")
         .exits(1)
@@ -75,9 +85,10 @@ fn a_cluster_runs_one_cell_at_a_time_and_a_retry_avoids_a_broken_one() {
 }
 
 #[test]
-fn protections_hold_and_break_as_expected() {
-    Sandbox::new()
-        .run("suite run protections --only locks-token-pause --only mistake-last-token --jobs 2")
-        .exits(0)
-        .prints(&["held", "broke as expected", "stale-token-accepted", "2 passed"]);
+fn cells_hold_and_break_as_expected() {
+    let sandbox = Sandbox::new();
+    let control = "{ name = 'control', expect.absent = ['stale-read'] }";
+    sandbox.write_suite(&format!("cells = [{control}, {CANARY}]"));
+    let finished = sandbox.run("suite run s.toml --jobs 2").exits(0);
+    finished.prints(&["held", "broke as expected", "duplicate-token", "2 passed"]);
 }

@@ -14,12 +14,15 @@ use serde_json::Value;
 use crate::sandbox::Sandbox;
 
 /// A cell that must find the defect that it switches on.
-const CANARY: &str = "{ name = 'canary', workload = 'lock', set.mistake = 'shared-token', expect.finds = ['duplicate-token'], expect.allow = ['lease-overlap', 'stale-token-accepted', 'token-regression', 'use-after-release', 'overclaimed-lease'], expect.within = 3 }";
+const CANARY: &str = "{ name = 'canary', workload = 'lock', workload-option.suspend-one-in = 0, set.mistake = 'shared-token', expect.finds = ['duplicate-token'], expect.allow = ['lease-overlap', 'stale-token-accepted', 'token-regression', 'use-after-release', 'overclaimed-lease'] }";
+/// The keys of a cell that runs until it is stopped.
+const ENDLESS: &str = "scenario.steps = [{ wait = '1h' }], time = '2h'";
 
 impl Sandbox {
-    /// Writes `s.toml`, whose cells default to the shortest useful run.
+    /// Writes `s.toml`, whose cells default to a short run without faults.
     fn write_suite(&self, text: &str) {
-        let defaults = "system = 'standby', lab-nodes = 1, faults = 'none', time = '2s', rate = 100, seeds = [1]";
+        let defaults = "system = 'standby', lab-nodes = 1, time = '5m', rate = 100, seeds = [1], \
+                        scenario.steps = [{ wait = 'writes:50' }]";
         self.write("s.toml", &format!("defaults = {{ {defaults} }}\n{text}"));
     }
 

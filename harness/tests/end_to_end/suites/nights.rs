@@ -38,7 +38,7 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     let received = || messages.try_iter().collect::<Vec<_>>();
     let night = |mistake: &str, flags: &str| {
         // A suspended holder can cause a permitted anomaly, whose evidence would be kept too.
-        sandbox.write_suite(&format!(r#"cells = [{{ name = 'a"\<b>', workload = 'lock', workload-option.suspend-one-in = 0, time = '3s', set.mistake = '{mistake}' }}]"#));
+        sandbox.write_suite(&format!(r#"cells = [{{ name = 'a"\<b>', workload = 'lock', workload-option.suspend-one-in = 0, set.mistake = '{mistake}' }}]"#));
         let mut suite = sandbox.deposed(&format!("suite run s.toml {flags}"));
         suite.envs([("DEPOSED_WEBHOOK", &*url), ("NO_PROXY", "127.0.0.1")]);
         Finished::of(suite.output().unwrap())
@@ -107,7 +107,7 @@ fn a_second_crash_behind_a_known_issue_is_new_and_builds_are_told_apart() {
     let (url, messages) = webhook();
     sandbox.run("new toy").exits(0);
     sandbox.write_suite(
-        "cells = [{ name = 'a', system = 'toy/system.toml', time = '1s' }]
+        "cells = [{ name = 'a', system = 'toy/system.toml' }]
         issues = [{ system = 'toy', anomalies = ['crash'], expires = 2999-01-01, link = 'BUG-7', reason = 'harmless' }]",
     );
     let release = |exception: &str| {
@@ -146,7 +146,7 @@ fn a_night_that_cannot_start_is_red_and_calls_the_webhook() {
         assert!(text.contains(reason), "{text}");
     };
     sandbox.write("broken.toml", "name = 's'\ncells = [{");
-    sandbox.write_suite("cells = [{ faults = 'meteor' }]");
+    sandbox.write_suite("cells = [{ scenario.steps = [{ inject = 'meteor' }] }]");
     for (command, code, reason) in
         [("run broken.toml", 64, "broken.toml"), ("run s.toml", 64, "meteor")]
     {

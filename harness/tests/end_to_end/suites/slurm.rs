@@ -5,9 +5,10 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use super::{CANARY, install};
+use super::{CANARY, ENDLESS, install};
 use crate::processes::signal;
 use crate::sandbox::{Finished, Sandbox};
+use crate::toy::write_store;
 use crate::waiting::until;
 
 /// The daemons of `slurm.sh`, which end when this is dropped.
@@ -72,8 +73,8 @@ fn node_that_has_open(file: &Path) -> String {
 fn a_validation_goes_on_when_one_of_its_two_workers_is_lost() {
     let sandbox = Sandbox::new();
     let slurm = Slurm::start(&sandbox);
-    let words =
-        "validate etcd --executor slurm --jobs 2 --lab-nodes 3 --seed 1 --budget 80s --run-dir v";
+    write_store(&sandbox, ":", "");
+    let words = "validate toy --executor slurm --jobs 2 --seed 1 --run-dir v";
     let mut validate = slurm.command(&format!("{} {words}", env!("CARGO_BIN_EXE_deposed")));
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let file = |name: &str| sandbox.dir.path().join(name);
@@ -82,17 +83,17 @@ fn a_validation_goes_on_when_one_of_its_two_workers_is_lost() {
     until("the second trial", || history.exists());
     let node = node_that_has_open(&history.canonicalize().unwrap());
     slurm.run(&format!("scontrol update nodename={node} state=down reason=lost")).exits(0);
-    let finished = Finished::of(child.wait_with_output().unwrap());
 
-    let json = |path| serde_json::from_slice::<Value>(&std::fs::read(path).unwrap()).unwrap();
-    let records = (1..).map(|number| file(&format!("v/trials/{number:04}.json")));
-    let records = records.take_while(|path| path.exists()).map(json);
-    let ends = Vec::from_iter(records.map(|record| record["outcome"]["end"]["how"].clone()));
-    let lost = ends.iter().position(|how| how == "cut-off").expect(&finished.text);
-    assert!(ends[lost..].iter().any(|how| how == "checked"), "{ends:?}\n{}", finished.text);
-    let card = json(file("v/scorecard.json"));
-    assert_eq!(card["trials"], ends.iter().filter(|how| *how == "checked").count());
-    assert!(card["interrupted"].is_null(), "{}", finished.text);
+    let json = |name: &str| {
+        let text = std::fs::read(file(name)).unwrap_or_default();
+        serde_json::from_slice::<Value>(&text).unwrap_or_default()
+    };
+    let end = |trial: u32| json(&format!("v/trials/{trial:04}.json"))["outcome"]["end"].clone();
+    until("the other worker's next trial", || file("v/trials/0003").exists());
+    signal(&child, "INT");
+    Finished::of(child.wait_with_output().unwrap()).exits(130);
+    assert_eq!([end(1), end(2)].map(|end| end["how"].clone()), ["checked", "cut-off"]);
+    assert_eq!(json("v/scorecard.json")["trials"], 1);
     assert_eq!(slurm.run("squeue --noheader").exits(0).text, "");
 }
 
@@ -111,7 +112,8 @@ fn cells_run_as_array_tasks_and_an_interrupt_cancels_them() {
     let jobs = std::fs::read_to_string(file("jobs.txt")).unwrap();
     assert!(jobs.contains("NodeList=w1") && jobs.contains("NodeList=w2"), "{jobs}");
 
-    sandbox.write_suite("cells = [{ name = 'long', time = '5m' }, { name = 'queued' }]");
+    sandbox
+        .write_suite(&format!("cells = [{{ name = 'long', {ENDLESS} }}, {{ name = 'queued' }}]"));
     let coordinator = sandbox.start_until(slurm.command(&format!("{suite} --jobs 1")), "001-long");
     signal(&coordinator, "INT");
     Finished::of(coordinator.wait_with_output().unwrap()).exits(130).prints(&["--resume"]);
