@@ -26,7 +26,7 @@ impl std::fmt::Debug for Redactor {
 }
 
 impl Redactor {
-    /// Creates a matcher for the secrets, also in their JSON-, shell- and URL-escaped forms.
+    /// Creates a matcher for the secrets, also in their JSON-, shell-, URL- and HTML-escaped forms.
     pub fn new(secrets: &[String]) -> Self {
         // Logs are redacted line by line, so each line of a multi-line secret is matched alone.
         let mut lines: Vec<&str> = secrets.iter().flat_map(|secret| secret.lines()).collect();
@@ -108,11 +108,15 @@ fn pattern(secret: &str) -> String {
         let percent: String = c.to_string().bytes().map(|byte| format!("%{byte:02x}")).collect();
         let json: String =
             c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!(r"\\+u{unit:04x}")).collect();
-        let plus = if c == ' ' { r"|\+" } else { "" };
+        let other = match c {
+            ' ' => r"|\+",
+            '&' | '<' | '>' | '"' | '\'' => "|&#?[0-9a-z]{2,4};",
+            _ => "",
+        };
         if c.is_ascii_alphanumeric() {
             literal
         } else {
-            format!("(?:{literal}|(?i:{percent}|{json}){plus})")
+            format!("(?:{literal}|(?i:{percent}|{json}){other})")
         }
     };
     let separator = if secret.chars().all(char::is_alphanumeric) { "" } else { r#"[\\'"]*"# };
@@ -140,6 +144,7 @@ mod tests {
             &format!("{quoted:?}"),
             "it%27s%20%22%24ecret",
             "it%27s+%22%24ecret",
+            "it&#39;s &quot;$ecret",
             r"it\u0027s \u0022$ecret",
         ] {
             let redacted = redactor.text(form);

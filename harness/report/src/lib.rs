@@ -22,7 +22,7 @@ mod summary;
 mod text;
 
 pub use deposed_analysis::HitRate;
-pub use document::issue::{Issue, NodeSetup};
+pub use document::issue::Issue;
 pub use render::OutputFile;
 pub use render::terminal::{Line, check_line};
 pub use summary::journal::{JournalEntry, JournalSource, journal_lines};

@@ -1,4 +1,4 @@
-//! The files of an export, none of which has a key, a secret or a local path.
+//! The files of an export, from which the known keys, secrets and local paths are removed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -100,6 +100,11 @@ impl Archive {
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
         self.files.keys()
+    }
+
+    /// Iterates over the path and the contents of each file.
+    pub(super) fn contents(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.files.iter().map(|(path, file)| (&**path, &*file.contents))
     }
 
     /// Writes a `.tar.gz` with all files below the directory `root`. They have no owner, and the

@@ -6,6 +6,7 @@
 mod archive;
 mod portable;
 mod reproduction;
+mod review;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
@@ -14,12 +15,13 @@ use std::{env, fs};
 
 use anyhow::anyhow;
 use deposed_core::plan::Plan;
-use deposed_core::{MEMBERSHIP_FAULT, Node, SCHEDULE_FILE, System, Upload, quote};
-use deposed_report::{Issue, NodeSetup};
+use deposed_core::{Node, SCHEDULE_FILE, System, Upload, quote};
+use deposed_report::Issue;
 
 use self::archive::{Archive, Scrubber};
 use self::portable::Portable;
 pub(crate) use self::reproduction::Reproduction;
+pub(crate) use self::review::Review;
 use crate::analysis::Analyzed;
 use crate::credentials::{is_credential_name, key_lines, literal_passwords};
 use crate::event::Events;
@@ -39,12 +41,16 @@ pub(crate) struct Exported {
     pub(crate) bytes: usize,
     /// The paths in the archive of the user's own files.
     pub(crate) system_files: Vec<String>,
+    /// What the user has to look at before posting either file.
+    pub(crate) review: Review,
 }
 
-/// Writes `issue.md` and the archive into `out`. Warns of each file that had to be changed or left out.
+/// Writes `issue.md` and the archive into `out`, without the known secrets and the user's further
+/// `secrets`. Warns of each file that had to be changed or left out.
 pub(crate) fn export(
     reproduction: &Reproduction,
     out: &Path,
+    secrets: &[String],
     registry: &Registry,
     events: &Events,
 ) -> Result<Exported, Failure> {
@@ -58,19 +64,14 @@ pub(crate) fn export(
     paths.push((run.path().into(), "run".into()));
     paths.extend(env::home_dir().map(|home| (home, "~".into())));
     paths.extend(env::current_exe().map(|program| (program, "deposed".into())));
-    let mut archive = Archive::new(Scrubber::new(redactor(&analyzed, &test), paths));
+    let mut archive = Archive::new(Scrubber::new(redactor(&analyzed, &test, secrets), paths));
 
     add_system(&mut archive, &analyzed, &kept.dir, events);
     add_replay(&mut archive, &plan, run)?;
-    let nodes = Vec::from_iter(
-        plan.cluster.nodes.iter().map(|node| setup(&*test.system, node, &archive.scrubber)),
-    );
-    for NodeSetup { node, commands, files, .. } in &nodes {
-        archive.add_text(&format!("setup/{node}/commands.txt"), commands);
-        for (path, text) in files {
-            archive.add_text(&format!("setup/{node}{path}"), text);
-        }
+    for node in &plan.cluster.nodes {
+        add_setup(&mut archive, &*test.system, node);
     }
+    let is_bundled = registry.systems.contains_key(&analyzed.plan.system.locator);
     // The reports would otherwise quote the command lines of this machine.
     (analyzed.plan, analyzed.shrink) = (plan, None);
     add_run(&mut archive, &analyzed)?;
@@ -106,7 +107,6 @@ pub(crate) fn export(
         is_reduced: reproduction.is_reduced,
         faults: built_in.chain(own).collect(),
         workloads: workloads.iter().map(|it| (it.name().into(), it.about().into())).collect(),
-        nodes,
         replay: vec![
             format!("tar -xzf {name}.tar.gz && cd {name}"),
             Vec::from_iter(command).join(" "),
@@ -129,6 +129,7 @@ pub(crate) fn export(
             .filter(|path| path.starts_with(SYSTEM_DIR))
             .cloned()
             .collect(),
+        review: Review::of(&archive, &analyzed.plan.system.set, is_bundled),
     };
     fs::create_dir_all(out).map_err(io_failure("create", out))?;
     fs::write(&exported.archive, packed).map_err(io_failure("write", &exported.archive))?;
@@ -169,10 +170,14 @@ fn render_again(stored: &Plan, dir: &str, registry: &Registry) -> Result<Test, F
     plan::validate(plan, registry, Consent { install: true, data_loss: true })
 }
 
-/// Creates a matcher for the declared secrets, and for the keys and passwords that stand in the
-/// user's files or in a log.
-fn redactor(Analyzed { dir: run, plan, record, .. }: &Analyzed, test: &Test) -> Redactor {
-    let mut secrets = BTreeSet::from_iter(test.system.info().secrets.iter().cloned());
+/// Creates a matcher for the secrets that are declared or `named`, and for the keys and passwords that
+/// are recognized in the user's files or in a log.
+fn redactor(
+    Analyzed { dir: run, plan, record, .. }: &Analyzed,
+    test: &Test,
+    named: &[String],
+) -> Redactor {
+    let mut secrets = BTreeSet::from_iter(test.system.info().secrets.iter().chain(named).cloned());
     secrets.insert(STAND_IN.into());
     let mut own = Vec::from_iter(files_in(run, SYSTEM_DIR).into_iter().map(|file| file.contents));
     // The passwords in a bundled description are public.
@@ -281,13 +286,9 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Collects the commands and files of a node, as they were rendered.
-fn setup(system: &dyn System, node: &Node, scrubber: &Scrubber) -> NodeSetup {
+/// Adds the commands and files of a node, as they were rendered.
+fn add_setup(archive: &mut Archive, system: &dyn System, node: &Node) {
     let (configuration, services) = (system.configuration(node), system.services(node));
-    let script = |wanted: &dyn Fn(&str) -> bool| -> String {
-        let commands = configuration.listing(wanted).into_iter();
-        commands.map(|(heading, it)| scrubber.text(&format!("# {heading}\n{it}\n\n"))).collect()
-    };
     let mut commands = String::new();
     for service in &services {
         let (user, dir) = (service.user.as_deref(), service.data.as_deref().unwrap_or("/"));
@@ -300,21 +301,11 @@ fn setup(system: &dyn System, node: &Node, scrubber: &Scrubber) -> NodeSetup {
         let from = quote(&from.to_string_lossy());
         commands += &format!("install -D -m {mode:o} {from} {}\n", quote(to));
     }
-    commands += &format!("\n{}", script(&|_| true));
-
-    let own = system.custom_faults().iter().map(|it| (&*it.name, format!("faults.{}.", it.name)));
-    let faults = own.chain([(MEMBERSHIP_FAULT, "membership.".into())]);
-    let faults =
-        faults.map(|(name, prefix)| (name.into(), script(&|key| key.starts_with(&prefix))));
-    NodeSetup {
-        node: node.name.to_string(),
-        services: services.into_iter().map(|service| service.name).collect(),
-        commands,
-        faults: faults.collect(),
-        files: configuration
-            .files
-            .iter()
-            .map(|(path, it)| (path.clone(), scrubber.text(it)))
-            .collect(),
+    for (heading, command) in configuration.listing(|_| true) {
+        commands += &format!("\n# {heading}\n{command}\n");
+    }
+    archive.add_text(&format!("setup/{}/commands.txt", node.name), commands);
+    for (path, text) in &configuration.files {
+        archive.add_text(&format!("setup/{}{path}", node.name), text);
     }
 }

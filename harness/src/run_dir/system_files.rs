@@ -14,7 +14,7 @@ use deposed_core::plan::Plan;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
-use super::confine::files_below;
+use super::confine::{files_below, resolve_inside};
 use super::layout::{RunDir, io_failure};
 use super::read::read_json;
 use crate::Failure;
@@ -49,10 +49,9 @@ impl SystemFiles {
         let Some(source) = &plan.system.source else { return Ok(()) };
         let Some(dir) = &source.dir else { return Ok(()) };
         let (mut named, mut private) = (BTreeSet::new(), BTreeSet::new());
-        let mut mentions = source.text.clone();
         for node in &plan.cluster.nodes {
             let configuration = system.configuration(node);
-            mentions += &format!("\n{}", configuration.client.join(" "));
+            named.extend(mentioned_files(&configuration.client.join(" "), dir));
             named.extend(configuration.client.iter().filter_map(|word| file_in(dir, word)));
             for upload in configuration.uploads {
                 named.insert(normalized(&upload.from));
@@ -61,7 +60,9 @@ impl SystemFiles {
         }
         let listed = system.info().client_files.iter().map(|path| normalized(&dir.join(path)));
         named.extend(listed.flat_map(|path| files_below(&path)));
-        named.extend(mentioned_files(&mentions, dir));
+        // Most of a description is about the nodes, and may have come from a Compose file.
+        let mentioned = mentioned_files(&source.text, dir);
+        named.extend(mentioned.into_iter().filter(|file| file.starts_with(dir)));
         named.retain(|file| !std::env::current_exe().is_ok_and(|program| program == *file));
 
         // As in `from = "../build/store"`, files may lie a little above the description.
@@ -157,7 +158,10 @@ fn with_dependencies(mut files: BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<PathB
         for base in [beside, dir] {
             let mut found = mentioned_files(&text, base);
             found.extend(imported_files(&text, &file, base));
-            found.retain(|it| it.starts_with(dir) || it.parent() == Some(beside));
+            // A link in another directory, such as a vendor's, may lead anywhere.
+            let is_beside =
+                |it: &Path| it.parent() == Some(beside) && resolve_inside(beside, it).is_ok();
+            found.retain(|it| it.starts_with(dir) || is_beside(it));
             pending.extend(found.into_iter().filter(|it| files.insert(it.clone())));
         }
     }

@@ -37,7 +37,7 @@ install.upload = [
 [service]
 start = "cat /etc/toy/tls.pem; echo db://ann:$(cat /etc/toy/auth)@db; exec toy"
 ports = { client = 7000 }
-ready.run = "true"
+ready.run = "true redis-cli -a battery-staple ../neighbor.txt"
 files = [{ to = "/etc/toy/tls.pem", content = '''INLINE_KEY''' }]
 [faults.maintain]
 inject = "touch {{ data }}/reindex-{{ ports.client }}"
@@ -62,6 +62,7 @@ fn run_store(sandbox: &Sandbox) {
         ("toy/client.pem", &key("ClientKeyClientKeyClientKey")),
         ("toy/cluster-auth", "raw-key-bytes"),
         ("toy/notes.txt", "not for the vendor"),
+        ("neighbor.txt", "not for the vendor"),
         ("build/store", "#!/bin/sh\nexec sleep 600"),
     ] {
         sandbox.write(&format!("mine/{name}"), text);
@@ -86,24 +87,37 @@ fn an_export_has_no_credentials_and_reproduces_the_finding_once_the_original_is_
     let sandbox = &Sandbox::new();
     run_store(sandbox);
     fs::remove_dir_all(sandbox.dir.path().join("mine")).unwrap();
-    sandbox.run("export latest --out out").exits(0);
+    sandbox
+        .run("export latest --out out")
+        .exits(0)
+        .prints(&["system.toml:14: ready.run", "-staple"]);
+    shell(sandbox, "grep -e battery-staple -e 'exec toy' -e reindex out/issue.md").exits(1);
+    sandbox.run("export latest --out out --redact battery-staple").exits(0);
     shell(
         sandbox,
         "rm -r results; mkdir there; tar -xzf out/*.tar.gz -C there --strip-components=1",
     )
     .exits(0);
 
-    for private in ["InlineKey", "ClientKey", "raw-key-bytes", "literal-4711", "not for the vendor"]
-    {
+    for private in [
+        "InlineKey",
+        "ClientKey",
+        "raw-key-bytes",
+        "literal-4711",
+        "battery-staple",
+        "not for the vendor",
+    ] {
         shell(sandbox, &format!("grep -rF '{private}' there out/issue.md")).exits(1);
     }
-    shell(sandbox, "cat there/system/toy/assets/table out/issue.md").exits(0).prints(&[
-        "listed",
-        "does not include system/toy/client.pem",
-        "does not include system/toy/cluster-auth",
-        "in system/toy/client.py by your own values",
-        "touch /var/lib/deposed/toy/reindex-7000",
-    ]);
+    shell(sandbox, "cat there/system/toy/assets/table there/setup/n1/commands.txt out/issue.md")
+        .exits(0)
+        .prints(&[
+            "listed",
+            "does not include system/toy/client.pem",
+            "does not include system/toy/cluster-auth",
+            "in system/toy/client.py by your own values",
+            "touch /var/lib/deposed/toy/reindex-7000",
+        ]);
 
     sandbox.write("there/system/toy/cluster-auth", "the recipient's own");
     let mut replay = sandbox.deposed("run --plan plan.json --trust-plan");

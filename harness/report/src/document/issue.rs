@@ -1,9 +1,8 @@
 //! A bug report on one finding, for a maintainer of the store who has never heard of deposed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use deposed_analysis::{Finding, HitRate, Interval, Status};
-use deposed_core::MEMBERSHIP_FAULT;
 use deposed_core::scenario::Load;
 use deposed_history::{Effect, Injection, Process, leadership};
 
@@ -18,9 +17,9 @@ use crate::text::{self, counted, fault, sentence};
 
 /// The number of log lines that an issue quotes. Trackers limit its length.
 const LOG_LINES_MAX: usize = 40;
-const FILE_LINES_MAX: usize = 80;
 
-/// The parts of a bug report that the run's report lacks. None of them may be private.
+/// The parts of a bug report that the run's report lacks. It is pasted into a public tracker, so it has
+/// none of the description's commands and files, in which a password can take any form.
 #[derive(Debug, Clone, Default)]
 pub struct Issue {
     /// The finding's title in a scorecard, if it comes from one.
@@ -33,29 +32,12 @@ pub struct Issue {
     pub faults: BTreeMap<String, String>,
     /// The one-line descriptions of the run's workloads, by name.
     pub workloads: BTreeMap<String, String>,
-    /// The setup of each node.
-    pub nodes: Vec<NodeSetup>,
     /// The shell commands that unpack the archive and repeat the test.
     pub replay: Vec<String>,
     /// Sentences on what the replay needs besides the archive.
     pub needs: Vec<String>,
     /// The paths of the files in the archive.
     pub files: Vec<String>,
-}
-
-/// The way in which one node was set up.
-#[derive(Debug, Clone, Default)]
-pub struct NodeSetup {
-    /// The node's name.
-    pub node: String,
-    /// The names of its services.
-    pub services: Vec<String>,
-    /// Its commands as they were rendered, each below a comment that says when it runs.
-    pub commands: String,
-    /// The same for the faults that the system itself defines, by their names.
-    pub faults: BTreeMap<String, String>,
-    /// The contents of its configuration files, by path.
-    pub files: BTreeMap<String, String>,
 }
 
 pub(crate) fn document(report: &Report<'_>, issue: &Issue) -> Document {
@@ -65,7 +47,7 @@ pub(crate) fn document(report: &Report<'_>, issue: &Issue) -> Document {
     if let Some(finding) = report.main_finding() {
         blocks.extend([
             Block::Facts(summary(report, finding, issue)),
-            section("Environment", environment(report, issue)),
+            section("Environment", environment(report)),
             section("Steps", steps(report, finding, issue)),
             section("Expected result", expected(report, finding)),
             section("Actual result", actual(report, finding)),
@@ -102,7 +84,7 @@ fn summary(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<(&'
     ]
 }
 
-fn environment(report: &Report<'_>, issue: &Issue) -> Vec<Block> {
+fn environment(report: &Report<'_>) -> Vec<Block> {
     let (plan, settings) = (report.run.plan, settings::all(report.run.plan));
     let version = plan.system_banner().unwrap_or("(it reports no version)");
     let mut facts = vec![("Version", Text::from(format!("{} {version}", plan.system.name)))];
@@ -126,43 +108,18 @@ fn environment(report: &Report<'_>, issue: &Issue) -> Vec<Block> {
         facts.push(("Chosen settings", Text::new(Style::Code, options.join(" "))));
     }
 
-    let (mut blocks, mut shown) = (vec![Block::Facts(facts)], BTreeSet::new());
-    for setup in issue.nodes.iter().filter(|setup| shown.insert(&setup.services)) {
-        let intro =
-            format!("{} was set up like this; setup/ in the archive has every node.", setup.node);
-        blocks.extend([Block::Paragraph(intro.into()), listing(&setup.commands)]);
-        let files = setup.files.iter();
-        blocks
-            .extend(files.map(|(path, text)| Block::Collapsed(path.clone(), vec![listing(text)])));
-    }
-    blocks
-}
-
-fn listing(contents: &str) -> Block {
-    let mut lines = Vec::from_iter(contents.trim_end().lines().map(str::to_owned));
-    if lines.len() > FILE_LINES_MAX {
-        lines.truncate(FILE_LINES_MAX);
-        lines.push("[the archive has the rest]".into());
-    }
-    Block::Listing(lines)
+    let setup = "setup/ in the archive has each node's configuration files and commands, including \
+                 those of any step below that is specific to this store.";
+    vec![Block::Facts(facts), Block::Paragraph(setup.into())]
 }
 
 /// Lists what was done until the first occurrence had been observed.
 fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block> {
     let (plan, history) = (report.run.plan, report.run.history);
     let end = finding.spans.first().map_or(u64::MAX, |span| span.to);
-    let (mut timed, mut scripts) = (Vec::new(), BTreeMap::new());
+    let mut timed = Vec::new();
     // A trace only observes the store.
     for injection in report.faults.iter().filter(|injection| injection.fault != "trace") {
-        let is_membership = injection.fault == MEMBERSHIP_FAULT;
-        // A member is removed and added on another node.
-        let setup =
-            issue.nodes.iter().find(|it| injection.nodes.contains(&it.node) != is_membership);
-        if let Some(setup) = setup.filter(|_| injection.begin.time <= end)
-            && let Some(script) = setup.faults.get(&injection.fault).filter(|it| !it.is_empty())
-        {
-            scripts.entry(&injection.fault).or_insert((&setup.node, script));
-        }
         let observed = injection.evidence.as_ref().map(|evidence| match evidence.effect {
             Effect::Proven => evidence.summary.clone(),
             effect => format!("{effect}: {}", evidence.summary),
@@ -209,10 +166,6 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
         .into_iter()
         .map(|(time, number, action, observed)| [text::timestamp(time), number, action, observed]);
     blocks.push(Block::table(["At", "Fault", "Action", "Measured effect"], rows));
-    for (fault, (node, script)) in scripts {
-        let intro = format!("The step {fault} runs these commands as root, here for {node}.");
-        blocks.extend([Block::Paragraph(intro.into()), listing(script)]);
-    }
     blocks
 }
 
