@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::anyhow;
-use deposed_core::quote;
+use deposed_core::{quote, visible};
 use deposed_workloads::{ImageConfig, ImageReference};
 
 use super::output::{lines, with_progress};
@@ -121,6 +121,10 @@ fn translate(
     let (text, omissions) =
         compose::describe(&name, layout, &image, &project.with_file_name(""), omissions);
     out(&lines(omissions.iter().map(|omission| format!("Not translated: {omission}"))))?;
+    let copied = layout.copied_files().into_iter().map(|name| file.with_file_name(name));
+    out(&visible(&lines(
+        copied.map(|path| format!("A run copies {} to the nodes", path.display())),
+    )))?;
     Ok(text)
 }
 
@@ -134,6 +138,12 @@ fn find_image(
     let Container { image, is_built, .. } = container;
     let in_registry =
         ImageReference::parse(image, &file.with_file_name("")).map_err(Failure::usage)?;
+    if matches!(in_registry, ImageReference::File { .. }) {
+        return Err(Failure::usage(anyhow!(
+            "{}: the image `{image}` is a path, which a Compose file cannot name: pass it as --image",
+            file.display()
+        )));
+    }
     let archive = format!("{}.tar", image.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
     let (path, reference) = (args.name.join(&archive), format!("./{archive}"));
     let saved = Command::new("docker").args(["save", "-o"]).arg(&path).arg(image).output();

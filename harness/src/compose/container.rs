@@ -1,23 +1,21 @@
 //! The containers that a Compose file would start.
 
 use std::collections::HashMap;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::{fs, io};
 
 use anyhow::{Context, bail, ensure};
 use deposed_core::ServicePort;
 use indexmap::{IndexMap, IndexSet};
 use regex::Regex;
 
+use super::project::{MountedFile, Project, Source};
 use super::syntax::{ComposeFile, Service, Words, entries, text};
 
 /// The value that stands in for every secret. A store in a lab works as well with this one.
 const PLACEHOLDER: &str = "deposed-placeholder";
 /// Keys that make no difference to a test.
 const IRRELEVANT: [&str; 6] = ["restart", "logging", "labels", "tty", "stdin_open", "pull_policy"];
-/// A mounted directory with more files than this is not configuration.
-const FILES_MAX: usize = 50;
 
 /// The container of a Compose service.
 #[derive(Clone, Default)]
@@ -38,9 +36,8 @@ pub(crate) struct Container {
     pub(super) env: IndexMap<String, String>,
     pub(super) ports: Vec<ServicePort>,
     pub(super) data: Vec<String>,
-    /// The mounted files by their path in the container: the path relative to the Compose file, and
-    /// the mode, which lets any user of the image read it.
-    pub(super) files: IndexMap<String, (PathBuf, u32)>,
+    /// The mounted files by their path in the container.
+    pub(super) files: IndexMap<String, MountedFile>,
     /// The services that it waits for, each with the `condition` or an empty string.
     pub(super) depends_on: IndexMap<String, String>,
     /// The settings that were not translated, as messages for the user.
@@ -48,11 +45,16 @@ pub(crate) struct Container {
 }
 
 /// Reads a Compose file with its `.env`, and adds what concerns no single service to `omissions`.
-/// This process's environment is never read.
+/// Neither this process's environment nor anything outside the file's directory is read.
 pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<Vec<Container>> {
     let source = fs::read_to_string(path)?;
-    let dir = std::path::absolute(path)?.with_file_name("").canonicalize()?;
-    let dotenv = fs::read_to_string(dir.join(".env")).unwrap_or_default();
+    let project = Project::of(path)?;
+    let dotenv = project.read(".env").unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            omissions.push(format!(".env: {error}"));
+        }
+        String::new()
+    });
     let mut variables = HashMap::from_iter(assignments(&dotenv, omissions));
     variables.insert("PWD".into(), ".".into());
     // Comments and `$$` are matched only to be passed over.
@@ -66,19 +68,18 @@ pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<V
     }
     let file = ComposeFile::parse(&source, variables.clone())?;
     omissions.extend(file.include.iter().map(|_| "`include`".to_owned()));
-    let project = file.name.clone().or(dir.file_name().map(|name| name.to_string_lossy().into()));
-    let project = project.unwrap_or_default().to_lowercase();
+    let prefix = file.name.clone().unwrap_or_else(|| project.name()).to_lowercase();
 
     let mut containers = Vec::new();
     for (name, at) in &file.services {
         // Services with the same `build` get the same image, so that they count as replicas.
         let builder = file.services.iter().find(|(_, other)| other.value.build == at.value.build);
-        let built = format!("{project}-{}", builder.map_or(name, |(name, _)| name));
+        let built = format!("{prefix}-{}", builder.map_or(name, |(name, _)| name));
         let mut one = Container { service: name.clone(), image: built, ..Container::default() };
         let place = || format!("the service `{name}` at line {}", at.referenced.line());
-        one.read_process(&at.value, &dir, &variables).with_context(place)?;
+        one.read_process(&at.value, &project, &variables).with_context(place)?;
         one.read_network(&at.value);
-        one.read_mounts(&at.value, &dir);
+        one.read_mounts(&at.value, &project);
         containers.push(one);
     }
     Ok(containers)
@@ -88,7 +89,7 @@ impl Container {
     fn read_process(
         &mut self,
         service: &Service,
-        dir: &Path,
+        project: &Project,
         variables: &HashMap<String, String>,
     ) -> anyhow::Result<()> {
         self.is_built = service.build.is_some();
@@ -120,7 +121,7 @@ impl Container {
         };
 
         for file in service.env_file.iter().flat_map(Words::split).flatten() {
-            match fs::read_to_string(dir.join(&file)) {
+            match project.read(&file) {
                 Ok(lines) => self.env.extend(assignments(&lines, &mut self.omissions)),
                 Err(error) => self.omissions.push(format!("`env_file` {file}: {error}")),
             }
@@ -163,7 +164,7 @@ impl Container {
         }
     }
 
-    fn read_mounts(&mut self, service: &Service, dir: &Path) {
+    fn read_mounts(&mut self, service: &Service, project: &Project) {
         let config_path = Regex::new(r"/(etc|conf|config|certs?|scripts)(/|$)|\.\w+$");
         let config_path = config_path.expect("the pattern is valid");
         for volume in &service.volumes {
@@ -178,38 +179,22 @@ impl Container {
             };
             let target = target.trim_end_matches('/');
             let is_bind = source.starts_with(['.', '/', '~']) || volume["type"] == "bind";
-            let is_config =
-                is_bind && (dir.join(&source).is_file() || config_path.is_match(target));
-            if is_config || is_read_only || volume["type"] == "tmpfs" {
-                self.mount_files(if is_bind { &source } else { "" }, target, dir);
-                continue;
+            let found = is_bind.then(|| project.source(&source));
+            let is_config = found == Some(Source::File) || is_bind && config_path.is_match(target);
+            if !target.starts_with('/') || target.split('/').any(|name| name == "..") {
+                self.omissions
+                    .push(format!("the mount at {target}: it needs a plain absolute path"));
+            } else if is_config || is_bind && is_read_only {
+                self.files.extend(project.mount(&source, target, &mut self.omissions));
+            } else if is_read_only || volume["type"] == "tmpfs" {
+                self.omissions.push(format!("the mount at {target}"));
+            } else {
+                if found == Some(Source::Other) {
+                    self.omissions
+                        .push(format!("the files in {source}, since {target} starts empty"));
+                }
+                self.data.push(target.into());
             }
-            if is_bind && fs::read_dir(dir.join(&source)).is_ok_and(|mut it| it.next().is_some()) {
-                self.omissions.push(format!("the files in {source}, since {target} starts empty"));
-            }
-            self.data.push(target.into());
-        }
-    }
-
-    /// Mounts a file, or those of a directory. What has an absolute path is the machine's own.
-    fn mount_files(&mut self, source: &str, target: &str, dir: &Path) {
-        let mut pending = vec![(PathBuf::from(source), target.to_owned())];
-        pending.retain(|_| !source.is_empty() && !source.starts_with(['/', '~']));
-        let mut files = IndexMap::new();
-        while let Some((from, to)) = pending.pop().filter(|_| files.len() <= FILES_MAX) {
-            for entry in fs::read_dir(dir.join(&from)).into_iter().flatten().flatten() {
-                let name = entry.file_name();
-                pending.push((from.join(&name), format!("{to}/{}", name.display())));
-            }
-            if let Some(file) = dir.join(&from).metadata().ok().filter(fs::Metadata::is_file) {
-                files.insert(to, (from, 0o644 | (file.permissions().mode() & 0o111)));
-            }
-        }
-        if (1..=FILES_MAX).contains(&files.len()) {
-            files.sort_keys();
-            self.files.extend(files);
-        } else {
-            self.omissions.push(format!("the mount at {target}"));
         }
     }
 }

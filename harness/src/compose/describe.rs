@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::container::{Container, port};
 use super::layout::Layout;
+use super::project::MountedFile;
 
 /// Returns the description of the system `name`, and all that was not translated, beginning with
 /// `omissions`. `project` leads from the description's directory to that of the Compose file.
@@ -45,7 +46,7 @@ pub(crate) fn describe(
             body += &assign(&key, &by_node(&values, literal));
         }
     }
-    body += &uploads(layout, project);
+    body += &files(layout, project);
     if let Some(job) = init {
         let script = exports(job.env.iter()) + &command("", std::slice::from_ref(&job.command));
         body += &format!("\n[init]\n{}", assign("run", &script));
@@ -120,21 +121,24 @@ fn readiness(Layout { replicas, init }: &Layout, omissions: &mut Vec<String>) ->
     format!("{ready}ready.within = \"2m\"\n{sequential}")
 }
 
-/// Returns an upload for each path at which some node has a file. The first node runs `[init]`.
-fn uploads(Layout { replicas, init }: &Layout, project: &Path) -> String {
-    let mut targets = IndexMap::new();
-    for (index, one) in replicas.iter().enumerate().chain(init.iter().map(|job| (0, job))) {
-        for (to, (from, mode)) in &one.files {
-            let (sources, _) =
-                targets.entry(to).or_insert((vec![String::new(); replicas.len()], mode));
-            let from = project.join(from.strip_prefix(".").unwrap_or(from));
-            sources[index] = from.display().to_string();
-        }
+/// Returns the service's `files`, which unlike uploads leave the node's own alone. The first node runs
+/// `[init]`, and so has that job's files as well.
+fn files(Layout { replicas, init }: &Layout, project: &Path) -> String {
+    let mut entries = IndexMap::new();
+    let of_job = init.iter().flat_map(|job| &job.files);
+    let of_job = of_job.filter(|(to, _)| !replicas[0].files.contains_key(*to));
+    let of_replicas = replicas.iter().enumerate();
+    let of_replicas =
+        of_replicas.flat_map(|(index, one)| one.files.iter().map(move |file| (index, file)));
+    for (index, (to, MountedFile { from, mode })) in of_replicas.chain(of_job.map(|file| (0, file)))
+    {
+        let sources = entries.entry((to, mode)).or_insert(vec![String::new(); replicas.len()]);
+        sources[index] = project.join(from).display().to_string();
     }
     let mut text = String::new();
-    for (to, (sources, mode)) in targets {
+    for ((to, mode), sources) in entries {
         let (from, to) = (assign("from", &by_node(&sources, literal)), assign("to", &literal(to)));
-        text += &format!("\n[[install.upload]]\n{from}{to}mode = \"{mode:04o}\"\n");
+        text += &format!("\n[[service.files]]\n{from}{to}mode = \"{mode:04o}\"\n");
     }
     text
 }

@@ -1,6 +1,8 @@
 //! Which containers are the replicas of the store.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::Context;
 
@@ -45,6 +47,12 @@ impl Layout {
             }
         }
         Ok(Self { init: init.cloned(), replicas })
+    }
+
+    /// The files that a run copies to the nodes, relative to the Compose file.
+    pub(crate) fn copied_files(&self) -> BTreeSet<&Path> {
+        let files = self.replicas.iter().chain(&self.init).flat_map(|one| one.files.values());
+        files.map(|file| &*file.from).collect()
     }
 }
 

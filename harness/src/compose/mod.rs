@@ -1,11 +1,13 @@
 //! Translation of a Compose file into a `system.toml`, for `deposed new --from`.
 //!
 //! `syntax` parses the file, `container` resolves its services against the files around it, `layout`
-//! finds the replicas, and `describe` writes the description. Only `container` reads files.
+//! finds the replicas, and `describe` writes the description. The files that it names are read only
+//! through `project`.
 
 mod container;
 mod describe;
 mod layout;
+mod project;
 mod syntax;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Translates the files in `tests/compose`, and loads the results as a run would.
 
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use deposed_core::{Configuration, Node, System, SystemSource};
@@ -45,6 +47,14 @@ impl Translation {
             script.replace("deposed_entrypoint", "show").replace("deposed_image", "show image");
         let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Returns the source, the path in the image and the mode of each file of a node, all of which must
+    /// be staged.
+    fn files(&self, node: usize) -> Vec<(PathBuf, &str, u32)> {
+        let staged = format!("/var/lib/deposed-state/mine/n{}/staged/mine", node + 1);
+        let uploads = self.nodes[node].uploads.iter();
+        uploads.map(|it| (it.from.clone(), it.to.strip_prefix(&staged).unwrap(), it.mode)).collect()
     }
 
     #[track_caller]
@@ -105,7 +115,7 @@ fn each_node_gets_its_own_files_and_the_stores_templates_stay_as_they_are() {
         r#"[agent][-bind][{{ GetInterfaceIP "eth0" }}]unset"#
     );
     let files = |node: usize| {
-        Vec::from_iter(consul.nodes[node].uploads.iter().map(|it| (it.from.clone(), &*it.to)))
+        Vec::from_iter(consul.files(node).into_iter().map(|(from, to, _)| (from, to)))
     };
     let one = (PathBuf::from("../conf/one.json"), "/consul/config/one.json");
     assert_eq!(files(0), std::slice::from_ref(&one));
@@ -113,7 +123,8 @@ fn each_node_gets_its_own_files_and_the_stores_templates_stay_as_they_are() {
     let omissions = [
         "the address 10.5.0.2: use the host name instead",
         "the ports 21000-21255:21000-21255",
-        "the mount at /var/run/docker.sock",
+        "the mount of /var/run/docker.sock at /var/run/docker.sock: it is not relative to the \
+         Compose file",
         "no volume: set `image_data`, or disk faults miss the data",
     ];
     assert_eq!(consul.omissions, omissions);
@@ -156,6 +167,82 @@ fn services_with_the_same_build_are_replicas() {
         "no port: correct `ports`",
     ];
     assert_eq!(zoo.omissions, omissions);
+}
+
+/// Translates `services` in a project that has `conf/db.conf` and `conf/tls.key`. All other files have
+/// the secret, and lie outside it or are links to there.
+fn beside_secrets(services: &str) -> Translation {
+    let home = tempfile::tempdir().unwrap();
+    let at = |name: &str| home.path().join(name);
+    for dir in ["private", "vendor/conf", "vendor/cycle"] {
+        fs::create_dir_all(at(dir)).unwrap();
+    }
+    for (name, text, mode) in [
+        ("private/env", "A=hunter2", 0o600),
+        ("private/base.yaml", "services: { base: { image: a, command: hunter2 } }", 0o600),
+        ("vendor/conf/db.conf", "", 0o4755),
+        ("vendor/conf/tls.key", "", 0o600),
+        ("vendor/compose.yaml", &services.replace("HOME", home.path().to_str().unwrap()), 0o644),
+    ] {
+        fs::write(at(name), text).unwrap();
+        fs::set_permissions(at(name), PermissionsExt::from_mode(mode)).unwrap();
+    }
+    for (link, target) in [
+        (".env", "../private/env"),
+        ("linked", "../private"),
+        ("conf/leak", "../../private/env"),
+        ("cycle/again", "."),
+        ("cycle/twice", "."),
+    ] {
+        symlink(target, at("vendor").join(link)).unwrap();
+    }
+    Translation::of(at("vendor").to_str().unwrap())
+}
+
+#[test]
+fn nothing_outside_the_directory_is_read() {
+    for (setting, omission) in [
+        ("command: run $A", ".env: it leads out"),
+        ("env_file: /proc/self/environ", "`env_file` /proc/self/environ: it is not relative"),
+        ("env_file: [../private/env]", "`env_file` ../private/env: it leads out"),
+        ("env_file: linked/env", "`env_file` linked/env: it leads out"),
+        ("volumes: ['../private:/etc/db']", "the mount of ../private at /etc/db: it leads out"),
+        ("volumes: ['./linked:/db:ro']", "the mount of ./linked at /db: it leads out"),
+        ("volumes: ['./linked/../private/env:/db:ro']", "at /db: it leads out"),
+        ("volumes: ['../private/env:/db']", "the files in ../private/env"),
+        ("volumes: ['HOME/private:/etc/db']", "at /etc/db: it is not relative"),
+        ("volumes: ['~/.ssh:/etc/db']", "at /etc/db: it is not relative"),
+        ("volumes: [{ type: bind, source: linked, target: /etc/db }]", "it leads out"),
+        ("volumes: ['./cycle:/etc/db']", "at /etc/db: it has too many files"),
+        ("volumes: ['./conf:/var/lib/deposed/mine/../../../../etc:ro']", "a plain absolute path"),
+        ("extends: { file: ../private/base.yaml, service: base }", "`extends`"),
+        ("secrets: [s]\nsecrets: { s: { file: ../private/env } }", "`secrets`"),
+        ("configs: [c]\nconfigs: { c: { file: ../private/env } }", "`configs`"),
+        ("user: db\ninclude: [../private/base.yaml]", "`include`"),
+    ] {
+        let db = beside_secrets(&format!("services:\n  db:\n    image: a\n    {setting}\n"));
+        assert!(db.files(0).is_empty(), "{}", db.text);
+        assert!(db.omissions.iter().any(|it| it.contains(omission)), "{setting}: {}", db.text);
+    }
+}
+
+#[test]
+fn mounted_files_are_staged_with_their_modes() {
+    let db = beside_secrets(
+        "services:
+          db1: { image: a, volumes: ['./conf:/etc/db', './conf/db.conf:/etc/passwd:ro'] }
+          db2: { image: a, volumes: ['./conf/tls.key:/etc/passwd'] }",
+    );
+    let file = |from: &str, to, mode| (Path::new("../conf").join(from), to, mode);
+    let first = [
+        file("db.conf", "/etc/db/db.conf", 0o755),
+        file("tls.key", "/etc/db/tls.key", 0o600),
+        file("db.conf", "/etc/passwd", 0o755),
+    ];
+    assert_eq!(db.files(0), first);
+    assert_eq!(db.files(1), [file("tls.key", "/etc/passwd", 0o600)]);
+    let leak = "the mount of ./conf/leak at /etc/db/leak: it leads out of the directory";
+    assert!(db.omissions.contains(&leak.into()), "{}", db.text);
 }
 
 #[test]

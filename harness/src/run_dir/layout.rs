@@ -357,7 +357,7 @@ mod tests {
         symlink(&private, run.file("plan.json")).unwrap();
         run.resolve("status").unwrap();
         for name in [private.to_str().unwrap(), "../../../private", "plan.json"] {
-            assert!(run.resolve(name).unwrap_err().to_string().contains("inside"), "{name}");
+            assert!(run.resolve(name).unwrap_err().to_string().contains("leads out"), "{name}");
         }
         run.plan().unwrap_err();
     }

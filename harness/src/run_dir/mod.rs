@@ -10,7 +10,7 @@ mod read;
 mod system_files;
 
 pub(crate) use atomic_write::write_atomically;
-pub(crate) use confine::{ensure_self_contained, files_below, resolve_inside};
+pub(crate) use confine::{ensure_self_contained, files_below, follow_inside, resolve_inside};
 pub use deposed_analysis::RunRecord;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};

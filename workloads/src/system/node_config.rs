@@ -70,7 +70,10 @@ pub(super) struct HostNames {
 }
 
 pub(super) struct NodeFile {
+    /// The path on the node.
     pub(super) path: String,
+    /// The path in the image of its service, if the file is only staged at `path`.
+    pub(super) in_image: Option<String>,
     pub(super) contents: Contents,
     pub(super) mode: u32,
     pub(super) owner: Option<String>,

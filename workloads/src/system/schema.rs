@@ -165,7 +165,7 @@ pub(super) struct InstallSection {
     #[schemars(with = "Packages")]
     pub(super) packages: Vec<Package>,
     /// The files to copy from the controller.
-    pub(super) upload: Vec<UploadSection>,
+    pub(super) upload: Vec<FileSection>,
     /// Commands that run as root, and are safe to repeat.
     pub(super) run: Vec<Template>,
 }
@@ -184,24 +184,14 @@ pub(super) struct BuildsSection {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct UploadSection {
-    /// The path on the controller, relative to this file. A node for which it is empty gets no file.
-    pub(super) from: Template,
-    /// The absolute path on the node.
-    pub(super) to: Template,
-    /// The permissions in octal. The default is `0644`.
-    #[serde(default)]
-    #[schemars(with = "String", pattern("^[0-7]{1,5}$"))]
-    pub(super) mode: Mode,
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 pub(super) struct FileSection {
-    /// The absolute path on the node.
+    /// The absolute path on the node, or in the image for a file of a service with an `image`.
     pub(super) to: Template,
     /// The template of the contents.
-    pub(super) content: Template,
+    pub(super) content: Option<Template>,
+    /// Instead of `content`, a file on the controller, relative to this one. A node for which the path
+    /// is empty gets no file.
+    pub(super) from: Option<Template>,
     /// The permissions in octal. The default is `0644`.
     #[serde(default)]
     #[schemars(with = "String", pattern("^[0-7]{1,5}$"))]
@@ -242,7 +232,7 @@ pub(super) struct ServiceSection {
     pub(super) data: Option<Template>,
     /// All its ports by name: `7000` for TCP, `"udp/8301"`, or `"ip/112"` for an IP protocol.
     pub(super) ports: BTreeMap<String, Scalar>,
-    /// The files that are written on the service's nodes.
+    /// The files that are written on the service's nodes. With an `image`, they appear only in that.
     pub(super) files: Vec<FileSection>,
     /// Glob patterns of logs to follow besides its standard output and error.
     pub(super) logs: Vec<Template>,

@@ -326,6 +326,12 @@ impl Service {
         format!("{}/image{dir}", self.log_dir)
     }
 
+    /// The file on the node that is mounted at the absolute `path` in the service's image. Outside the
+    /// image only root can reach it, and teardown deletes it.
+    pub fn staged_file(&self, path: &str) -> String {
+        self.state.path(&format!("staged/{}{path}", self.name))
+    }
+
     /// Iterates over the service on each build of the store: itself, and [`Service::upgraded`].
     pub fn builds(&self) -> impl Iterator<Item = &Self> {
         [self].into_iter().chain(self.upgraded.as_deref())

@@ -2,6 +2,8 @@
 x-member: &member
   image: etcd:test
   command: --listen-peer-urls http://0.0.0.0:2380 --listen-client-urls http://0.0.0.0:2379
+  user: member
+  volumes: ["./passwd:/etc/passwd:ro"]
   healthcheck:
     test: [CMD, etcdctl, endpoint, health]
 x-env: &env

@@ -85,14 +85,20 @@ fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
     let sandbox = Sandbox::new();
     let dir = sandbox.dir.path();
     sandbox.write("compose.yaml", include_str!("compose.yaml"));
+    // The store's user exists only in this file, which on a node would lock deposed out.
+    sandbox.write("passwd", "member:x:1001:1001::/:/bin/false\n");
     sandbox.write("build.sh", include_str!("build.sh"));
     let finish = |mut command: Command| {
         Finished::of(command.env("XDG_CACHE_HOME", dir.join("cache")).output().unwrap())
     };
     finish(sandbox.command("sh".as_ref(), "build.sh etcd.tar 1001")).exits(0);
     let new = "new mine --from compose.yaml --image etcd.tar";
-    finish(sandbox.deposed(new)).exits(0).prints(&["Not translated: the service dashboard"]);
+    finish(sandbox.deposed(new))
+        .exits(0)
+        .prints(&["Not translated: the service dashboard", "copies passwd"]);
     finish(sandbox.deposed(new)).exits(64).prints(&["cannot create mine"]);
+    sandbox.write("path.yaml", "services: { db: { image: ../etcd.tar } }");
+    finish(sandbox.deposed("new other --from path.yaml")).exits(64).prints(&["is a path"]);
 
     let text = std::fs::read_to_string(dir.join("mine/system.toml")).unwrap();
     let text = text.split_once("\n[client]").unwrap().0.replace("supports =", "# supports =");

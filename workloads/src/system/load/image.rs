@@ -8,7 +8,7 @@ use deposed_core::{ImageMount, Service, ServiceImage, SystemSource};
 use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::system::node_config::NodeFile;
-use crate::system::schema::{ImageData, SystemFile, locate};
+use crate::system::schema::{ImageData, SystemFile, Template, locate};
 use crate::system::spanned::Spanned;
 use crate::system::{ImageReference, LoadError};
 
@@ -68,6 +68,24 @@ pub(super) fn programs(file: &SystemFile) -> Vec<String> {
     [builds.program.clone()].into_iter().chain(others).collect()
 }
 
+/// Moves a file of a service with an `image` to a directory of deposed's, since its path `to` is meant
+/// for the image, and the node may have a file of its own there. The service's data and log directories
+/// are the same on both sides.
+pub(super) fn stage(file: &mut NodeFile, to: &Template, service: &Service, r: &mut Renderer<'_>) {
+    refuse_parent_steps(&file.path, "files.to", to, r);
+    if !service.data.iter().chain([&service.log_dir]).any(|dir| is_below(&file.path, dir)) {
+        let staged = service.staged_file(&file.path);
+        file.in_image = Some(std::mem::replace(&mut file.path, staged));
+    }
+}
+
+/// Reports a path of an image that would lead out of the node's directory to which it is appended.
+fn refuse_parent_steps<T>(path: &str, field: &str, at: &Spanned<T>, r: &mut Renderer<'_>) {
+    if path.split('/').any(|name| name == "..") {
+        r.error(field, at, format!("write `{path}` without `..`"));
+    }
+}
+
 /// Moves services into their builds, if those are images: the services that name an `image` or, if
 /// none does, all that are not auxiliary. Their `logs` then refer to the node's side of the mounts.
 pub(super) fn place(
@@ -117,8 +135,15 @@ pub(super) fn place(
         }
         service.logs = logs;
         mounts.extend(volumes);
-        let paths = files.iter().map(|file| &file.path);
-        mounts.extend(paths.filter(|path| !is_in_a_directory(path)).map(same));
+        for file in files.iter().filter(|file| !is_in_a_directory(&file.path)) {
+            match &file.in_image {
+                None => mounts.push(same(&file.path)),
+                Some(target) if file.service.as_ref() == Some(&service.name) => {
+                    mounts.push(ImageMount { source: file.path.clone(), target: target.clone() });
+                }
+                Some(_) => {}
+            }
+        }
 
         // The user is known only once the image is unpacked.
         let own = files.iter_mut().filter(|file| file.service.as_ref() == Some(&service.name));
@@ -150,9 +175,7 @@ fn volumes(
     };
     let mount = |path: &String| {
         let target = r.path(field, &Spanned::new(declared.span(), path.clone()));
-        if target.split('/').any(|name| name == "..") {
-            r.error(field, declared, format!("write `{target}` without `..`"));
-        }
+        refuse_parent_steps(&target, field, declared, r);
         let source = format!("{}{}", data?, if is_whole { "" } else { &target });
         Some(ImageMount { source, target })
     };

@@ -15,7 +15,7 @@ use deposed_checkers::Guarantees;
 use deposed_core::{Node, NodeState, SystemInfo, SystemSource};
 
 use super::described::{DescribedSystem, SystemSummary};
-use super::node_config::{Contents, HostNames, NodeConfig, NodeFile, PrimaryQuery, StateCommands};
+use super::node_config::{Contents, HostNames, NodeConfig, PrimaryQuery, StateCommands};
 use super::schema::{IDENTIFIER_RULE, SystemFile, is_identifier, locate};
 use super::source::LoadError;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
@@ -243,22 +243,7 @@ fn render_node(
     summary: &mut SystemSummary,
     r: &mut Renderer<'_>,
 ) -> Option<NodeConfig> {
-    let (mut services, mut files) = services::render(file, options, r);
-    for upload in &file.install.upload {
-        let from = r.text("install.upload", &upload.from);
-        let path = r.path("install.upload", &upload.to);
-        if from.is_empty() {
-            continue;
-        }
-        let from = source.dir.clone().unwrap_or_default().join(from);
-        files.push(NodeFile {
-            path,
-            contents: Contents::Upload(from),
-            mode: upload.mode.0,
-            owner: None,
-            service: None,
-        });
-    }
+    let (mut services, mut files) = services::render(file, source, options, r);
     image::place(file, options, &mut services, &mut files, r);
     let install = file.install.run.iter().map(|run| r.command("install.run", run)).collect();
     let init = file.init.as_ref().filter(|init| r.has_role(init.role.as_ref()));

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{Readiness, Service, ServicePort, quote};
+use deposed_core::{Readiness, Service, ServicePort, SystemSource, quote};
 use minijinja::Value;
 
+use super::image;
 use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::system::node_config::{Contents, NodeFile};
@@ -16,10 +17,11 @@ use crate::system::spanned::Spanned;
 /// The default `start` of a service with an `image`.
 const ENTRYPOINT: &str = "exec deposed_entrypoint";
 
-/// Renders the services that run on the node and their files. Defines the variables `ports` and
+/// Renders the services that run on the node, and all files. Defines the variables `ports` and
 /// `services`, and also `data` and `log` if the system has just one service.
 pub(super) fn render(
     file: &SystemFile,
+    source: &SystemSource,
     options: &SystemOptions,
     r: &mut Renderer<'_>,
 ) -> (Vec<Service>, Vec<NodeFile>) {
@@ -75,11 +77,14 @@ pub(super) fn render(
             let logs =
                 section.get_ref().logs.iter().chain(&file.logs.files).chain(&file.logs.audit);
             service.logs = logs.map(|pattern| r.path("logs", pattern)).collect();
-            files.extend(section.get_ref().files.iter().map(|section| NodeFile {
-                owner: service.user.clone(),
-                service: Some(service.name.clone()),
-                ..config_file(section, r)
-            }));
+            for declared in &section.get_ref().files {
+                let Some(mut own) = node_file("files", declared, source, r) else { continue };
+                (own.owner, own.service) = (service.user.clone(), Some(service.name.clone()));
+                if section.get_ref().image.is_some() {
+                    image::stage(&mut own, &declared.to, &service, r);
+                }
+                files.push(own);
+            }
             present.push(service);
         }
     }
@@ -87,13 +92,15 @@ pub(super) fn render(
         r.undefine("data");
         r.undefine("log");
     }
-    files.extend(file.files.iter().map(|section| config_file(section, r)));
+    files.extend(file.files.iter().filter_map(|section| node_file("files", section, source, r)));
     // No store can tell that a bit of its configuration has flipped.
     for service in &mut present {
         let Some(data) = &service.data else { continue };
         let inside = files.iter().filter_map(|it| it.path.strip_prefix(data)?.strip_prefix('/'));
         service.unverified.extend(inside.map(String::from));
     }
+    let uploads = file.install.upload.iter();
+    files.extend(uploads.filter_map(|section| node_file("install.upload", section, source, r)));
     (present, files)
 }
 
@@ -212,12 +219,35 @@ fn readiness(
     };
 }
 
-fn config_file(section: &FileSection, r: &mut Renderer<'_>) -> NodeFile {
-    let path = r.path("files.to", &section.to);
-    let first_line = section.content.get_ref().lines().next().unwrap_or_default();
-    let shebang =
-        first_line.starts_with("#!") && first_line.split(' ').any(|word| word.ends_with("sh"));
-    let render = if shebang || path.ends_with(".sh") { Renderer::shell } else { Renderer::text };
-    let contents = Contents::Text(render(r, "files.content", &section.content));
-    NodeFile { path, contents, mode: section.mode.0, owner: None, service: None }
+/// Renders a file that is listed under `field`. `None` if this node does not get it.
+fn node_file(
+    field: &str,
+    section: &FileSection,
+    source: &SystemSource,
+    r: &mut Renderer<'_>,
+) -> Option<NodeFile> {
+    let path = r.path(&format!("{field}.to"), &section.to);
+    let contents = match (&section.content, &section.from) {
+        (Some(content), None) => {
+            let first_line = content.get_ref().lines().next().unwrap_or_default();
+            let shebang = first_line.starts_with("#!")
+                && first_line.split(' ').any(|word| word.ends_with("sh"));
+            let is_script = shebang || path.ends_with(".sh");
+            let render = if is_script { Renderer::shell } else { Renderer::text };
+            Contents::Text(render(r, &format!("{field}.content"), content))
+        }
+        (None, Some(from)) => {
+            let from = r.text(&format!("{field}.from"), from);
+            if from.is_empty() {
+                return None;
+            }
+            Contents::Upload(source.dir.clone().unwrap_or_default().join(from))
+        }
+        _ => {
+            r.error(field, &section.to, "needs exactly one of `content` and `from`");
+            return None;
+        }
+    };
+    let mode = section.mode.0;
+    Some(NodeFile { path, in_image: None, contents, mode, owner: None, service: None })
 }

@@ -47,7 +47,8 @@ fn directories_files_and_logs_are_mounted_in_the_image() {
     assert_eq!(db.logs[..3], logs);
     let image = db.image.as_ref().unwrap();
     assert_eq!((image.user.as_deref(), db.user.as_deref()), (Some("db"), None));
-    assert_eq!(image.own_files, ["/etc/db.conf".to_owned(), format!("{data}/a")]);
+    let staged = "/var/lib/deposed-state/s/n1/staged/db/etc/db.conf";
+    assert_eq!(image.own_files, [staged.to_owned(), format!("{data}/a")]);
     let mounts = image.mounts.iter().map(|mount| (&*mount.target, &*mount.source));
     let own_logs = format!("{log}/image/var/log/db");
     let expected = [
@@ -55,9 +56,22 @@ fn directories_files_and_logs_are_mounted_in_the_image() {
         (log, log),
         ("/db", data),
         ("/var/log/db", &*own_logs),
-        ("/etc/db.conf", "/etc/db.conf"),
+        ("/etc/db.conf", staged),
     ];
     assert_eq!(std::collections::BTreeSet::from_iter(mounts), expected.into());
+}
+
+#[test]
+fn an_image_has_the_files_of_its_own_service_and_those_of_the_node() {
+    let text = "install.upload = [{ from = 'tool', to = '/bin/tool' }]\n\
+        [services.a]\nimage = 'store'\nREADY\nfiles = [{ to = '/etc/passwd', from = 'a' }]\n\
+        [services.b]\nimage = 'store'\nREADY\nfiles = [{ to = '/etc/passwd', content = '' }]";
+    for service in services(text).unwrap() {
+        let staged = service.staged_file("/etc/passwd");
+        let mounts = service.image.unwrap().mounts;
+        let files = mounts[2..].iter().map(|mount| (&*mount.source, &*mount.target));
+        assert_eq!(Vec::from_iter(files), [(&*staged, "/etc/passwd"), ("/bin/tool", "/bin/tool")]);
+    }
 }
 
 #[test]
@@ -91,9 +105,12 @@ fn each_service_runs_in_the_image_that_it_names() {
 #[test]
 fn what_cannot_work_in_an_image_is_refused() {
     let one = "[services.a]\nimage = './a.tar'\nREADY\n";
-    for (more, expected) in
-        [("logs = ['/*.log']", "needs a fixed directory"), ("unit = 'a'", "files and image")]
-    {
+    for (more, expected) in [
+        ("logs = ['/*.log']", "needs a fixed directory"),
+        ("unit = 'a'", "files and image"),
+        ("files = [{ to = '{{ data }}/../../x', content = '' }]", "without `..`"),
+        ("files = [{ to = '/x' }]", "exactly one of `content` and `from`"),
+    ] {
         let error = services(&format!("{one}{more}")).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }

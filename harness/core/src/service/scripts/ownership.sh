@@ -1,6 +1,7 @@
 # The only code that deletes or replaces files during setup and teardown. Records in $state:
 #   data/KEY, log/KEY  a claimed directory: its identity, original owner and mode, and real path
 #   files/KEY/         a written file: its path, the original if there was one, and a checksum
+#   staged/SERVICE/    the files that are mounted in the image of a service
 #   parents            the parent directories that had to be created
 #   named              exists while a lab node has the host name of a description
 #   upgraded           exists while the node uses the second build of the store
@@ -204,7 +205,7 @@ teardown() {
         rm -f "$record"
     done
     tac "$state/parents" 2>/dev/null | while IFS= read -r parent; do rmdir "$parent" 2>/dev/null; done
-    rm -rf "$state/parents" "/run/deposed/services/$id"
+    rm -rf "$state/parents" "$state/staged" "/run/deposed/services/$id"
     rmdir "$state/files" "$state/data" "$state/log" "$state" "${state%/*}" \
         "/run/deposed/services/${id%/*}" 2>/dev/null
     return 0
