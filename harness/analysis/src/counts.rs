@@ -80,7 +80,7 @@ impl FaultPeriods {
             from: fault.applied.unwrap_or(fault.begin).time,
             to: fault.heal.map_or(u64::MAX, |heal| heal.time),
         });
-        let mixed = Upgrade::new(faults).and_then(|upgrade| upgrade.mixed);
+        let mixed = Upgrade::new(faults).into_iter().flat_map(|upgrade| upgrade.mixed);
         Self(Interval::union(active.chain(mixed)))
     }
 

@@ -12,9 +12,11 @@ use crate::interval::Interval;
 pub struct Upgrade {
     /// The periods of each node that runs the store, in order. The last one never ends.
     pub periods: BTreeMap<String, Vec<BuildPeriod>>,
-    /// The period in which nodes were proven to have different builds. It may never end.
-    pub mixed: Option<Interval>,
-    /// The number of steps after which the node was seen to run the new build.
+    /// The periods in which nodes were proven to have different builds. The last may never end.
+    pub mixed: Vec<Interval>,
+    /// The number of steps that the whole upgrade takes, including any rollback.
+    pub steps: usize,
+    /// The number of steps after which the node was seen to run its other build.
     pub proven: usize,
 }
 
@@ -43,12 +45,13 @@ pub struct UpgradeRecord {
 impl Upgrade {
     /// Derives the upgrade from the injections that were not skipped. `None` if no step was begun.
     pub(crate) fn new(faults: &[Injection]) -> Option<Self> {
-        let first = faults.iter().find_map(Injection::upgrade_step)?;
+        let steps = faults.iter().filter_map(|fault| Some((fault, fault.upgrade_step()?)));
+        let first = steps.clone().next()?.1;
         let from = |from| Interval { from, to: u64::MAX };
         let initial = BuildPeriod { build: Build::Old, time: from(0), is_proven: true };
         let periods = first.members.into_iter().map(|node| (node, vec![initial])).collect();
-        let mut upgrade = Self { periods, mixed: None, proven: 0 };
-        for fault in faults.iter().filter(|fault| fault.upgrade_step().is_some()) {
+        let mut upgrade = Self { periods, mixed: Vec::new(), steps: first.steps, proven: 0 };
+        for (fault, step) in steps {
             let (Some(node), Some(start)) = (fault.nodes.first(), fault.heal) else { continue };
             let is_proven = fault.effect() == Effect::Proven && fault.is_healed();
             let was_mixed = upgrade.is_mixed();
@@ -56,12 +59,12 @@ impl Upgrade {
             if let Some(last) = periods.last_mut() {
                 last.time.to = start.time;
             }
-            periods.push(BuildPeriod { build: Build::New, time: from(start.time), is_proven });
+            periods.push(BuildPeriod { build: step.build, time: from(start.time), is_proven });
             upgrade.proven += usize::from(is_proven);
-            match (was_mixed, upgrade.is_mixed(), &mut upgrade.mixed) {
-                // The last node of the old build has stopped, although it has not yet started again.
-                (true, false, Some(mixed)) => mixed.to = fault.applied.unwrap_or(start).time,
-                (false, true, mixed) => *mixed = Some(from(start.time)),
+            match (was_mixed, upgrade.is_mixed(), upgrade.mixed.last_mut()) {
+                // The last node of its build has stopped, although it has not yet started again.
+                (true, false, Some(last)) => last.to = fault.applied.unwrap_or(start).time,
+                (false, true, _) => upgrade.mixed.push(from(start.time)),
                 _ => {}
             }
         }
@@ -69,8 +72,15 @@ impl Upgrade {
     }
 
     /// Returns whether every step was proven.
-    pub fn is_complete(&self) -> bool {
-        self.proven >= self.periods.len()
+    pub const fn is_complete(&self) -> bool {
+        self.proven >= self.steps
+    }
+
+    /// Returns the nodes that were seen to run `build` and have had it since.
+    pub fn nodes_on(&self, build: Build) -> Vec<&str> {
+        let runs = |last: &BuildPeriod| last.is_proven && last.build == build;
+        let nodes = self.periods.iter().filter(|(_, periods)| periods.last().is_some_and(runs));
+        nodes.map(|(node, _)| node.as_str()).collect()
     }
 
     /// Returns the period of a node that contains `time`.
@@ -80,11 +90,11 @@ impl Upgrade {
 
     /// Returns the time for which the builds were mixed before `end`, in nanoseconds.
     pub fn mixed_ns(&self, end: u64) -> u64 {
-        self.mixed.map_or(0, |time| time.to.min(end).saturating_sub(time.from))
+        self.mixed.iter().map(|time| time.to.min(end).saturating_sub(time.from)).sum()
     }
 
     fn is_mixed(&self) -> bool {
-        self.proven > 0 && self.periods.values().any(|periods| periods.len() == 1)
+        [Build::Old, Build::New].into_iter().all(|build| !self.nodes_on(build).is_empty())
     }
 }
 
@@ -99,6 +109,7 @@ mod tests {
         // on its other build when healing begins.
         for (script, mixed_s, under_fault) in [
             ("ok:n1 upgrade:n1 heal:n1 ok:n1 ok:n2 upgrade:n2 heal:n2 ok:n1", 7, 2),
+            ("upgrade:n1 heal:n1 ok:n1 roll-back:n1 heal:n1 ok:n1", 5, 1),
             ("upgrade:n1 heal:n1 ok:n1 ok:n1", 5, 2),
             ("upgrade:n1 wrong-build:n1 heal:n1 ok:n1", 0, 0),
         ] {

@@ -46,7 +46,7 @@ pub struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// Returns whether a fault specification, such as `upgrade:primaries`, is that of an upgrade.
+    /// Returns whether a fault specification, such as `upgrade:rollback`, is that of an upgrade.
     pub fn is_upgrade(spec: &str) -> bool {
         Self::name_in(spec) == deposed_history::UPGRADE_FAULT
     }

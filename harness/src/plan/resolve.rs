@@ -515,10 +515,11 @@ mod tests {
         assert_eq!(faults(""), "upgrade,partition,kill,pause,clock:jump");
         assert_eq!(faults("none"), "upgrade");
         assert_eq!(faults("kill"), "upgrade,kill");
-        for specs in ["kill,upgrade", "upgrade:primaries", "upgrade:n2+n3@etcd"] {
+        for specs in ["kill,upgrade:rollback", "upgrade:abort:primaries", "upgrade:n2+n3@etcd"] {
             assert_eq!(faults(specs), specs);
         }
-        assert!(faults("upgrade,upgrade:primaries").contains("a run has one upgrade"));
+        assert!(faults("upgrade:rolback").contains("did you mean `rollback`?"));
+        assert!(faults("upgrade,upgrade:abort").contains("a run has one upgrade"));
     }
 
     #[test]

@@ -39,6 +39,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 "restart each node in turn on the build of --upgrade-to",
                 upgrade::build,
             )
+            .with_options(&upgrade::OPTIONS)
             .used_as(Upgrade, Usage::Series)
             .restarting()
         },

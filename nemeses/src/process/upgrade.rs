@@ -1,7 +1,7 @@
-//! The `upgrade` fault: a rolling upgrade.
+//! The `upgrade` fault: a rolling upgrade, and optionally its rollback.
 //!
 //! Each injection is one step. It stops one node gracefully, and healing starts that node on the
-//! new build. The lane restarts it like any other node, and so notices if it cannot start.
+//! other build. The lane restarts it like any other node, and so notices if it cannot start.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,6 +14,7 @@ use deposed_core::{
 };
 use deposed_history::{Build, UpgradeStep};
 use rand_chacha::ChaCha8Rng;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::stop::{GracefulStop, Terminations};
@@ -21,16 +22,21 @@ use crate::Result;
 use crate::evidence::{combine, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
+use crate::syntax::{Keyword, unknown};
 use crate::target::Target;
 
+pub(super) const OPTIONS: [Keyword; 2] = [
+    ("rollback", "upgrade every node, then return each to the old build"),
+    ("abort", "upgrade all nodes but one, then return them to the old build"),
+];
 const NO_SECOND_BUILD: &str = "there is no second build; name one with --upgrade-to";
 /// The time that a supervisor which is ready may take to start the store itself.
 const START_TIME: Duration = Duration::from_secs(10);
 
 /// See [`SharedState::upgrade`](crate::SharedState::upgrade).
-type StepsTaken = Arc<Mutex<Vec<String>>>;
+type StepsTaken = Arc<Mutex<Vec<(String, Build)>>>;
 
-fn lock(taken: &StepsTaken) -> MutexGuard<'_, Vec<String>> {
+fn lock(taken: &StepsTaken) -> MutexGuard<'_, Vec<(String, Build)>> {
     taken.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -40,8 +46,9 @@ fn upgradable(cx: &FaultContext) -> Result<&dyn Upgradable> {
 
 pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     args.system.upgradable().ok_or(NO_SECOND_BUILD)?;
+    let (option, target) = args.option_and_target(&OPTIONS);
     let taken = args.shared.upgrade.clone();
-    let step = adapt(Step(taken.clone()), args, args.argument)?;
+    let step = adapt(Step(taken.clone()), args, target)?;
     let is_selected = |service: &Service| match args.qualifier {
         Some(names) => names.split('+').any(|name| name == service.name),
         None => !service.auxiliary,
@@ -53,26 +60,49 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         }
     }
     let members: Vec<String> = services.keys().cloned().collect();
-    let first = args.argument.map(|text| Target::parse(text, &members)).transpose()?;
-    let route = Route { members, first };
+    let (upgrades, rolls_back) = match option {
+        None => (members.len(), false),
+        Some("rollback") => (members.len(), true),
+        Some("abort") if members.len() > 1 => (members.len() - 1, true),
+        Some("abort") => return Err("`abort` needs at least 2 nodes; use `rollback`".into()),
+        Some(word) => return Err(unknown("option", word, OPTIONS.map(|option| option.0)).into()),
+    };
+    let first = target.map(|text| Target::parse(text, &members)).transpose()?;
+    let route = Route { members, upgrades, rolls_back, first };
     Ok(Box::new(RollingUpgrade { route, step, services, taken }))
 }
 
 /// The order in which an upgrade visits the nodes.
 struct Route {
     members: Vec<String>,
+    /// The number of nodes that move to the new build.
+    upgrades: usize,
+    rolls_back: bool,
     /// The nodes that go first. Otherwise leaders go last, as most manuals prescribe.
     first: Option<Target>,
 }
 
 impl Route {
-    /// Chooses the node that follows those `taken`.
-    fn next(&self, taken: &[String], view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<String> {
-        let mut due = self.members.clone();
-        due.retain(|node| !taken.contains(node));
-        if due.is_empty() {
+    fn steps(&self) -> usize {
+        self.upgrades * if self.rolls_back { 2 } else { 1 }
+    }
+
+    /// Chooses the step that follows those `taken`.
+    fn next(
+        &self,
+        taken: &[(String, Build)],
+        view: &ClusterView,
+        rng: &mut ChaCha8Rng,
+    ) -> Result<(String, Build)> {
+        if taken.len() >= self.steps() {
             return Err(FaultError::NoTarget("the upgrade is over".into()));
         }
+        let build = if taken.len() < self.upgrades { Build::New } else { Build::Old };
+        let current = |node: &String| {
+            taken.iter().rfind(|(name, _)| name == node).map_or(Build::Old, |step| step.1)
+        };
+        let mut due = self.members.clone();
+        due.retain(|node| current(node) != build);
         let pending = ClusterView { available: due.clone(), ..view.clone() };
         let first = self.first.as_ref().map(|first| first.select(&pending, rng));
         if let Some(first) = first.filter(|nodes| !nodes.is_empty()) {
@@ -81,19 +111,19 @@ impl Route {
             due.retain(|node| !view.primaries.contains(node));
         }
         match due.iter().find(|node| view.available.contains(node)) {
-            Some(node) => Ok(node.clone()),
+            Some(node) => Ok((node.clone(), build)),
             None => Err(FaultError::NoTarget(format!("another fault holds {}", due.join(" ")))),
         }
     }
 }
 
-/// One node's part: a graceful stop, and a start on the new build.
+/// One node's part: a graceful stop, and a start on the other build.
 struct Step(StepsTaken);
 
 #[derive(Default)]
 struct StepState {
     ended: Terminations,
-    /// Whether the node has been stopped, and does not have the new build yet.
+    /// Whether the node has been stopped, and does not have the other build yet.
     may_switch: bool,
 }
 
@@ -124,8 +154,9 @@ impl NodeFault for Step {
 
     async fn heal(&self, node: &TargetNode, state: &mut StepState) -> Result<Observation> {
         if state.may_switch {
-            upgradable(&node.cx)?.select_build(&*node.remote, Build::New).await?;
-            lock(&self.0).push(node.name.clone());
+            let build = UpgradeStep::deserialize(&node.parameters)?.build;
+            upgradable(&node.cx)?.select_build(&*node.remote, build).await?;
+            lock(&self.0).push((node.name.clone(), build));
             state.may_switch = false;
         }
         GracefulStop::PATIENT.heal(node, &mut state.ended).await
@@ -142,9 +173,14 @@ struct RollingUpgrade {
 }
 
 impl RollingUpgrade {
-    /// Fails unless a node runs the new build and no longer the old one. The version alone would
-    /// not show that: it comes from a file, which the start command may never have used.
-    async fn running_build<'a>(&'a self, cx: &FaultContext, node: &str) -> Result<Observation> {
+    /// Fails unless a node runs `build` and no longer the other one. The version alone would not
+    /// show that: it comes from a file, which the start command may never have used.
+    async fn running_build<'a>(
+        &'a self,
+        cx: &FaultContext,
+        node: &str,
+        build: Build,
+    ) -> Result<Observation> {
         let (remote, system) = (&**cx.remote(node)?, upgradable(cx)?);
         let users = |build, services: Vec<&'a Service>| async move {
             let Some(files) = system.build(build) else { return Ok(None) };
@@ -156,36 +192,36 @@ impl RollingUpgrade {
         };
         let advice = "its start command must find the program through PATH or `store.bin`";
         let pid = eventually(START_TIME, || async {
-            let old =
-                users(Build::Old, Vec::from_iter(&self.services[node])).await?.unwrap_or_default();
-            ensure!(old.is_empty(), "pids {old:?} use the old build; {advice}");
+            let other = users(build.other(), Vec::from_iter(&self.services[node]))
+                .await?
+                .unwrap_or_default();
+            ensure!(other.is_empty(), "pids {other:?} use the {} build; {advice}", build.other());
             let mut pids = Vec::new();
             for service in &self.services[node] {
                 let processes = service.processes(remote).await?;
                 ensure!(!processes.is_empty(), "{} is not running", service.name);
                 pids.push(processes[0].pid);
             }
-            let pids =
-                users(Build::New, Service::servers(&self.services[node])).await?.unwrap_or(pids);
-            ensure!(!pids.is_empty(), "no process uses a file of the new build; {advice}");
+            let pids = users(build, Service::servers(&self.services[node])).await?.unwrap_or(pids);
+            ensure!(!pids.is_empty(), "no process uses a file of the {build} build; {advice}");
             Ok(pids[0])
         })
         .await?;
-        let version = system.build_version(remote, Build::New).await?;
+        let version = system.build_version(remote, build).await?;
         // The tag of an image need not be a version.
-        let package = system.build(Build::New).filter(|files| files.image.is_none());
+        let package = system.build(build).filter(|files| files.image.is_none());
         let packaged = package.and_then(|files| files.version.as_ref());
         if let Some((version, packaged)) = version.as_ref().zip(packaged)
             && !version.contains(upstream_version(packaged))
         {
             ensure!(
-                system.build_version(remote, Build::Old).await?.as_ref() != Some(version),
+                system.build_version(remote, build.other()).await?.as_ref() != Some(version),
                 "it reports {version} on either build, but should now run {packaged}; the `version` \
                  command must find the program through PATH or `store.bin`"
             );
         }
         let version = version.map_or(String::new(), |version| format!(", version {version}"));
-        Ok(observed(format!("pid {pid} runs the new build{version}"), json!({})))
+        Ok(observed(format!("pid {pid} runs the {build} build{version}"), json!({})))
     }
 }
 
@@ -201,13 +237,13 @@ impl Nemesis for RollingUpgrade {
     }
 
     fn series(&self) -> Option<Series> {
-        Some(Series { done: lock(&self.taken).len(), length: self.route.members.len() })
+        Some(Series { done: lock(&self.taken).len(), length: self.route.steps() })
     }
 
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
-        let node = self.route.next(&lock(&self.taken), view, rng)?;
-        let members = self.route.members.clone();
-        Ok(Choice { nodes: vec![node], parameters: json!(UpgradeStep { members }) })
+        let (node, build) = self.route.next(&lock(&self.taken), view, rng)?;
+        let (steps, members) = (self.route.steps(), self.route.members.clone());
+        Ok(Choice { nodes: vec![node], parameters: json!(UpgradeStep { build, steps, members }) })
     }
 
     fn disabled_nodes(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
@@ -235,9 +271,10 @@ impl Nemesis for RollingUpgrade {
         cx: &FaultContext,
         choice: &Choice,
     ) -> Result<Option<Evidence>> {
+        let build = UpgradeStep::deserialize(&choice.parameters)?.build;
         let mut results = Vec::new();
         for node in &choice.nodes {
-            results.push((node.clone(), self.running_build(cx, node).await));
+            results.push((node.clone(), self.running_build(cx, node, build).await));
         }
         Ok(Some(combine(results)))
     }
@@ -251,8 +288,8 @@ mod tests {
     use super::*;
     use crate::target::tests::view;
 
-    fn route(first: Option<Target>) -> Route {
-        Route { members: view(3, TargetBias::Leader).nodes, first }
+    fn route(upgrades: usize, rolls_back: bool, first: Option<Target>) -> Route {
+        Route { members: view(3, TargetBias::Leader).nodes, upgrades, rolls_back, first }
     }
 
     /// Lists all steps in a cluster that `n1` leads throughout.
@@ -262,7 +299,7 @@ mod tests {
         while let Ok(step) = route.next(&taken, &view, rng) {
             taken.push(step);
         }
-        taken.join(" ")
+        Vec::from_iter(taken.iter().map(|(node, build)| format!("{node}:{build}"))).join(" ")
     }
 
     #[test]
@@ -273,15 +310,17 @@ mod tests {
     }
 
     #[test]
-    fn each_node_is_visited_once_and_the_leader_last() {
-        assert_eq!(walk(&route(None)), "n2 n3 n1");
-        assert_eq!(walk(&route(Some(Target::Primaries))), "n1 n2 n3");
+    fn each_node_is_visited_once_in_each_direction_and_the_leader_last() {
+        assert_eq!(walk(&route(3, false, None)), "n2:new n3:new n1:new");
+        assert_eq!(walk(&route(3, true, None)), "n2:new n3:new n1:new n2:old n3:old n1:old");
+        assert_eq!(walk(&route(2, true, None)), "n2:new n3:new n2:old n3:old");
+        assert_eq!(walk(&route(3, false, Some(Target::Primaries))), "n1:new n2:new n3:new");
     }
 
     #[test]
     fn the_leader_does_not_overtake_a_follower_that_another_fault_holds() {
         let view = ClusterView { available: vec!["n1".into()], ..view(3, TargetBias::Leader) };
-        let next = route(None).next(&[], &view, &mut ChaCha8Rng::seed_from_u64(1));
+        let next = route(3, false, None).next(&[], &view, &mut ChaCha8Rng::seed_from_u64(1));
         assert!(matches!(next, Err(FaultError::NoTarget(_))), "{next:?}");
     }
 }

@@ -6,6 +6,8 @@ mod tried_points;
 
 use std::sync::{Arc, Mutex};
 
+use deposed_history::Build;
+
 use crate::agents::Agents;
 pub use damage_log::DamageLog;
 pub use removed::Removed;
@@ -20,8 +22,8 @@ pub struct SharedState {
     pub removed: Removed,
     /// The damage that has been done to the store's data.
     pub damage: DamageLog,
-    /// The nodes that the run's upgrade has moved to the new build so far.
-    pub upgrade: Arc<Mutex<Vec<String>>>,
+    /// The steps of the run's upgrade so far: each node, and the build that it moved to.
+    pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
     /// The crash points that have been tried and seen.
     pub tried: TriedPoints,
     /// Whether the faults are those of a walk.

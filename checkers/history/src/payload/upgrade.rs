@@ -1,7 +1,7 @@
 //! The parameters of the `upgrade` fault, and the evidence of a graceful stop.
 //!
 //! A rolling upgrade is a series of [`Injection`]s on one node each. The injection stops the node, and
-//! healing starts it on the new build. A last `hold` event then says whether it runs that build.
+//! healing starts it on the other build. A last `hold` event then says whether it runs that build.
 
 use serde::{Deserialize, Serialize};
 use strum::Display;
@@ -37,7 +37,11 @@ impl Build {
 /// The parameters of one injection of [`UPGRADE_FAULT`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStep {
-    /// The names of all nodes that run a build of the store. Each takes one step.
+    /// The build that the injection's node moves to. The old one means a rollback.
+    pub build: Build,
+    /// The number of injections that the whole upgrade takes, including any rollback.
+    pub steps: usize,
+    /// The names of all nodes that run a build of the store.
     pub members: Vec<String>,
 }
 

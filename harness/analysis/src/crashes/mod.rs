@@ -21,7 +21,7 @@ use std::io::{self, BufRead};
 use deposed_checkers::AnomalyKind;
 use deposed_core::plan::Plan;
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
-use deposed_history::{History, Injection, Outcome};
+use deposed_history::{Build, History, Injection, Outcome};
 use regex::RegexSet;
 use serde::{Deserialize, Serialize};
 
@@ -301,11 +301,13 @@ impl Judge<'_> {
 
     /// Describes the restart that ends an injection, as the end of a clause.
     fn occasion(&self, injection: &Injection) -> String {
-        match (injection.upgrade_step(), self.plan.upgrade_version()) {
-            (None, _) => format!("when it was restarted after {}", injection.fault),
-            (Some(_), Some(version)) => format!("when it was upgraded to {version}"),
-            (Some(_), None) => "when it was upgraded".into(),
-        }
+        let (verb, version) = match injection.upgrade_step().map(|step| step.build) {
+            None => return format!("when it was restarted after {}", injection.fault),
+            Some(Build::New) => ("upgraded", self.plan.upgrade_version()),
+            Some(Build::Old) => ("rolled back", self.plan.system_version().map(Into::into)),
+        };
+        let version = version.map_or(String::new(), |version| format!(" to {version}"));
+        format!("when it was {verb}{version}")
     }
 
     /// Adds a failure to restart. Further attempts after the same fault are the same failure, and so

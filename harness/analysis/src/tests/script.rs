@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use deposed_core::plan::Plan;
 use deposed_history::{
-    Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Leader, Leadership,
-    Op, OpType, Process, UpgradeStep, Value,
+    Build, Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Leader,
+    Leadership, Op, OpType, Process, UpgradeStep, Value,
 };
 use serde_json::json;
 
@@ -26,7 +26,9 @@ pub(crate) fn history(script: &str) -> History {
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let injected = match word {
             "partition" | "jump-5s" | "drift-2%" | "slow-disk" => Some(FaultImpact::None),
-            "kill" | "stop" | "power-off" | "remove-member" | "upgrade" => Some(FaultImpact::Stops),
+            "kill" | "stop" | "power-off" | "remove-member" | "upgrade" | "roll-back" => {
+                Some(FaultImpact::Stops)
+            }
             "disk-full" => Some(FaultImpact::FailsDisk),
             "corrupt" | "wipe-at-once" => Some(FaultImpact::CorruptsData),
             _ => None,
@@ -40,9 +42,12 @@ pub(crate) fn history(script: &str) -> History {
                 ..Op::new(kind, Process::Client(0), f, Value::Nil)
             })
         };
+        let step =
+            |build| json!(UpgradeStep { build, steps: 2, members: plan().cluster.client_nodes });
         let clock = |motion| json!({ "family": "clock", "motions": { node: motion } });
         let (name, choice) = match word {
-            "upgrade" => (word, json!(UpgradeStep { members: plan().cluster.client_nodes })),
+            "upgrade" => (word, step(Build::New)),
+            "roll-back" => ("upgrade", step(Build::Old)),
             "partition" => (word, json!({ "family": "partition" })),
             "jump-5s" => ("clock", clock(json!({ "motion": "jump", "offset_ms": 5000 }))),
             "drift-2%" => ("clock", clock(json!({ "motion": "drift", "rate_ppm": 20_000.0 }))),

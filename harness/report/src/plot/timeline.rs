@@ -38,11 +38,11 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
     let node_height = if writes().next().is_some() { ROW + 26.0 } else { ROW + 4.0 };
     let upgrade = report.upgrade.as_ref();
     let strip = if upgrade.is_some() { STRIP } else { 0.0 };
-    let mixed = upgrade.and_then(|upgrade| upgrade.mixed);
+    let mixed = upgrade.map_or(&[][..], |upgrade| &upgrade.mixed);
     let node_height = node_height + strip;
     let nodes_height = node_height * nodes.len() as f64;
     let rows = kinds.len()
-        + usize::from(mixed.is_some())
+        + usize::from(!mixed.is_empty())
         + usize::from(has_dual)
         + usize::from(has_outages)
         + usize::from(witnessed.is_some());
@@ -53,7 +53,7 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         fault_row(&mut frame, report, kind, top);
         top += ROW;
     }
-    if let Some(mixed) = mixed {
+    if !mixed.is_empty() {
         mixed_row(&mut frame, report, mixed, top);
         top += ROW;
     }
@@ -126,13 +126,15 @@ fn fault_row(frame: &mut Frame, report: &Report<'_>, kind: &str, top: f64) {
     }
 }
 
-/// Draws the period in which the nodes had different builds.
-fn mixed_row(frame: &mut Frame, report: &Report<'_>, time: Interval, top: f64) {
+/// Draws the periods in which the nodes had different builds.
+fn mixed_row(frame: &mut Frame, report: &Report<'_>, mixed: &[Interval], top: f64) {
     frame.row("soft", top + BAR / 2.0, "versions");
-    let length = text::duration(time.to.min(report.counts.span_ns).saturating_sub(time.from));
-    let bar = frame.bar(time, top, BAR);
-    frame.canvas.rect("fault", bar, &format!("mixed versions, {}", frame.period(time)));
-    frame.canvas.label_inside("", bar, &[&format!("mixed for {length}"), "mixed"]);
+    for &time in mixed {
+        let length = text::duration(time.to.min(report.counts.span_ns).saturating_sub(time.from));
+        let bar = frame.bar(time, top, BAR);
+        frame.canvas.rect("fault", bar, &format!("mixed versions, {}", frame.period(time)));
+        frame.canvas.label_inside("", bar, &[&format!("mixed for {length}"), "mixed"]);
+    }
 }
 
 fn version_strip(frame: &mut Frame, report: &Report<'_>, period: &BuildPeriod, top: f64) {

@@ -21,9 +21,9 @@ impl Report<'_> {
     pub(crate) fn upgrade_sentence(&self) -> Option<String> {
         let upgrade = self.upgrade.as_ref()?;
         let [old, new] = [Build::Old, Build::New].map(|build| self.build_label(build));
-        let nodes = |is_proven: bool| {
+        let nodes = |moves: usize, is_proven: bool| {
             let did = |periods: &[BuildPeriod]| {
-                periods.get(1).is_some_and(|period| period.is_proven == is_proven)
+                periods.get(moves).is_some_and(|period| period.is_proven == is_proven)
             };
             let nodes = upgrade.periods.iter().filter(|(_, periods)| did(periods));
             let names = Vec::from_iter(nodes.map(|(node, _)| node.clone()));
@@ -34,14 +34,16 @@ impl Report<'_> {
             }
         };
         let mut parts = Vec::new();
-        parts.extend(nodes(true).map(|nodes| format!("{nodes} moved from {old} to {new}")));
+        parts.extend(nodes(1, true).map(|nodes| format!("{nodes} moved from {old} to {new}")));
         parts.extend(
-            nodes(false)
+            nodes(1, false)
                 .map(|node| format!("{node} was not seen to run {new} after it left {old}")),
         );
-        if let Some(mixed) = upgrade.mixed {
+        parts.extend(nodes(2, true).map(|nodes| format!("{nodes} rolled back")));
+        parts.extend(nodes(2, false).map(|node| format!("{node} was not seen to run {old} again")));
+        if let Some(last) = upgrade.mixed.last() {
             let time = duration(upgrade.mixed_ns(self.counts.span_ns));
-            let end = if mixed.to == u64::MAX { ", until the run ended" } else { "" };
+            let end = if last.to == u64::MAX { ", until the run ended" } else { "" };
             parts.push(format!("the cluster ran mixed versions for {time}{end}"));
         }
         let is_late =

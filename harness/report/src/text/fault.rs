@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use deposed_analysis::acts_as;
 use deposed_core::FaultFamily;
-use deposed_history::{Evidence, Injection};
+use deposed_history::{Build, Evidence, Injection};
 
 use super::{cut, list};
 
@@ -19,7 +19,12 @@ pub(crate) fn nodes(injection: &Injection) -> String {
 
 /// Returns the fault and its nodes: `pause n4`.
 pub(crate) fn name(injection: &Injection) -> String {
-    cut(format!("{} {}", injection.fault, nodes(injection)).trim(), 80)
+    let fault = if is_rollback(injection) { "rollback" } else { &injection.fault };
+    cut(format!("{fault} {}", nodes(injection)).trim(), 80)
+}
+
+fn is_rollback(injection: &Injection) -> bool {
+    injection.upgrade_step().is_some_and(|step| step.build == Build::Old)
 }
 
 /// Describes the evidence of an injection or a heal: `proven: 1,204 packets dropped`.
@@ -52,7 +57,8 @@ fn under_faults(injections: &[&Injection], active: bool) -> String {
         "partition" => "partitioned",
         "kill" => "killed",
         "stop" => "stopped",
-        "upgrade" => "upgraded",
+        "upgrade" if injections.iter().all(|injection| is_rollback(injection)) => "rolled back",
+        "upgrade" if !injections.iter().any(|injection| is_rollback(injection)) => "upgraded",
         "pause" => "paused",
         "power-off" => "powered off",
         "supervisor" => "left without a supervisor",

@@ -33,8 +33,7 @@ fn not_healed(injection: &Injection) -> Gap {
 /// Reports an upgrade of which a step is missing or was not proven.
 fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
     let upgrade = assessment.upgrade.as_ref().filter(|upgrade| !upgrade.is_complete())?;
-    let reason =
-        format!("the upgrade ended after {} of {} steps", upgrade.proven, upgrade.periods.len());
+    let reason = format!("the upgrade ended after {} of {} steps", upgrade.proven, upgrade.steps);
     let mut steps = assessment.faults.iter().filter(|fault| fault.fault == UPGRADE_FAULT);
     let faults = &assessment.run.plan.faults;
     Some(match steps.find(|step| step.effect() != Effect::Proven) {
@@ -94,6 +93,7 @@ mod tests {
             ("", "the upgrade ended after 1 of 2 steps; raise --time"),
             ("upgrade:n2 wrong-build:n2 heal:n2", "after 1 of 2 steps: it runs the other build"),
             ("upgrade:n2 heal:n2", ""),
+            ("roll-back:n1 heal:n1", ""),
         ] {
             assert_gap(&format!("ok:n1 ok:n2 upgrade:n1 heal:n1 {rest}"), expected);
         }
