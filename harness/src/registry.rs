@@ -69,7 +69,7 @@ impl Registry {
     ///
     /// let plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new("mystore", 7) };
     /// let test = plan::validate(plan, &registry, Consent::default())?;
-    /// assert!(plan::dry_run(&test).contains("mystore --peers"));
+    /// assert!(plan::dry_run(&test, &[]).contains("mystore --peers"));
     /// # Ok::<(), deposed::Failure>(())
     /// ```
     pub fn with_system_toml(mut self, name: &str, text: &str) -> Self {

@@ -44,6 +44,11 @@ pub(crate) fn select_finding(
     })
 }
 
+/// Returns the usage error of a command whose `deposed run` was refused with `message`.
+pub(crate) fn refusal(message: &str) -> Failure {
+    Failure::usage(anyhow!("{message} (flags for `deposed run` go after --)"))
+}
+
 /// The place and settings of a series of replays. Each is a complete run in a child process.
 pub(crate) struct Replays<'a> {
     /// The original run.
@@ -78,7 +83,7 @@ impl Replays<'_> {
         if status == ChildExit::Code(exit::USAGE) {
             let message = fs::read_to_string(log(&name)).unwrap_or_default();
             let message = message.trim().trim_start_matches("deposed: ");
-            return Err(Failure::usage(anyhow!("{message} (flags for `deposed run` go after --)")));
+            return Err(refusal(message));
         }
         let results = RunDir::open(&self.dir.file(&name)).and_then(|dir| dir.results().ok());
         // A violation stands however the run ended.

@@ -26,7 +26,8 @@ pub(super) struct Hosts {
 impl Hosts {
     /// Chooses where a command acts, and names the hosts on standard error. `None` means a lab.
     ///
-    /// `earlier` is the [origin](ClusterPlan::origin) of the nodes of what is repeated or resumed.
+    /// `earlier` is the [origin](ClusterPlan::origin) of the nodes of what is repeated or resumed,
+    /// or that of a lab for a suite that asks for labs.
     pub(super) fn choose(
         flags: &ClusterArgs,
         lab_nodes: Option<u8>,
@@ -60,6 +61,11 @@ impl Hosts {
             return Ok(Vec::from_iter(choose(None)?));
         }
         files.iter().filter_map(|file| choose(Some(file.clone())).transpose()).collect()
+    }
+
+    /// Lists the places in which the runs of a pool may be. `None` means a lab.
+    pub(super) fn places(pool: &[Self]) -> Vec<Option<&Self>> {
+        if pool.is_empty() { vec![None] } else { pool.iter().map(Some).collect() }
     }
 
     /// Returns the cluster files of a pool.

@@ -2,15 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
 use super::hosts::Hosts;
 use super::plan_args::PlanArgs;
 use super::screen::{Output, Screen};
-use super::{ResultsArgs, lab, note, out, run_log, signals, sudo, with_progress};
+use super::{ResultsArgs, lab, out, run_log, signals, sudo, with_progress};
 use crate::cluster::inventory::{ClusterArgs, NodeSpec};
 use crate::interrupt::Interrupt;
-use crate::plan::{self, Consent, Plan, SystemPlan, Test};
+use crate::plan::{self, Consent, Keep, Plan, SystemPlan, Test};
 use crate::run_dir::{RunDir, read_plan};
 use crate::{Failure, Registry, exit, runner};
 
@@ -35,7 +36,7 @@ pub(super) struct Args {
     /// Other flags override the plan.
     #[arg(long, value_name = "RUN|FILE")]
     plan: Option<String>,
-    /// Run the commands of a plan that was written elsewhere. They run as root: see --dry-run first
+    /// Run commands of the plan that you have never run. They run as root: see --dry-run first
     #[arg(long, requires = "plan", hide_short_help = true)]
     trust_plan: bool,
     /// Only print what would be installed, written, deleted and injected
@@ -62,6 +63,9 @@ pub(super) struct Args {
     /// Allow deleting or corrupting data directories that deposed did not create
     #[arg(long, help_heading = "Cluster", hide_short_help = true)]
     allow_data_loss: bool,
+    /// Whether to leave the store running on your cluster afterwards
+    #[arg(long, value_enum, value_name = "WHEN", default_value_t = Keep::Never, help_heading = "Cluster", hide_short_help = true)]
+    keep: Keep,
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
@@ -70,16 +74,17 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let nodes = hosts.map(|hosts| hosts.nodes);
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     if args.dry_run {
-        let test = plan::validate(plan.clone(), registry, consent)?;
+        let test = Test { keep: args.keep, ..plan::validate(plan.clone(), registry, consent)? };
         let is_foreign = |stored: &&Plan| plan::ensure_trusted(stored, &plan, registry).is_err();
+        let nodes = &nodes.unwrap_or_default();
         out(&match stored.as_ref().filter(is_foreign) {
-            Some(stored) => plan::dry_run_for_consent(&test, &plan, stored)?,
-            None => plan::dry_run(&test),
+            Some(stored) => plan::dry_run_for_consent(&test, nodes, &plan, stored)?,
+            None => plan::dry_run(&test, nodes),
         })?;
-        nodes.and_then(|nodes| test.exposure_warning(&nodes)).inspect(|warning| note(warning));
         return Ok(exit::VALID);
     }
-    let test = with_progress(|notice| plan::resolve(plan, registry, consent, notice))?;
+    let mut test = with_progress(|notice| plan::resolve(plan, registry, consent, notice))?;
+    test.keep = args.keep;
     if let Some(nodes) = nodes {
         return args.execute(&test, &nodes);
     }
@@ -107,6 +112,12 @@ impl Args {
     ) -> Result<(Plan, Option<Hosts>), Failure> {
         let earlier = stored.map(|plan| &*plan.cluster.origin);
         let hosts = Hosts::choose(&self.cluster, self.lab_nodes, earlier)?;
+        if hosts.is_none() && self.keep != Keep::Never {
+            return Err(Failure::usage(anyhow!(
+                "--keep needs a cluster that outlives the run: pass --cluster, or use `deposed lab \
+                 up` and then `deposed lab exec -- deposed run ...`"
+            )));
+        }
         if hosts.is_none() && !self.dry_run {
             sudo::ensure_root()?;
         }

@@ -7,6 +7,7 @@ use super::values::parse;
 use super::{ResultsArgs, duration, note, out, run, signals, sudo};
 use crate::analysis::Analyzed;
 use crate::interrupt::Interrupt;
+use crate::replay::refusal;
 use crate::run_dir::{RunDir, ensure_self_contained};
 use crate::shrink::{Options, ShrinkTrial, shrink};
 use crate::validate::dir::find_finding;
@@ -54,7 +55,10 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     // The hosts are named, and a plan from elsewhere is refused, before anything is written.
     let words = [&[format!("--plan={}", args.run)], &args.run_args[..]].concat();
     let repeat: run::Args = parse("run", &words)?;
-    let (plan, hosts) = repeat.prepare(Some(&dir.plan()?), registry)?;
+    let (plan, hosts) = match repeat.prepare(Some(&dir.plan()?), registry) {
+        Err(failure) if failure.code() == exit::USAGE => return Err(refusal(&failure.to_string())),
+        prepared => prepared?,
+    };
     let mut run_args = args.run_args.clone();
     run_args.extend(hosts.and_then(|hosts| repeat.cluster_flag(&hosts)));
 

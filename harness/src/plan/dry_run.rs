@@ -1,23 +1,39 @@
-//! Describes the changes that a run would make, for `deposed run --dry-run`.
+//! Describes the changes that a run would make, for `--dry-run`.
 
 use std::collections::BTreeSet;
 
 use deposed_core::plan::Plan;
-use deposed_core::{Configuration, SystemSource, TRUNCATED, quote, visible};
+use deposed_core::{Configuration, FaultFamily, SystemSource, TRUNCATED, quote, visible};
 use deposed_lab::packages;
+use deposed_nemeses::{Exclusion, NemesisKind};
 use deposed_workloads::declared_images;
 use humantime::format_duration;
 
 use super::image::selected_image;
 use super::packages::lab_requirements;
-use super::resolve::{Test, find_system};
+use super::resolve::{Keep, Test, find_system};
+use crate::cluster::inventory::{ClockOwner, NodeSpec, Proxy};
 use crate::redact::Redactor;
 use crate::{Failure, RegisteredSystem};
 
+/// The ways in which the trials of a validation differ from the test that it starts from.
+pub(crate) struct Search {
+    /// The names of the faults that they may inject.
+    pub(crate) faults: BTreeSet<String>,
+    /// Their other differences, each as the end of a sentence that begins with "Trials".
+    pub(crate) variations: Vec<String>,
+}
+
 /// Lists what a test installs and runs on the controller, and what it installs, writes, runs, deletes
-/// and injects on each node.
-pub fn dry_run(test: &Test) -> String {
-    visible(&test.redactor.text(&describe(test, test.plan.system.source.as_ref())))
+/// and injects on each node. `hosts` are the nodes of its cluster, and empty for an embedded lab.
+pub fn dry_run(test: &Test, hosts: &[NodeSpec]) -> String {
+    visible(&test.redactor.text(&describe(test, hosts, test.plan.system.source.as_ref(), None)))
+}
+
+/// Like [`dry_run`], for a validation that starts from `test`.
+pub(crate) fn dry_run_of_search(test: &Test, hosts: &[NodeSpec], search: &Search) -> String {
+    let text = describe(test, hosts, test.plan.system.source.as_ref(), Some(search));
+    visible(&test.redactor.text(&text))
 }
 
 /// Like [`dry_run`], for a `stored` plan that may come from elsewhere. `plan` is that with the user's
@@ -25,12 +41,17 @@ pub fn dry_run(test: &Test) -> String {
 ///
 /// # Errors
 /// If the plan's description cannot be read.
-pub fn dry_run_for_consent(test: &Test, plan: &Plan, stored: &Plan) -> Result<String, Failure> {
+pub fn dry_run_for_consent(
+    test: &Test,
+    hosts: &[NodeSpec],
+    plan: &Plan,
+    stored: &Plan,
+) -> Result<String, Failure> {
     let source = match find_system(plan, &test.registry)? {
         RegisteredSystem::Described(source) => Some(source),
         RegisteredSystem::Native(_) => None,
     };
-    let mut text = describe(test, source.as_ref());
+    let mut text = describe(test, hosts, source.as_ref(), None);
     if let Some(source) =
         source.filter(|_| !test.registry.systems.contains_key(&plan.system.locator))
     {
@@ -74,17 +95,63 @@ fn configuration_entries(configuration: &Configuration) -> Vec<String> {
     entries
 }
 
+/// Names the program of a command from the cluster's settings. The rest may contain credentials.
+fn program(command: &str) -> String {
+    let is_plain = |word: &&str| word.chars().all(|c| c.is_alphanumeric() || "_-./".contains(c));
+    let first = command.split_whitespace().next().filter(is_plain);
+    first.map_or_else(String::new, |word| format!(" ({word} ...)"))
+}
+
+/// Lists the commands from a host's settings that run on the controller under these `faults`.
+fn controller_steps(host: &NodeSpec, faults: &[NemesisKind]) -> Vec<String> {
+    let (name, mut steps) = (&host.node.name, Vec::new());
+    let mut first_hop = &host.ssh;
+    while let Some(Proxy::Jump(bastion)) = &first_hop.proxy {
+        first_hop = bastion;
+    }
+    if let Some(Proxy::Command(command)) = &first_hop.proxy {
+        steps.push(format!("run the proxy command{} to reach {name}", program(command)));
+    }
+    let Some(power) = &host.power else { return steps };
+    let (off, on) = (program(&power.off), program(&power.on));
+    for fault in faults.iter().filter(|fault| fault.exclusion == Exclusion::Machines) {
+        steps.push(format!(
+            "cut the power of {name} with its `power.off`{off} whenever {} selects it",
+            fault.name
+        ));
+    }
+    // Healing does this whatever the faults are.
+    steps.push(format!("run the `power.on`{on} of {name} if it is off or its SSH does not answer"));
+    steps
+}
+
 /// Returns the text of a dry run, with secrets.
-fn describe(test: &Test, source: Option<&SystemSource>) -> String {
+fn describe(
+    test: &Test,
+    hosts: &[NodeSpec],
+    source: Option<&SystemSource>,
+    search: Option<&Search>,
+) -> String {
     let Test { plan, system, registry, .. } = test;
-    let mut lines = vec![format!(
-        "Dry run of {} on {}: workload {}, {} clients, {}.",
-        plan.system.name,
-        plan.cluster.origin,
-        plan.workload.name,
-        plan.load.concurrency,
-        format_duration(plan.limits.time)
-    )];
+    let subject = format!("{} on {}", plan.system.name, plan.cluster.origin);
+    let (mut lines, mut faults) = (Vec::new(), registry.nemeses.kinds_for(&**system));
+    if let Some(search) = search {
+        lines.push(format!("Dry run of a validation of {subject}. Each trial is a run as below."));
+        lines.extend(search.variations.iter().map(|variation| format!("Trials {variation}.")));
+        faults.retain(|kind| search.faults.contains(&kind.name));
+    } else {
+        lines.push(format!(
+            "Dry run of {subject}: workload {}, {} clients, {}.",
+            plan.workload.name,
+            plan.load.concurrency,
+            format_duration(plan.limits.time)
+        ));
+        let planned = registry
+            .nemeses
+            .validate(&plan.faults, &plan.cluster.nodes, &**system, plan.limits.time)
+            .unwrap_or_default();
+        faults.retain(|kind| planned.contains(&kind.name));
+    }
     let dir = source.and_then(|source| source.dir.as_deref()).unwrap_or(".".as_ref()).display();
     let clients = plan.cluster.nodes.iter().map(|node| system.configuration(node).client);
     let mut here = Vec::new();
@@ -114,6 +181,7 @@ fn describe(test: &Test, source: Option<&SystemSource>) -> String {
         }
         here.push("create a lab, whose nodes run as root on this machine's kernel".into());
     }
+    here.extend(hosts.iter().flat_map(|host| controller_steps(host, &faults)));
     lines.push("\nthis machine".into());
     lines.extend(here.iter().map(|step| entry(step, "")));
     let specs = plan.fault_specs();
@@ -140,6 +208,9 @@ fn describe(test: &Test, source: Option<&SystemSource>) -> String {
         }));
         steps.extend(system.dry_run(node));
         match &plan.faults.schedule {
+            None if search.is_some() => {
+                steps.push("inject any of the faults below that can work on this node".into());
+            }
             None => steps.extend(
                 specs.iter().map(|spec| format!("inject {spec} whenever it selects this node")),
             ),
@@ -155,17 +226,27 @@ fn describe(test: &Test, source: Option<&SystemSource>) -> String {
                 }));
             }
         }
+        if hosts.iter().any(|host| host.node.name == node.name && host.clock == ClockOwner::Own) {
+            for fault in faults.iter().filter(|fault| fault.family == FaultFamily::Clock) {
+                steps.push(format!(
+                    "set the machine's own clock, for all its programs, and pause its time-sync \
+                     daemon whenever {} selects this node (clock = \"own\")",
+                    fault.name
+                ));
+            }
+        }
+        match test.keep {
+            Keep::Never => {}
+            Keep::OnViolation => steps.push("skip the teardown after a violation (--keep)".into()),
+            Keep::Always => steps.push("skip the teardown (--keep)".into()),
+        }
         lines.push(format!("\n{} ({})", node.name, node.addr));
         lines.extend(steps.iter().map(|step| entry(step, "")));
         lines.extend(configuration_entries(&system.configuration(node)));
     }
-    lines.push(String::new());
-    let planned = registry
-        .nemeses
-        .validate(&plan.faults, &plan.cluster.nodes, &**system, plan.limits.time)
-        .unwrap_or_default();
-    let kinds = registry.nemeses.kinds().iter().filter(|kind| planned.contains(&kind.name));
-    lines.extend(kinds.map(|kind| format!("{}: {}", kind.name, kind.about)));
-    lines.push("No node was contacted, and nothing was changed.\n".into());
+    lines.push(if faults.is_empty() { "\nno faults" } else { "\nfaults" }.into());
+    lines.extend(faults.iter().map(|kind| entry(&format!("{}: {}", kind.name, kind.about), "")));
+    lines.extend(test.exposure_warning(hosts).map(|warning| format!("\n{warning}.")));
+    lines.push("\nNo node was contacted, and nothing was changed.\n".into());
     lines.join("\n")
 }

@@ -8,10 +8,11 @@ mod resolve;
 mod trust;
 
 pub use deposed_core::plan::*;
+pub(crate) use dry_run::{Search, dry_run_of_search};
 pub use dry_run::{dry_run, dry_run_for_consent};
 pub(crate) use image::fetch_image;
 pub use packages::lab_requirements;
 pub(crate) use resolve::uploads_checksum;
-pub use resolve::{Consent, Reports, Test, embedded_lab, random_seed, resolve, validate};
+pub use resolve::{Consent, Keep, Reports, Test, embedded_lab, random_seed, resolve, validate};
 pub use trust::ensure_trusted;
-pub(crate) use trust::remember;
+pub(crate) use trust::{remember, remember_files, untrusted};

@@ -23,6 +23,7 @@ use deposed_workloads::{
 use sha2::{Digest, Sha256};
 
 use super::image::{fetch_image, selected_image};
+use super::trust;
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
 
@@ -60,6 +61,19 @@ pub struct Test {
     pub redactor: Redactor,
     /// The runs of the test that get reports.
     pub reports: Reports,
+    /// The runs of the test that leave the store on the nodes.
+    pub keep: Keep,
+}
+
+/// The condition under which a run leaves the store on the nodes, instead of stopping and removing it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Keep {
+    /// Always remove it
+    Never,
+    /// Keep it if a violation was found
+    OnViolation,
+    /// Always keep it
+    Always,
 }
 
 /// The condition under which a run's reports are rendered. It always gets `results.json`.
@@ -105,7 +119,8 @@ pub fn resolve(
     let mut test = validate(plan.clone(), registry, consent)?;
     plan.system.uploads_sha256 = uploads_checksum(&*test.system);
     test.plan.system.uploads_sha256.clone_from(&plan.system.uploads_sha256);
-    super::trust::remember(&test.plan, registry);
+    trust::remember(&test.plan, registry);
+    trust::remember_files(&test);
     let RegisteredSystem::Described(source) = find_system(&plan, registry)? else {
         return Ok(test);
     };
@@ -151,8 +166,7 @@ pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
     for path in paths {
         digest.update(std::fs::read(path).ok()?);
     }
-    let hexadecimal = digest.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
-    (!paths.is_empty()).then_some(hexadecimal)
+    (!paths.is_empty()).then(|| trust::hexadecimal(digest))
 }
 
 /// Resolves a plan without fetching the store, and so without any side effect.
@@ -242,7 +256,15 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
         return Err(Failure::usage(anyhow!(redactor.text(&errors.join("\n  ")))));
     }
     let (plan, registry) = (redactor.plan(&plan), registry.clone());
-    Ok(Test { plan, system, workload, registry, redactor, reports: Reports::Always })
+    Ok(Test {
+        plan,
+        system,
+        workload,
+        registry,
+        redactor,
+        reports: Reports::Always,
+        keep: Keep::Never,
+    })
 }
 
 /// Finds the current definition of a plan's system, or else the copy stored in the plan.

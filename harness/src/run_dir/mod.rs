@@ -16,4 +16,4 @@ pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};
 pub(crate) use read::read_json;
 pub use read::{read_plan, read_scenario};
-pub(crate) use system_files::{SYSTEM_DIR, SystemFiles};
+pub(crate) use system_files::{SYSTEM_DIR, SystemFiles, used_files};

@@ -48,26 +48,14 @@ impl SystemFiles {
     ) -> Result<(), Failure> {
         let Some(source) = &plan.system.source else { return Ok(()) };
         let Some(dir) = &source.dir else { return Ok(()) };
-        let (mut named, mut private) = (BTreeSet::new(), BTreeSet::new());
-        for node in &plan.cluster.nodes {
-            let configuration = system.configuration(node);
-            named.extend(mentioned_files(&configuration.client.join(" "), dir));
-            named.extend(configuration.client.iter().filter_map(|word| file_in(dir, word)));
-            for upload in configuration.uploads {
-                named.insert(normalized(&upload.from));
-                private.extend(is_owner_only(upload.mode).then(|| normalized(&upload.from)));
-            }
-        }
-        let listed = system.info().client_files.iter().map(|path| normalized(&dir.join(path)));
-        named.extend(listed.flat_map(|path| files_below(&path)));
-        // Most of a description is about the nodes, and may have come from a Compose file.
-        let mentioned = mentioned_files(&source.text, dir);
-        named.extend(mentioned.into_iter().filter(|file| file.starts_with(dir)));
-        named.retain(|file| !std::env::current_exe().is_ok_and(|program| program == *file));
+        let files = used_files(plan, system, &source.text, dir);
+        let uploads = plan.cluster.nodes.iter().flat_map(|node| system.configuration(node).uploads);
+        let private = uploads.filter(|upload| is_owner_only(upload.mode));
+        let private = BTreeSet::from_iter(private.map(|upload| normalized(&upload.from)));
 
         // As in `from = "../build/store"`, files may lie a little above the description.
         let roots = || dir.ancestors().take(LEVELS_MAX + 1).filter(|it| it.parent().is_some());
-        let above = named.iter().filter_map(|file| roots().find(|root| file.starts_with(root)));
+        let above = files.iter().filter_map(|file| roots().find(|root| file.starts_with(root)));
         let root = above.min().unwrap_or(dir);
         let name = |path: &Path| {
             let inside = Path::new(SYSTEM_DIR).join(path.strip_prefix(root).ok()?);
@@ -76,7 +64,7 @@ impl SystemFiles {
         // Under a strict umask, permissions say nothing about a single file.
         let modes_matter = mode(dir) & 0o077 != 0;
         let mut index = Self { dir: name(dir).unwrap_or_default(), withheld: BTreeMap::new() };
-        for file in with_dependencies(named, dir) {
+        for file in files {
             let Some(name) = name(&file) else {
                 let name = file.file_name().unwrap_or_default().display().to_string();
                 index.withheld.insert(name, "it lies too far from system.toml".into());
@@ -102,6 +90,31 @@ impl SystemFiles {
         let _ = fs::remove_file(run.file(INDEX));
         let _ = fs::remove_dir_all(run.file(SYSTEM_DIR));
     }
+}
+
+/// Lists the client programs and uploads of a system whose description has `text` and lies in `dir`,
+/// with the files that those import or name.
+pub(crate) fn used_files(
+    plan: &Plan,
+    system: &dyn System,
+    text: &str,
+    dir: &Path,
+) -> BTreeSet<PathBuf> {
+    let mut named = BTreeSet::new();
+    for node in &plan.cluster.nodes {
+        let configuration = system.configuration(node);
+        named.extend(mentioned_files(&configuration.client.join(" "), dir));
+        named.extend(configuration.client.iter().filter_map(|word| file_in(dir, word)));
+        let uploads =
+            configuration.uploads.iter().flat_map(|upload| std::path::absolute(&upload.from));
+        named.extend(uploads.map(|path| normalized(&path)));
+    }
+    let listed = system.info().client_files.iter().map(|path| normalized(&dir.join(path)));
+    named.extend(listed.flat_map(|path| files_below(&path)));
+    // Most of a description is about the nodes, and may have come from a Compose file.
+    named.extend(mentioned_files(text, dir).into_iter().filter(|file| file.starts_with(dir)));
+    named.retain(|file| !std::env::current_exe().is_ok_and(|program| program == *file));
+    with_dependencies(named, dir)
 }
 
 fn mode(path: &Path) -> u32 {

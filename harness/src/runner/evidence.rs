@@ -105,7 +105,10 @@ async fn archive(remote: &dyn Remote, service: &Service, dir: &RunDir) -> anyhow
     let output = remote.exec(Command::new(script).idempotent().deadline(ARCHIVE_LIMIT)).await;
     let output = output.map_err(|error| error.in_step("tar"))?;
     let limit = ARCHIVE_BYTES_MAX >> 20;
-    ensure!(output.stdout.len() <= ARCHIVE_BYTES_MAX, "it exceeds {limit} MiB when compressed");
+    ensure!(
+        output.stdout.len() <= ARCHIVE_BYTES_MAX,
+        "it exceeds {limit} MiB when compressed; see --keep"
+    );
     ensure!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     save(remote, dir, &format!("{}.tar.gz", service.name), &output.stdout)
 }

@@ -37,7 +37,7 @@ use crate::interpreter::{
 };
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
-use crate::plan::Test;
+use crate::plan::{Keep, Test, remember_files};
 use crate::run_dir::{RunDir, RunRecord, RunStatus, SystemFiles};
 
 /// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.
@@ -93,6 +93,8 @@ pub async fn run(
     let mut result =
         attempt.await.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
     result.ending = redacted(test, result.ending);
+    // What the client has written beside itself, such as a log, needs no consent in a replay.
+    remember_files(test);
     let is_clean = || dir.results().is_ok_and(|results| results.findings.is_empty());
     if SystemFiles::of(dir).is_some() && is_clean() {
         SystemFiles::discard(dir);
@@ -204,6 +206,10 @@ impl Runner<'_> {
         if result.verdict == Some(Verdict::Invalid) {
             self.keep_evidence().await;
         }
+        // This comes before the stacks, because a dump can end the process.
+        if self.is_kept(result) {
+            return self.announce_kept("as it is");
+        }
         if result.verdict != Some(Verdict::Valid) {
             self.keep_stacks(result).await;
         }
@@ -214,6 +220,10 @@ impl Runner<'_> {
                 *result = again;
             }
         }
+        // The violation may be a crash during that stop.
+        if self.is_kept(result) {
+            return self.announce_kept("after it was stopped");
+        }
         let done = self.events.step("teardown");
         match all(on_each(cluster, |remote| system.teardown(remote)).await.into_values()) {
             Ok(_) => done(""),
@@ -222,6 +232,22 @@ impl Runner<'_> {
             }
             Err(error) => self.events.warn(format!("teardown failed: {error}")),
         }
+    }
+
+    /// Returns whether the store stays on the nodes after a run with this result.
+    fn is_kept(&self, result: &RunResult) -> bool {
+        match self.test.keep {
+            Keep::Never => false,
+            Keep::OnViolation => result.verdict == Some(Verdict::Invalid),
+            Keep::Always => true,
+        }
+    }
+
+    fn announce_kept(&self, state: &str) {
+        let name = self.deployment.system.name();
+        self.events.warn(format!(
+            "--keep: {name} was left on the nodes {state}; the next run of {name} there cleans up"
+        ));
     }
 
     /// Makes every check that can refuse the run. Only deposed's own files and rules are touched.

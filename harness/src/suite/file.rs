@@ -133,6 +133,12 @@ impl SuiteFile {
         slug(declared.as_deref().unwrap_or(&stem))
     }
 
+    /// Returns whether any cell has `lab-nodes`, by itself, in its matrix or by default.
+    pub(crate) fn asks_for_labs(&self) -> bool {
+        let mut keys = self.cells.iter().chain([&self.defaults]).flat_map(leaves);
+        keys.any(|(path, _)| matches!(path[..], ["lab-nodes"] | ["matrix", "lab-nodes"]))
+    }
+
     /// Expands and validates all cells, and draws their seeds.
     pub(crate) fn plan(&self, planner: Planner<'_>) -> Result<Manifest, Failure> {
         let (mut cells, mut errors) = (Vec::new(), Vec::new());

@@ -96,6 +96,20 @@ impl Cell {
         }
     }
 
+    /// Returns [`Self::args`] with the variables expanded that the task's command does not expand.
+    pub(crate) fn expanded_args(&self) -> Result<Vec<String>, String> {
+        let mut words = Vec::new();
+        for arg in &self.args {
+            // A validation stores its options, so it expands their secrets itself.
+            if self.task == Task::Validate && arg.starts_with("--set=") {
+                words.push(arg.clone());
+            } else {
+                words.extend(expand_variables(std::slice::from_ref(arg))?);
+            }
+        }
+        Ok(words)
+    }
+
     /// The command line of an attempt, without the cluster and the user's consent.
     pub(super) fn command(
         &self,
@@ -105,16 +119,9 @@ impl Cell {
     ) -> Result<Vec<String>, String> {
         let own = [format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())];
         Ok(match self.task {
-            Task::Run => [vec!["run".into()], expand_variables(&self.args)?, own.into()].concat(),
+            Task::Run => [vec!["run".into()], self.expanded_args()?, own.into()].concat(),
             Task::Validate => {
-                let mut words = vec!["validate".to_owned()];
-                for arg in &self.args {
-                    // A validation stores its options, so it expands their secrets itself.
-                    match arg.starts_with("--set=") {
-                        true => words.push(arg.clone()),
-                        false => words.extend(expand_variables(std::slice::from_ref(arg))?),
-                    }
-                }
+                let mut words = [vec!["validate".into()], self.expanded_args()?].concat();
                 words.push(format!("--budget={}", humantime::format_duration(self.time)));
                 words.push(format!("--results={}", results.display()));
                 // The suite watches the disk, with the user's limit.

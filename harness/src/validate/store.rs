@@ -10,7 +10,7 @@ use deposed_report::scorecard::Omission;
 
 use super::layout::Layout;
 use super::timers::Timers;
-use crate::plan::{self, Consent, Test};
+use crate::plan::{self, Consent, Search, Test};
 use crate::shrink::Recipe;
 
 /// The failover time of a system that declares none.
@@ -172,6 +172,22 @@ impl Store {
             setups.push(other);
         }
         setups
+    }
+
+    /// Describes the faults, sizes and options that trials may have, for a dry run.
+    pub(crate) fn search(&self) -> Search {
+        let faults = self.layouts.iter().flat_map(|layout| &layout.faults);
+        let sizes = BTreeSet::from_iter(self.layouts.iter().map(|layout| layout.nodes));
+        let sizes = Vec::from_iter(sizes.iter().map(usize::to_string));
+        let mut variations = vec![format!("use clusters of size {}", sizes.join(" or "))];
+        let mut options = self.alternatives.clone();
+        for (name, value) in &self.stress {
+            options.entry(name.clone()).or_default().push(value.clone());
+        }
+        for (name, values) in options {
+            variations.push(format!("may set the option {name} to {}", values.join(" or ")));
+        }
+        Search { faults: faults.map(|fault| fault.name.clone()).collect(), variations }
     }
 
     /// The number of nodes that the trials need.

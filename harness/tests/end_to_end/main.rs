@@ -31,6 +31,7 @@ mod recording;
 mod sandbox;
 mod scenarios;
 mod schemas;
+mod scope;
 mod sharing;
 mod shrinking;
 mod stores;

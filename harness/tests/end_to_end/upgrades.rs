@@ -60,3 +60,40 @@ database.execute("create table if not exists entries (key primary key, value)")"
         .prints(&["every node moved from 0.1 to 0.3; the cluster ran mixed versions for"]);
     assert_eq!(sandbox.json("results.json")["faults"]["upgrade"]["proven"], 2);
 }
+
+#[test]
+fn a_rollback_returns_to_the_old_version_and_catches_one_that_cannot_start_again() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new toy").exits(0);
+    let system = include_str!("../../template/system.toml");
+    let lines = system.lines().filter(|line| !line.starts_with("upload"));
+    let builds = "\n[builds]\nprogram = 'mystore-server'\n";
+    sandbox.write("toy/system.toml", &(Vec::from_iter(lines).join("\n") + builds));
+    // Each version marks the data with its format, and refuses a later one.
+    for (version, format) in [("0.1", 1), ("0.2", 1), ("0.3", 2)] {
+        let guard = format!(
+            "assert database.execute('pragma user_version').fetchone()[0] <= {format}, 'too new'\n\
+             database.execute('pragma user_version = {format}')\n"
+        );
+        let creation = "database.execute(\"create table";
+        let text = include_str!("../../template/server.py").replace("0.1", version);
+        fs::create_dir(sandbox.dir.path().join(version)).unwrap();
+        let name = format!("{version}/mystore-server");
+        let program = sandbox.write(&name, &text.replace(creation, &(guard + creation)));
+        fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    let turns = sandbox.one_turn_each("4s");
+    let run = format!(
+        "run toy/system.toml {turns} --lab-nodes 1 --faults upgrade:rollback --rate 100 \
+         --store-path ./0.1"
+    );
+    sandbox
+        .run(&format!("{run} --upgrade-to ./0.2"))
+        .exits(0)
+        .prints(&["n1 moved from 0.1 to 0.2; n1 rolled back"]);
+    sandbox
+        .run(&format!("{run} --upgrade-to ./0.3 --recovery-time 3s"))
+        .exits(1)
+        .prints(&["when it was rolled back to 0.1", "too new"]);
+}

@@ -30,6 +30,9 @@ pub(super) struct ExecuteArgs {
     /// Continue the suite's latest execution with the cells that it planned
     #[arg(long)]
     resume: bool,
+    /// Only print what each cell would install, write, delete and inject
+    #[arg(long, conflicts_with = "resume")]
+    dry_run: bool,
     /// A name for what is tested, such as a commit; shown with the results and their findings
     #[arg(long, value_name = "TEXT", env = "DEPOSED_LABEL")]
     label: Option<String>,
@@ -48,6 +51,9 @@ pub(super) struct ExecuteArgs {
 impl ExecuteArgs {
     /// Executes the suite that `locator` names.
     pub(super) fn run(&self, locator: &str, registry: &Registry) -> Result<u8, Failure> {
+        if self.dry_run {
+            return self.select.dry_run(SuiteFile::find(locator)?, registry);
+        }
         // A selection is a suite of its own. Otherwise its success would replace a failed night.
         let name = match &self.select.only[..] {
             [] => SuiteFile::name_of(locator),
@@ -87,10 +93,10 @@ impl ExecuteArgs {
         name: &str,
         registry: &Registry,
     ) -> Result<(SuiteDir, Vec<PathBuf>), Failure> {
-        let pool = Hosts::choose_pool(&self.select.cluster, None, None)?;
+        let mut file = SuiteFile::find(locator)?;
+        let pool = self.select.pool(&file)?;
         let clusters = Hosts::files(&pool);
         self.executor.check(&clusters)?;
-        let mut file = SuiteFile::find(locator)?;
         file.name = name.into();
         let manifest = Manifest {
             label: self.label.clone(),

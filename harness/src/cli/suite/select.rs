@@ -1,5 +1,6 @@
 //! Plans a suite with the parser of `deposed run`, and selects and lists its cells.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
@@ -11,7 +12,9 @@ use deposed_report::dashboard::text_table;
 use crate::cli::hosts::Hosts;
 use crate::cli::out;
 use crate::cli::plan_args::PlanArgs;
-use crate::plan::{self, Consent, Plan};
+use crate::cli::validate::TargetArgs;
+use crate::cli::values::parse;
+use crate::plan::{self, Consent, Plan, Test};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Cell, Manifest, Task};
 use crate::{Failure, Registry, exit};
@@ -29,7 +32,7 @@ pub(super) struct SelectArgs {
     #[arg(long, value_name = "FILE")]
     known_issues: Option<PathBuf>,
     /// Run on this cluster instead of in labs. Repeat it for a pool; each runs one cell at a time
-    /// [default: $DEPOSED_CLUSTER]
+    /// [default: $DEPOSED_CLUSTER, unless the suite has `lab-nodes`]
     #[arg(long, value_name = "FILE")]
     pub(super) cluster: Vec<PathBuf>,
     /// Allow deleting or corrupting data directories that deposed did not create
@@ -50,6 +53,16 @@ struct CellArgs {
 }
 
 impl SelectArgs {
+    /// Chooses the clusters on which a suite runs. Empty means labs.
+    pub(super) fn pool(&self, file: &SuiteFile) -> Result<Vec<Hosts>, Failure> {
+        let asked_for = file.asks_for_labs().then_some(ClusterPlan::EMBEDDED);
+        Hosts::choose_pool(&self.cluster, None, asked_for)
+    }
+
+    const fn consent(&self) -> Consent {
+        Consent { install: true, data_loss: self.allow_data_loss }
+    }
+
     /// Validates every cell against every cluster, and returns the selected ones.
     pub(super) fn plan(
         &self,
@@ -90,6 +103,19 @@ impl SelectArgs {
         pool: &[Hosts],
         registry: &Registry,
     ) -> Result<Plan, Failure> {
+        for hosts in pool.iter().skip(1) {
+            self.test(args, Some(hosts), registry)?;
+        }
+        Ok(self.test(args, pool.first(), registry)?.plan)
+    }
+
+    /// Returns the test that the arguments of a cell make on `hosts`, or else in a lab.
+    fn test(
+        &self,
+        args: &[String],
+        hosts: Option<&Hosts>,
+        registry: &Registry,
+    ) -> Result<Test, Failure> {
         let args = CellArgs::try_parse_from(args).map_err(|error| {
             let text = error
                 .to_string()
@@ -104,20 +130,42 @@ impl SelectArgs {
         })?;
         let mut plan = Plan::new(args.system, 0);
         args.overrides.apply(&mut plan)?;
-        let consent = Consent { install: true, data_loss: self.allow_data_loss };
-        let on = |cluster: &ClusterPlan| {
-            plan::validate(Plan { cluster: cluster.clone(), ..plan.clone() }, registry, consent)
+        plan.cluster = match hosts {
+            Some(hosts) => hosts.plan.clone(),
+            None => args.lab_nodes.map(plan::embedded_lab).unwrap_or_default(),
         };
-        for hosts in pool.iter().skip(1) {
-            on(&hosts.plan)?;
+        plan::validate(plan, registry, self.consent())
+    }
+
+    /// Prints the dry run of each selected cell, in each place where it may run.
+    pub(super) fn dry_run(&self, file: SuiteFile, registry: &Registry) -> Result<u8, Failure> {
+        let pool = self.pool(&file)?;
+        let manifest = self.plan(file, &pool, registry)?;
+        let mut shown = BTreeSet::new();
+        for cell in &manifest.cells {
+            out(&format!("== {}: deposed {}\n", cell.name, arguments(cell)))?;
+            if !shown.insert((cell.task == Task::Validate, &cell.args)) {
+                out("As above, with another seed.\n\n")?;
+                continue;
+            }
+            let args = cell.expanded_args().map_err(|error| Failure::usage(anyhow!(error)))?;
+            for hosts in Hosts::places(&pool) {
+                let text = if cell.task == Task::Validate {
+                    let target: TargetArgs = parse("validate", &args)?;
+                    target.dry_run(hosts, registry, self.consent())?
+                } else {
+                    let nodes = hosts.map_or(&[][..], |hosts| &hosts.nodes);
+                    plan::dry_run(&self.test(&args, hosts, registry)?, nodes)
+                };
+                out(&format!("{text}\n"))?;
+            }
         }
-        let lab = args.lab_nodes.map(plan::embedded_lab).unwrap_or_default();
-        Ok(on(pool.first().map_or(&lab, |hosts| &hosts.plan))?.plan)
+        Ok(exit::VALID)
     }
 
     pub(super) fn list(&self, file: SuiteFile, registry: &Registry) -> Result<u8, Failure> {
-        let manifest =
-            self.plan(file, &Hosts::choose_pool(&self.cluster, None, None)?, registry)?;
+        let pool = self.pool(&file)?;
+        let manifest = self.plan(file, &pool, registry)?;
         let cells = &manifest.cells;
         let mut rows = vec![["cell", "expected", "deposed"].map(String::from).to_vec()];
         rows.extend(

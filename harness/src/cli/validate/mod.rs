@@ -14,7 +14,8 @@ use deposed_report::counted;
 use deposed_report::scorecard::Scorecard;
 
 use self::progress::Progress;
-use self::target::{Target, TargetArgs};
+use self::target::Target;
+pub(super) use self::target::TargetArgs;
 use super::hosts::Hosts;
 use super::suite::ExecutorArgs;
 use super::values::parse;
@@ -46,7 +47,7 @@ const DEFAULT_JOBS_MAX: usize = 8;
 ///
 ///   deposed validate etcd
 ///   deposed validate etcd --store-version 3.4.16 --budget 1h
-///   deposed validate mystore/system.toml --cluster cluster.toml
+///   deposed validate mystore/system.toml --cluster cluster.toml --dry-run
 ///
 /// Press Ctrl-C to stop early and get the scorecard so far; --resume continues from there.
 #[derive(Debug, clap::Args)]
@@ -60,6 +61,9 @@ pub(super) struct Args {
     /// Continue the latest validation of the same build and settings
     #[arg(long, conflicts_with = "run_dir")]
     resume: bool,
+    /// Only print what would be installed, written, deleted and injected
+    #[arg(long, conflicts_with = "resume")]
+    dry_run: bool,
     /// The least impact of a finding that makes the exit code 1; all are reported
     #[arg(long, value_name = "safety|availability|any", default_value = "any")]
     fail_on: FailOn,
@@ -88,6 +92,9 @@ pub(super) struct Args {
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, None)?;
+    if args.dry_run {
+        return args.print_dry_run(&pool, registry);
+    }
     let (test, store) = args.prepare(&pool, registry)?;
     // The options are stored with their variables, which `shrink` expands only for this user.
     crate::plan::remember(&args.target.plan()?, registry);
@@ -148,8 +155,19 @@ pub(super) fn reduce(
     let args: Args = parse("validate", &[&dir.manifest.target, flags].concat())?;
     let earlier = Some(&*dir.manifest.plan.cluster.origin);
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, earlier)?;
-    for plan in [&dir.manifest.plan, &named] {
-        crate::plan::ensure_trusted(plan, plan, registry)?;
+    // The arguments are checked first, because their variables are expanded to make the test.
+    for plan in [&named, &dir.manifest.plan] {
+        let test = || Ok(args.target.validate(pool.first(), registry, args.consent())?.test);
+        if let Some(parts) = crate::plan::untrusted(plan, plan, registry, test)? {
+            return Err(Failure::usage(anyhow!(
+                "{} would run commands as root from {parts}: validate again, or shrink the \
+                 finding's trial as a run, with --trust-plan",
+                path.display()
+            )));
+        }
+    }
+    if args.dry_run {
+        return args.print_dry_run(&pool, registry);
     }
     let (test, store) = args.prepare(&pool, registry)?;
     if !dir.manifest.tests_same_store(&test.plan) {
@@ -231,12 +249,22 @@ fn execute(
 }
 
 impl Args {
+    const fn consent(&self) -> Consent {
+        Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss }
+    }
+
+    fn print_dry_run(&self, pool: &[Hosts], registry: &Registry) -> Result<u8, Failure> {
+        for hosts in Hosts::places(pool) {
+            out(&self.target.dry_run(hosts, registry, self.consent())?)?;
+        }
+        Ok(exit::VALID)
+    }
+
     /// Checks the user's choices against every cluster, and fetches the store and what a lab needs.
     fn prepare(&self, pool: &[Hosts], registry: &Registry) -> Result<(Test, Store), Failure> {
         let clusters = Hosts::files(pool);
         self.executor.check(&clusters)?;
-        let consent =
-            Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss };
+        let consent = self.consent();
         let on = |hosts: Option<&Hosts>| {
             let Target { test, store, .. } = self.target.resolve(hosts, registry, consent, None)?;
             hosts.and_then(|it| test.exposure_warning(&it.nodes)).inspect(|warning| note(warning));

@@ -16,7 +16,7 @@ use crate::{Failure, Registry};
 const DEFAULT_LAB_NODES: u8 = 3;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct TargetArgs {
+pub(in crate::cli) struct TargetArgs {
     /// A system from `deposed list`, or the path of a system.toml
     system: String,
     /// Set an option of the system in all trials
@@ -73,6 +73,44 @@ impl TargetArgs {
         consent: Consent,
         begun: Option<&Plan>,
     ) -> Result<Target, Failure> {
+        let base = self.base(hosts, registry, begun)?;
+        let test = crate::cli::with_progress(|notice| {
+            plan::resolve(base.clone(), registry, consent, notice)
+        })?;
+        self.target(base, test, consent)
+    }
+
+    /// Like [`Self::resolve`], without fetching the store, and so without any side effect.
+    pub(super) fn validate(
+        &self,
+        hosts: Option<&Hosts>,
+        registry: &Registry,
+        consent: Consent,
+    ) -> Result<Target, Failure> {
+        let base = self.base(hosts, registry, None)?;
+        let test = plan::validate(base.clone(), registry, consent)?;
+        self.target(base, test, consent)
+    }
+
+    /// Lists what a validation on `hosts`, or else in a lab, may do.
+    pub(in crate::cli) fn dry_run(
+        &self,
+        hosts: Option<&Hosts>,
+        registry: &Registry,
+        consent: Consent,
+    ) -> Result<String, Failure> {
+        let Target { test, store, .. } = self.validate(hosts, registry, consent)?;
+        let nodes = hosts.map_or(&[][..], |hosts| &hosts.nodes);
+        Ok(plan::dry_run_of_search(&test, nodes, &store.search()))
+    }
+
+    /// Returns the unresolved plan of these flags on `hosts`, or else in a lab.
+    fn base(
+        &self,
+        hosts: Option<&Hosts>,
+        registry: &Registry,
+        begun: Option<&Plan>,
+    ) -> Result<Plan, Failure> {
         let mut base = self.plan()?;
         let (names, values): (Vec<_>, Vec<_>) = self.set.iter().cloned().unzip();
         let values = expand_variables(&values).map_err(|error| Failure::usage(anyhow!(error)))?;
@@ -92,9 +130,11 @@ impl TargetArgs {
             base.cluster =
                 plan::embedded_lab(self.lab_nodes.or(declared).unwrap_or(DEFAULT_LAB_NODES));
         }
-        let mut test = crate::cli::with_progress(|notice| {
-            plan::resolve(base.clone(), registry, consent, notice)
-        })?;
+        Ok(base)
+    }
+
+    /// Completes `base` and the `test` that was made from it with the builds and the guarantees.
+    fn target(&self, mut base: Plan, mut test: Test, consent: Consent) -> Result<Target, Failure> {
         base.system.build.clone_from(&test.plan.system.build);
         base.system.other_images.clone_from(&test.plan.system.other_images);
         base.system.upgrade.clone_from(&test.plan.system.upgrade);
@@ -105,7 +145,8 @@ impl TargetArgs {
         for one in &base.system.guarantee_overrides {
             test.plan.system.guarantees.apply(one).map_err(|why| refuse(one, &why.to_string()))?;
         }
-        let store = Store::new(&test, &base, consent, hosts.is_none() && self.lab_nodes.is_none());
+        let may_grow = base.cluster.is_embedded() && self.lab_nodes.is_none();
+        let store = Store::new(&test, &base, consent, may_grow);
         match base.system.guarantee_overrides.iter().find(|one| !store.can_check(one)) {
             Some(one) => {
                 Err(refuse(one, "none of the workloads that the client supports checks it"))
