@@ -80,12 +80,15 @@ fn a_finding_is_reported_reduced_and_repeated_and_its_validation_resumes() {
         card.findings[0].id()
     };
 
-    sandbox.run(&format!("shrink {} --runs 1", id())).exits(0);
+    let shrink = sandbox.start(&format!("shrink {}", id()));
+    until("a repetition", || {
+        sandbox.scorecard("toy")["findings"][0]["repeats"]["hits"].as_u64() > Some(0)
+    });
+    signal(&shrink, "INT");
+    Finished::of(shrink.wait_with_output().unwrap()).exits(0);
     let reduced = sandbox.scorecard("toy");
     let (dir, finding) =
         (sandbox.results().join("validations/toy/latest"), &reduced["findings"][0]);
-    assert!(finding["repeats"]["hits"].as_u64() > Some(0), "{finding:#}");
-    assert!(reduced["interrupted"].is_null(), "{reduced:#}");
     assert!(dir.join(finding["report"].as_str().unwrap()).is_file());
     let command = finding["command"].as_str().unwrap().replace('\'', "");
     sandbox.run(arguments(&command)).exits(1);

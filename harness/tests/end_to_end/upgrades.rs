@@ -36,7 +36,7 @@ database.execute("create table if not exists entries (key primary key, value)")"
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    let flags = format!("--time 4s --lab-nodes 2 --faults none --rate 100 --recovery-time 3s");
+    let flags = "--time 4s --lab-nodes 2 --faults none --rate 100 --recovery-time 3s";
     sandbox
         .run(&format!("run toy/system.toml --store-path v0.1 --upgrade-to v0.2 {flags}"))
         .exits(1)
@@ -83,11 +83,8 @@ fn a_rollback_returns_to_the_old_version_and_catches_one_that_cannot_start_again
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    let turns = sandbox.one_turn_each("4s");
-    let run = format!(
-        "run toy/system.toml {turns} --lab-nodes 1 --faults upgrade:rollback --rate 100 \
-         --store-path ./0.1"
-    );
+    let run =
+        "run toy/system.toml --time 4s --lab-nodes 1 --faults upgrade:rollback --store-path ./0.1";
     sandbox
         .run(&format!("{run} --upgrade-to ./0.2"))
         .exits(0)

@@ -107,8 +107,8 @@ fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
     let start = "exec deposed_entrypoint";
     let named = format!("[ {{{{ node.index }}}} != 1 ] || [ $(hostname) = second ] && {start}");
     sandbox.write("mine/system.toml", &format!("{}\n{client}", text.replace(start, &named)));
-    let run = format!("run mine --time 5s --rate 100 --faults power-off:all --fault-duration 1s");
-    finish(sandbox.deposed(&run)).exits(0);
+    let run = "run mine --time 5s --rate 100 --faults power-off:all --fault-duration 1s";
+    finish(sandbox.deposed(run)).exits(0);
     sandbox.assert_proven_and_healed(&["power-off"]);
     finish(sandbox.deposed("run mine --lab-nodes 5")).exits(64).prints(&["hosts: names 3 nodes"]);
 }
