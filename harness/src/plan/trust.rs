@@ -107,7 +107,9 @@ fn code(plan: &Plan, registry: &Registry) -> Vec<Code> {
     // A malformed reference is never pulled.
     let named = named.filter_map(|name| ImageReference::parse(name, ".".as_ref()).ok());
     let declared = source.and_then(|source| declared_images(&source).ok()).unwrap_or_default();
-    parts.extend(named.chain(declared.store).chain(declared.others.into_values()).map(image));
+    // The image that the plan names takes the place of the description's.
+    let store = declared.store.filter(|_| system.image.is_none());
+    parts.extend(named.chain(store).chain(declared.others.into_values()).map(image));
 
     // Options are quoted for the shell, but not for the store's configuration files.
     let is_plain = |c: char| c.is_alphanumeric() || "_-.,:/+=%[]".contains(c);

@@ -29,7 +29,7 @@ pub(in crate::cli) struct ExecutorArgs {
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Where runs take place
-    #[arg(long, value_enum, default_value_t = Executor::Local)]
+    #[arg(long, value_enum, default_value_t = Executor::Local, hide_short_help = true)]
     executor: Executor,
     /// Pass an option to sbatch, e.g. --sbatch-arg=--partition=night
     #[arg(long, value_name = "OPTION", allow_hyphen_values = true, hide_short_help = true)]
