@@ -64,15 +64,17 @@ pub(crate) fn untrusted(
     registry: &Registry,
     test: impl FnOnce() -> Result<Test, Failure>,
 ) -> Result<Option<String>, Failure> {
-    let kept = code(plan, registry);
-    let mut parts = code(stored, registry);
-    parts.retain(|part| kept.contains(part));
+    // Whatever the stored plan does not have, the user has just named.
+    let brought = code(stored, registry);
+    let (mut parts, named): (Vec<_>, Vec<_>) =
+        code(plan, registry).into_iter().partition(|part| brought.contains(part));
     let brings_files =
         own_source(plan, registry).is_some_and(|source| parts.contains(&description(&source)));
     parts.retain(|part| !part.is_trusted());
     if parts.is_empty() && brings_files {
+        let is_named = |file: &Code| named.iter().any(|part| part.contents == file.contents);
         parts = files(&test()?);
-        parts.retain(|part| !part.is_trusted());
+        parts.retain(|file| !is_named(file) && !file.is_trusted());
     }
     if parts.is_empty() {
         return Ok(None);
