@@ -65,6 +65,8 @@ fn analyze(
     let mut analysis = checker.check(&history.object(&positions), budget);
     let place = |position: &mut Position| *position = positions[position.index()];
     analysis.figures.lost_writes.iter_mut().for_each(place);
+    let occurrences = analysis.figures.occurrences.values_mut().flatten();
+    occurrences.flat_map(|(from, to)| [from, to]).for_each(place);
     let permitted = analysis.figures.permitted.values_mut().flat_map(|found| &mut found.examples);
     for Anomaly { key: of, summary, witness, edges, .. } in
         analysis.anomalies.iter_mut().chain(permitted)
@@ -102,6 +104,9 @@ impl Totals {
         let (total, figures) = (&mut self.figures, std::mem::take(&mut analysis.figures));
         total.acknowledged_writes += figures.acknowledged_writes;
         total.lost_writes.extend(figures.lost_writes);
+        for (kind, more) in figures.occurrences {
+            total.occurrences.entry(kind).or_default().extend(more);
+        }
         for (total, more) in
             [(&mut total.violations, figures.violations), (&mut total.permitted, figures.permitted)]
         {

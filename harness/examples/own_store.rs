@@ -158,7 +158,8 @@ fn main() -> std::process::ExitCode {
     info.defaults.workload = Some("read-write".into());
     let stall = NemesisKind::new("stall", "stop the server with SIGSTOP", |args| {
         adapt(Stall, args, args.argument)
-    });
+    })
+    .causing(deposed::history::disturbance::Processes::Paused);
     let registry = Registry::builtin().with_system(Cell(info)).with_workload(ReadWrite);
     deposed::main(registry.with_nemesis(stall))
 }

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use deposed_agent::clock::{self, ClockChange};
 use deposed_agent::{Observation, Spec, SystemClock};
-use deposed_core::{ClockReading, FaultFamily};
+use deposed_core::ClockReading;
+use deposed_history::{Disturbance, disturbance};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -31,7 +32,8 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub(crate) fn kind() -> NemesisKind {
     NemesisKind::new("clock", "offset the store's wall clock", build)
         .with_options(&OPTIONS)
-        .used_as(FaultFamily::Clock, Usage::AnyNodes)
+        .causing(disturbance::Clock::Wrong)
+        .used_as(Usage::AnyNodes)
         .excluding(Exclusion::NodesAndTracer)
 }
 
@@ -143,8 +145,14 @@ impl NodeFault for Clock {
     /// The system clock before the injection, if that is the clock being changed.
     type State = Option<ClockReading>;
 
-    fn disables_node(&self) -> bool {
-        false
+    fn disturbance_on(&self, node: &str, parameters: &Value, declared: Disturbance) -> Disturbance {
+        match serde_json::from_value(parameters["motions"][node].clone()) {
+            Ok(ClockChange::Jump { offset_ms }) => disturbance::Clock::JumpMs(offset_ms).into(),
+            Ok(ClockChange::Drift { rate_ppm }) => {
+                disturbance::Clock::DriftPpm(rate_ppm.round() as i64).into()
+            }
+            Err(_) => declared,
+        }
     }
 
     fn draw(&self, nodes: &[String], rng: &mut ChaCha8Rng) -> Value {

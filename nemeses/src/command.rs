@@ -2,8 +2,9 @@
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Command, CustomFault, FaultError, FaultFamily, InputError, Remote, Service};
-use deposed_history::FaultImpact;
+use deposed_core::{Command, CustomFault, FaultError, InputError, Remote, Service};
+use deposed_history::Disturbance;
+use deposed_history::disturbance::Processes;
 use serde_json::{Value, json};
 
 use crate::Result;
@@ -13,13 +14,18 @@ use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 
 pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     let definition = fault.clone();
-    // Only of an operation is it known that the store must survive it together with other faults.
-    let is_operation = fault.operation.is_some() && fault.is_instantaneous();
+    // Only of an operation, or of a known effect, is it known that the store must survive it together
+    // with other faults.
+    let is_known = fault.operation.is_some() && fault.is_instantaneous() || fault.effect.is_some();
+    let disturbance: Disturbance = match fault.effect {
+        Some(effect) => effect.into(),
+        None if !fault.disruptive => Processes::Operated.into(),
+        None if fault.is_instantaneous() => Processes::Restarted.into(),
+        None => Processes::TakenDown.into(),
+    };
     NemesisKind {
-        family: FaultFamily::Operation,
-        usage: if is_operation { Usage::OneNode } else { Usage::Alone },
-        restarts_services: fault.disruptive,
-        impact: if fault.disruptive { FaultImpact::Stops } else { FaultImpact::None },
+        disturbance,
+        usage: if is_known { Usage::OneNode } else { Usage::Alone },
         destroys_data: fault.destructive,
         instantaneous: fault.is_instantaneous(),
         ..NemesisKind::new(&fault.name, &fault.about, move |args| {
@@ -87,10 +93,6 @@ impl NodeFault for CommandFault {
     type State = Progress;
     const SCOPE: FaultScope = FaultScope::Node;
 
-    fn disables_node(&self) -> bool {
-        self.0.disruptive && !self.0.is_instantaneous()
-    }
-
     fn applies_to(&self, node: &str, _: &Service) -> Result<(), InputError> {
         self.0
             .scripts
@@ -131,5 +133,21 @@ impl NodeFault for CommandFault {
             (None, Some(_)) => Ok(observed("the heal command succeeded", json!({}))),
             (None, None) => Ok(observed("nothing to undo", json!({}))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_core::{DeclaredEffect, FaultFamily};
+
+    use super::*;
+
+    #[test]
+    fn a_fault_that_declares_its_effect_is_treated_like_the_built_in_one() {
+        let declared = |effect| kind(&CustomFault { effect, ..CustomFault::default() });
+        let (freeze, unknown) = (declared(Some(DeclaredEffect::Pause)), declared(None));
+        assert_eq!((freeze.family(), freeze.usage), (FaultFamily::Pause, Usage::OneNode));
+        assert!(freeze.disturbance.is_absence());
+        assert_eq!((unknown.family(), unknown.usage), (FaultFamily::Operation, Usage::Alone));
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, TriggerSpec};
-use deposed_history::FaultImpact;
+use deposed_history::Disturbance;
+use deposed_history::disturbance::{Disk, Processes};
 
 use crate::shared::SharedState;
 use crate::syntax::Keyword;
@@ -24,20 +25,12 @@ pub struct NemesisKind {
     pub about: String,
     /// The keywords that may follow the name, with descriptions.
     pub arguments: Vec<Keyword>,
-    /// The family under which reports count the fault.
-    pub family: FaultFamily,
+    /// The effect on each of its nodes, which [`Nemesis::disturbance_on`] may make more exact.
+    pub disturbance: Disturbance,
     /// The ways in which `deposed validate` uses the fault.
     pub usage: Usage,
     /// The resource that an injection needs for itself.
     pub exclusion: Exclusion,
-    /// Whether the fault may leave services down. After healing, the lane then starts them and
-    /// waits until they are ready.
-    pub restarts_services: bool,
-    /// The possible effect on the store's processes, which decides the deaths it accounts for.
-    pub impact: FaultImpact,
-    /// Whether the fault keeps its nodes entirely out of the cluster while it lasts. The other nodes
-    /// must then make progress, if they are a majority.
-    pub is_outage: bool,
     /// Whether the fault can destroy data. On an attached store it then needs the user's consent.
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
@@ -49,7 +42,8 @@ pub struct NemesisKind {
 }
 
 impl NemesisKind {
-    /// Describes a fault that takes a [`Target`] and locks its nodes. All flags start out false.
+    /// Describes a fault that takes a [`Target`] and locks its nodes. Its effect is unknown, and all
+    /// flags start out false.
     pub fn new(
         name: &str,
         about: &str,
@@ -59,12 +53,9 @@ impl NemesisKind {
             name: name.to_owned(),
             about: about.to_owned(),
             arguments: Target::KEYWORDS.to_vec(),
-            family: FaultFamily::Other,
+            disturbance: Processes::Unknown.into(),
             usage: Usage::OneNode,
             exclusion: Exclusion::Nodes,
-            restarts_services: false,
-            impact: FaultImpact::None,
-            is_outage: false,
             destroys_data: false,
             instantaneous: false,
             takes_trigger: false,
@@ -78,9 +69,14 @@ impl NemesisKind {
         self
     }
 
-    /// Sets the fault's family, and the ways in which `deposed validate` uses it.
-    pub fn used_as(self, family: FaultFamily, usage: Usage) -> Self {
-        Self { family, usage, ..self }
+    /// Declares the fault's effect on each of its nodes.
+    pub fn causing(self, disturbance: impl Into<Disturbance>) -> Self {
+        Self { disturbance: disturbance.into(), ..self }
+    }
+
+    /// Sets the ways in which `deposed validate` uses the fault.
+    pub fn used_as(self, usage: Usage) -> Self {
+        Self { usage, ..self }
     }
 
     /// Lets a [`TriggerSpec`] follow the specification.
@@ -93,24 +89,20 @@ impl NemesisKind {
         Self { exclusion, ..self }
     }
 
-    /// Declares that the fault stops services, which the lane starts again after healing.
-    pub fn restarting(self) -> Self {
-        Self { restarts_services: true, impact: FaultImpact::Stops, ..self }
-    }
-
-    /// Declares that the fault keeps its nodes entirely out of the cluster while it lasts.
-    pub fn causing_outage(self) -> Self {
-        Self { is_outage: true, ..self }
-    }
-
-    /// Declares that the fault can destroy data. It implies [`Self::restarting`].
+    /// Declares that the fault can destroy data.
     pub fn destructive(self) -> Self {
-        Self { destroys_data: true, ..self.restarting() }
+        Self { destroys_data: true, ..self }
     }
 
-    /// Sets the possible effect on the store's processes.
-    pub fn with_impact(self, impact: FaultImpact) -> Self {
-        Self { impact, ..self }
+    /// Returns the family under which reports count the fault.
+    pub const fn family(&self) -> FaultFamily {
+        FaultFamily::of(self.disturbance)
+    }
+
+    /// Returns whether the fault may leave services down. After healing, the lane then starts them
+    /// and waits until they are ready. A store may give up on a disk that is merely slow.
+    pub(crate) fn restarts_services(&self) -> bool {
+        self.disturbance.restarts_store() || self.disturbance.disk == Disk::Slow
     }
 }
 

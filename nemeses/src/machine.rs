@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Command, FaultError, FaultFamily, MachineControl, Remote};
+use deposed_core::{Command, FaultError, MachineControl, Remote};
+use deposed_history::Disturbance;
+use deposed_history::disturbance::{Disk, Processes};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -23,9 +25,9 @@ const LAB_SSH_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) fn kind() -> NemesisKind {
     let about = "power machines off, losing unsynced writes, then boot them";
     NemesisKind::new("power-off", about, |args| adapt(PowerOff, args, args.argument))
-        .used_as(FaultFamily::PowerLoss, Usage::Alone)
+        .causing(Disturbance { processes: Processes::PoweredOff, ..Disk::LosesUnsynced.into() })
+        .used_as(Usage::Alone)
         .excluding(Exclusion::Machines)
-        .causing_outage()
         .destructive()
 }
 

@@ -283,6 +283,7 @@ impl Nemeses {
             nemesis,
             names_nodes,
             names_primaries,
+            is_partial: qualifier.is_some(),
             is_exploring,
             roles,
         })

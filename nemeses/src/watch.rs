@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use deposed_agent::AgentError;
 pub use deposed_agent::watch::{
-    FileQuery, FileRead, FileReport, Query, Report, Stamp, StatusQuery,
+    CpuWaits, FileQuery, FileRead, FileReport, Query, Report, Stamp, StatusQuery, cpu_waits,
 };
 use deposed_core::{FaultError, LineChannel, Remote, RemoteError};
 

@@ -95,7 +95,8 @@ def classified(perform):
     """Makes `perform(session, operation, value)` return a reply.
 
     What it returns is the value of an `ok` reply; `None` repeats the request's. `Fail` becomes `fail`.
-    `Unknown`, and errors of the network or in parsing an answer, become `info`, or `fail` for a read.
+    `Unknown` and errors of the network become `info`, or `fail` for a read. An answer that cannot be
+    parsed becomes `info` and is marked as such, since the store may have returned garbage.
     """
 
     @functools.wraps(perform)
@@ -105,6 +106,9 @@ def classified(perform):
         except Fail as error:
             return {"type": "fail", "error": str(error)}
         except (Unknown, OSError, EOFError, ValueError) as error:
+            # A connection that was closed before any answer leaves nothing to parse.
+            if isinstance(error, ValueError) and getattr(error, "doc", None) != "":
+                return {"type": "info", "error": f"unparsed: {error}"}
             return {"type": "fail" if operation in READS else "info", "error": str(error) or repr(error)}
         fields = result if isinstance(result, Ok) else {"value": value if result is None else result}
         return {"type": "ok", "value": value, **fields}

@@ -40,9 +40,9 @@ pub use op::{Op, OpType, PRECONDITION, Process, UNACKNOWLEDGED};
 pub use payload::crash_point::{
     CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, TriggerSpec, When,
 };
+pub use payload::disturbance::{self, Disturbance};
 pub use payload::fault::{
-    Coverage, Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Injection, Moment, coverage,
-    injections,
+    Coverage, Effect, Evidence, FaultAction, FaultEvent, Injection, Moment, coverage, injections,
 };
 pub use payload::fencing::{self, LogEvent};
 pub use payload::leaderless::{Leaderless, leaderless};

@@ -26,8 +26,8 @@ use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantees, Occurre
 /// wrote is a `read-of-unwritten-value`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LastWrite {
-    /// Whether durability is waived. That permits stale reads too, since a loss looks like one after
-    /// its key has been overwritten.
+    /// Whether durability is waived. A loss looks like a stale read after its key has been
+    /// overwritten, but only a fault can make it one, so that is not for this checker to permit.
     pub permits_loss: bool,
     /// Whether reads may be stale.
     pub permits_stale_reads: bool,
@@ -150,9 +150,21 @@ impl LastWrite {
             }
         }
         let (mut counts, mut anomalies) = (BTreeMap::new(), Vec::new());
-        let mut lost_writes = Vec::new();
+        let (mut lost_writes, mut occurrences) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for read in &reads {
             let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));
+            // If reads are fresh, a key that ends up lost was already wrong at each outdated read.
+            if let (State::Outdated, Some(change)) = (read.state, read.latest)
+                && (!self.permits_stale_reads
+                    || loss.is_some_and(|it| it.invocation == read.invocation))
+            {
+                let kind = match loss.and_then(|last| last.latest) {
+                    Some(lost) if lost.value.is_nil() => ResurrectedValue,
+                    Some(_) => LostAckedWrite,
+                    None => StaleRead,
+                };
+                occurrences.entry(kind).or_default().push((change.invocation, read.invocation));
+            }
             let kind = match (read.state, read.latest, loss) {
                 (State::Unwritten, ..) => ReadOfUnwrittenValue,
                 (State::Outdated, _, None) => StaleRead,
@@ -188,6 +200,7 @@ impl LastWrite {
             budget,
             |anomaly| verify::last_write(history, anomaly),
         );
+        analysis.figures.occurrences = occurrences;
         // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
         if analysis.anomalies.iter().any(|anomaly| anomaly.kind == LostAckedWrite) {
             lost_writes.sort_unstable();
@@ -208,9 +221,7 @@ impl LastWrite {
     const fn waiver(&self, kind: &AnomalyKind) -> Option<&'static str> {
         match kind {
             StaleRead if self.permits_stale_reads => Some("linearizable_reads"),
-            StaleRead | LostAckedWrite | ResurrectedValue if self.permits_loss => {
-                Some("durability")
-            }
+            LostAckedWrite | ResurrectedValue if self.permits_loss => Some("durability"),
             _ => None,
         }
     }
@@ -333,11 +344,12 @@ mod tests {
                 _ => change,
             });
             let is_intact = reads.iter().all(|read| oracle(&sent, None, read));
+            let is_lost = !reads[1..].iter().any(is_legal);
             let history = history(&changes, &reads);
             for (permits_loss, permits_stale_reads, expected) in [
                 (false, false, reads.iter().all(is_legal)),
-                (false, true, is_intact && reads[1..].iter().any(is_legal)),
-                (true, false, is_intact),
+                (false, true, is_intact && !is_lost),
+                (true, false, is_intact && (is_lost || reads.iter().all(is_legal))),
             ] {
                 let checker = LastWrite { permits_loss, permits_stale_reads };
                 let analysis = checker.check(&history, &Budget::unlimited());

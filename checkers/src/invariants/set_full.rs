@@ -162,6 +162,11 @@ impl SetFull {
                 Fate::Stable => counts.stable += 1,
                 Fate::Gone(read) if is_final(read) && is_acknowledged => {
                     figures.lost_writes.extend(element.acknowledged_add);
+                    // A read that may be stale does not show that the element was gone by then.
+                    let first = element.first_miss(&reads).filter(|_| self.linearizable);
+                    let gone = reads[first.unwrap_or(read)].completion;
+                    let losses = figures.occurrences.entry(LostElement).or_default();
+                    losses.extend(element.acknowledged_add.map(|add| (add, gone)));
                     report(&mut counts.lost, &|| explain(LostElement, read));
                 }
                 Fate::Gone(read) if is_final(read) => {
@@ -274,6 +279,14 @@ impl Element {
             None if self.seen_by.is_empty() => Fate::NeverRead,
             None => Fate::Stable,
         }
+    }
+
+    /// Returns the first read that should have had the element, after the last that had it.
+    fn first_miss(&self, reads: &Reads) -> Option<ReadId> {
+        let known = self.known_by?.completion;
+        let later = reads.raw.partition_point(|read| read.invocation < known);
+        let unseen = self.seen_by.last().map_or(0, |read| read.index() + 1);
+        reads.indices().nth(later.max(unseen))
     }
 }
 

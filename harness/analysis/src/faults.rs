@@ -5,23 +5,15 @@ use std::collections::BTreeSet;
 use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
 use deposed_history::{Effect, History, Injection, injections};
-use serde::Deserialize;
-use serde::de::value::StrDeserializer;
 
 use crate::Interval;
 
 /// Returns whether a recorded injection has the effect of a family. A power loss is also a crash,
 /// and damage a disk fault.
 pub fn acts_as(injection: &Injection, wanted: FaultFamily) -> bool {
-    let own = family(injection);
+    let own = FaultFamily::of_injection(injection);
     use FaultFamily::{Crash, Damage, Disk, PowerLoss};
     own == wanted || matches!((own, wanted), (PowerLoss, Crash) | (Damage, Disk))
-}
-
-/// Returns the family that an injection's fault declared. One that this build lacks is `Other`.
-pub(crate) fn family(injection: &Injection) -> FaultFamily {
-    let name = StrDeserializer::<serde::de::value::Error>::new(injection.family().unwrap_or(""));
-    FaultFamily::deserialize(name).unwrap_or_default()
 }
 
 /// Returns the administrative actions, such as a defragmentation, that were only ever tried under

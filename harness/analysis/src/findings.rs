@@ -35,6 +35,8 @@ pub struct Finding<'a> {
     pub count: u64,
     /// Whether there may be more: the checker cannot see all, or did not name the kind of each.
     pub is_lower_bound: bool,
+    /// The number of occurrences for which no cause was sought, because the checker did not date them.
+    pub unexamined: u64,
     /// The occurrences that have a witness, clearest first.
     pub examples: Vec<&'a Anomaly>,
     /// The times of the examples or, for lost writes, of all occurrences, ascending.
@@ -152,29 +154,44 @@ impl<'a> Finding<'a> {
 
     /// Relates a violation to the damage that can have caused it, and waives it if each of its
     /// occurrences has a waiver.
-    pub(crate) fn attribute(&mut self, excuses: &Excuses) {
+    pub(crate) fn attribute(&mut self, history: &History, excuses: &Excuses) {
         if self.status != Status::Violation || self.spans.is_empty() {
             return;
         }
-        // Only some lost writes have a witness, but all have the time of their acknowledgement.
-        let losses = self.times.iter().filter(|_| self.is_loss());
-        let losses = losses.map(|&from| Interval { from, to: u64::MAX });
-        let occurrences = Vec::from_iter(self.spans.iter().copied().chain(losses));
+        let occurrences = self.occurrences(history);
+        self.unexamined = self.count.saturating_sub(occurrences.len() as u64);
         self.damage = excuses.damage_behind(self.kind, &occurrences);
         if self.damage.is_some() && !self.guarantees.contains(&Guarantee::Damage) {
             self.guarantees.push(Guarantee::Damage);
         }
 
-        let waivers = Vec::from_iter(occurrences.iter().map(|&at| excuses.waiver(self.kind, at)));
-        match waivers.iter().position(Option::is_none) {
-            None => self.status = waivers[0].map_or(self.status, Status::Waived),
+        let waiver = |&during: &Interval| excuses.waiver(self.kind, during);
+        if let Some(waivers) = occurrences.iter().map(waiver).collect::<Option<Vec<_>>>() {
+            self.status = Status::Waived(waivers[0]);
+        } else if let Some(at) = self.spans.iter().position(|span| waiver(span).is_none())
+            && self.spans.len() == self.examples.len()
+        {
             // The report shows the first example, which must be a violation.
-            Some(at) if at < self.spans.len() && self.spans.len() == self.examples.len() => {
-                self.spans[..=at].rotate_right(1);
-                self.examples[..=at].rotate_right(1);
-            }
-            Some(_) => {}
+            self.spans[..=at].rotate_right(1);
+            self.examples[..=at].rotate_right(1);
         }
+    }
+
+    /// Returns the time in which each occurrence came about, as far as the checker tells.
+    fn occurrences(&self, history: &History) -> Vec<Interval> {
+        let time = |position| history.op(position).time();
+        let dated = self.analysis.figures.occurrences.get(self.kind).into_iter().flatten();
+        let end =
+            |position| Interval::of_event(history, position).map_or(time(position), |it| it.to);
+        let dated =
+            Vec::from_iter(dated.map(|&(from, to)| Interval { from: time(from), to: end(to) }));
+        if !dated.is_empty() {
+            return dated;
+        }
+        // Only some lost writes have a witness, but all have the time of their acknowledgement.
+        let losses = self.times.iter().filter(|_| self.is_loss());
+        let losses = losses.map(|&from| Interval { from, to: u64::MAX });
+        self.spans.iter().copied().chain(losses).collect()
     }
 
     fn locate(&mut self, &Run { history, crashes, .. }: &Run<'a>) {
@@ -250,6 +267,7 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         status,
         count,
         is_lower_bound: false,
+        unexamined: 0,
         examples,
         times: Vec::new(),
         spans: Vec::new(),
@@ -299,6 +317,7 @@ mod tests {
             status: Status::Violation,
             count: 1,
             is_lower_bound: false,
+            unexamined: 0,
             examples: Vec::new(),
             times: vec![3 * SECOND],
             spans: vec![Interval { from: 2 * SECOND, to: 15 * SECOND }],

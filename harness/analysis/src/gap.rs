@@ -14,33 +14,40 @@ pub struct Gap {
     pub advice: Option<String>,
     /// The one guarantee that is left untested. `None` means all of them.
     pub guarantee: Option<Guarantee>,
-    /// Whether the test fell short, or the store did something suspicious.
+    /// The origin, which decides whether other runs can make up for it.
     #[serde(default)]
     pub cause: GapCause,
 }
 
-/// The origin of a [`Gap`]. It decides whether other runs can make up for the gap.
+/// The origin of a [`Gap`]. Every variant but the first is a failure of deposed's own, which other runs
+/// can make up for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GapCause {
-    /// The run did not do or see enough. Another run can supply the evidence.
+    /// Anything that is not known to be deposed's doing. It may hide a defect of the store.
     #[default]
-    Test,
-    /// The store did something that may be a defect, which no other run can take back.
     Store,
+    /// The run was stopped, or its lab, a client, the healing of a fault or the controller's
+    /// link failed. Whatever else the run lacks may follow from that.
+    Harness,
+    /// A log or another record was not collected.
+    Records,
+    /// The faults or the load did not bring about what the run was meant to test.
+    #[serde(rename = "test")]
+    TooLittleTested,
 }
 
 impl Gap {
     /// Creates a gap. A reason of several lines is shortened to one.
     pub fn new(reason: impl AsRef<str>) -> Self {
         let reason = one_line(reason.as_ref());
-        Self { reason, advice: None, guarantee: None, cause: GapCause::Test }
+        Self { reason, advice: None, guarantee: None, cause: GapCause::Store }
     }
 
-    /// Declares that the store's behaviour is the cause.
+    /// Declares that a failure of deposed's own is the cause.
     #[must_use]
-    pub fn by_store(self) -> Self {
-        Self { cause: GapCause::Store, ..self }
+    pub fn caused_by(self, cause: GapCause) -> Self {
+        Self { cause, ..self }
     }
 
     /// Declares that the gap leaves only this guarantee untested.

@@ -1,16 +1,15 @@
 //! The impact of a finding. As in Jepsen's analyses, safety is told apart from unavailability and
 //! from crashes, since a reader who sees the same red for all three stops reading.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
 use serde::{Deserialize, Serialize};
 
-use crate::leadership::acknowledged_writes;
-use crate::recovery::{Recovery, Subject};
+use crate::recovery::{Failure, Recovery};
 use crate::run::Run;
+use crate::{Interval, SECOND};
 
 /// The harm that a finding does to the store's users, the worst first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,19 +40,24 @@ impl Impact {
         !matches!(guarantee, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress)
     }
 
-    /// Returns the impact that a kind of anomaly had in a run. A crash, or a failure to recover,
-    /// concerns availability if it took the store's service with it.
-    pub(crate) fn in_run(kind: &AnomalyKind, run: &Run<'_>, recovery: &Recovery) -> Self {
-        let mut failing = recovery.results.iter().filter(|result| result.failure().is_some());
-        let stayed_down = failing.any(|result| {
-            matches!(
-                result.subject,
-                Subject::Store | Subject::Operation { .. } | Subject::LoadWrites
-            )
-        });
+    /// Returns the impact that a kind of anomaly had in a run, by what the clients saw. `outages` are
+    /// the times in which they tried to write in vain.
+    pub(crate) fn in_run(
+        kind: &AnomalyKind,
+        run: &Run<'_>,
+        recovery: &Recovery,
+        outages: &[Interval],
+    ) -> Self {
+        let mut failures = recovery.results.iter().filter_map(|result| result.failure());
         match kind.guarantees()[0] {
-            Guarantee::NoCrash if stayed_down || majority_crashed(run) => Self::Availability,
-            Guarantee::Recovery if stayed_down => Self::Availability,
+            Guarantee::NoCrash if led_to_outage(kind, run, outages) => Self::Availability,
+            Guarantee::NoCrash | Guarantee::Recovery if recovery.stayed_down() => {
+                Self::Availability
+            }
+            // Data that no node will read may still be there, unless the store says otherwise.
+            _ if *kind == AnomalyKind::UnreadableData && !failures.any(Failure::reports_damage) => {
+                Self::Availability
+            }
             _ => Self::of_kind(kind),
         }
     }
@@ -74,15 +78,13 @@ impl fmt::Display for Impact {
     }
 }
 
-/// Returns whether most nodes crashed without a write being served between their crashes.
-fn majority_crashed(run: &Run<'_>) -> bool {
-    let writes = acknowledged_writes(run.history);
-    let crashes = run.crashes.found.iter().map(|it| (it.time_ns.unwrap_or(i64::MAX), &it.node));
-    crashes.clone().any(|(first, _)| {
-        let later = writes.iter().filter(|write| write.time.from as i64 > first);
-        let served_again = later.map(|write| write.time.to as i64).min().unwrap_or(i64::MAX);
-        let together = crashes.clone().filter(|(time, _)| (first..=served_again).contains(time));
-        2 * BTreeSet::from_iter(together.map(|(_, node)| node)).len() > run.plan.cluster.nodes.len()
+/// Returns whether some crash of a kind was followed at once by an outage longer than the recovery time.
+fn led_to_outage(kind: &AnomalyKind, run: &Run<'_>, outages: &[Interval]) -> bool {
+    let recovery_ns = run.plan.limits.recovery_time().as_nanos() as u64;
+    let crashes = run.crashes.found.iter().filter(|crash| crash.kind == *kind);
+    let mut times = crashes.filter_map(|crash| u64::try_from(crash.time_ns?).ok());
+    times.any(|time| {
+        outages.iter().any(|it| it.from <= time + SECOND && time + recovery_ns <= it.to)
     })
 }
 
@@ -131,41 +133,26 @@ impl FromStr for FailOn {
 
 #[cfg(test)]
 mod tests {
-    use deposed_core::Node;
-
     use super::*;
-    use crate::leadership::script::history;
-    use crate::script::plan;
+    use crate::script::{history, plan};
     use crate::{Crash, Crashes, RunRecord};
 
-    /// The impact of crashes at some milliseconds, in a run with a write in each of its first seconds.
-    fn impact_of_crashes(crashes: &[(&str, i64)]) -> Impact {
-        let crash = |&(node, ms): &(&str, i64)| Crash {
-            kind: AnomalyKind::Crash,
-            node: node.into(),
-            time_ns: Some(ms * 1_000_000),
-            restart_after: None,
-            event: String::new(),
-            message: None,
-            status: None,
-            file: None,
-            pattern: None,
-            lines: Vec::new(),
-        };
-        let crashes = &Crashes { found: crashes.iter().map(crash).collect(), ..Crashes::default() };
-        let mut plan = plan();
-        plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
-        let (record, history) = (&RunRecord::default(), &history(&"w:a ".repeat(20)));
-        let run = Run { plan: &plan, record, history, crashes, checks: &[] };
-        Impact::in_run(&AnomalyKind::Crash, &run, &Recovery::default())
-    }
-
     #[test]
-    fn crashes_concern_availability_only_if_they_take_a_majority_down_at_once() {
-        assert_eq!(impact_of_crashes(&[("n1", 1000), ("n1", 1001)]), Impact::Operations);
-        assert_eq!(impact_of_crashes(&[("n1", -500)]), Impact::Operations);
-        assert_eq!(impact_of_crashes(&[("n1", 1000), ("n2", 4000)]), Impact::Operations);
-        assert_eq!(impact_of_crashes(&[("n1", 1000), ("n2", 1001)]), Impact::Availability);
+    fn crashes_concern_availability_only_if_clients_saw_an_outage() {
+        let impact = |crash_s: i64, outages: &[(u64, u64)]| {
+            let crash = |node| Crash { time_ns: Some(crash_s * SECOND as i64), ..Crash::on(node) };
+            let crashes = &Crashes { found: ["n1", "n2"].map(crash).into(), ..Crashes::default() };
+            let (plan, record, history) = (&plan(), &RunRecord::default(), &history(""));
+            let seconds = |&(from, to)| Interval { from: from * SECOND, to: to * SECOND };
+            let (run, recovery) =
+                (Run { plan, record, history, crashes, checks: &[] }, Recovery::default());
+            let outages = Vec::from_iter(outages.iter().map(seconds));
+            Impact::in_run(&AnomalyKind::Crash, &run, &recovery, &outages)
+        };
+        assert_eq!(impact(10, &[]), Impact::Operations);
+        assert_eq!(impact(10, &[(10, 12), (20, 60)]), Impact::Operations);
+        assert_eq!(impact(61, &[(20, 60)]), Impact::Operations);
+        assert_eq!(impact(10, &[(10, 30)]), Impact::Availability);
     }
 
     #[test]

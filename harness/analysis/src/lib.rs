@@ -39,6 +39,7 @@ mod signature;
 mod stale_writes;
 mod statistics;
 mod timeline;
+mod unjudged;
 mod upgrade;
 pub mod validation;
 
@@ -59,7 +60,7 @@ pub use interval::{Interval, SECOND};
 pub use leadership::{DoubleClaim, EpochRegression};
 pub use logs::{Folder, LogExcerpt, LogLine, LogReader};
 pub use metrics::Metrics;
-pub use record::{Ending, MachineLoad, RunRecord};
+pub use record::{CpuWait, Ending, RunRecord};
 pub use recovery::{
     Doubt, Excuse, Failure, Lapse, Recovery, RecoveryResult, RecoveryState, Subject,
 };
@@ -70,4 +71,5 @@ pub use service::{is_progress, is_served, is_write};
 pub use signature::Signature;
 pub use statistics::{percentile, round};
 pub use timeline::{FailoverCost, Term, Timeline, Write};
+pub use unjudged::Unjudged;
 pub use upgrade::{BuildPeriod, Upgrade, UpgradeRecord};

@@ -29,7 +29,8 @@ pub struct Metrics {
     pub dual_leader_ns: Option<u64>,
     /// The number of acknowledged writes that the checkers tracked.
     pub acknowledged_writes: Option<u64>,
-    /// The number of those writes that were lost, even if durability is waived.
+    /// The number of those writes that were lost, even if durability is waived. `None` if some
+    /// workload lost writes that it cannot count.
     pub lost_writes: Option<u64>,
     /// The most that can have been lost, if that is more: an operation without a reply may have
     /// removed a missing element.
@@ -58,14 +59,22 @@ impl Metrics {
     ) -> Self {
         let analyses = run.checks.iter().map(|check| &check.analysis);
         let tracking: Vec<_> = analyses.filter(|a| a.figures.acknowledged_writes > 0).collect();
-        // Zero losses are claimed only if the writes were read back and the check was complete.
-        let verified = service.has_final_reads && tracking.iter().any(|a| a.undecided.is_empty());
         let missing = timeline.lost.len() as u64;
         let losses = || findings.iter().filter(|finding| finding.is_loss());
         // Two checkers of one workload see the same writes, and those of two workloads never do.
         let is_mixed = !run.plan.workload.parts.is_empty();
+        // Zero losses are claimed only if the writes of every workload were read back and checked.
+        let decided = tracking.iter().filter(|analysis| analysis.undecided.is_empty()).count();
+        let needed = if is_mixed { tracking.len().max(1) } else { 1 };
+        // The check of a register stops at its first violation, and any loss may lie behind that.
+        let is_cut_short =
+            findings.iter().any(|it| it.counts_keys() && it.status == Status::Violation);
+        let verified = service.has_final_reads && decided >= needed && !is_cut_short;
         let combine = |a: u64, b: u64| if is_mixed { a + b } else { a.max(b) };
         let lost = losses().map(|loss| loss.count).fold(0, combine).min(missing);
+        // A figure that left out a workload with losses would contradict its page.
+        let is_untracked = |loss: &Finding<'_>| loss.analysis.figures.lost_writes.is_empty();
+        let is_partial = losses().any(is_untracked) && (is_mixed || lost == 0);
         let tested = service.end.saturating_sub(service.stalled);
         let mut metrics = Self {
             availability: service.availability.map(|fraction| round(fraction, 6)),
@@ -80,7 +89,7 @@ impl Metrics {
                 .iter()
                 .map(|a| a.figures.acknowledged_writes)
                 .reduce(combine),
-            lost_writes: (verified || lost > 0).then_some(lost),
+            lost_writes: ((verified || lost > 0) && !is_partial).then_some(lost),
             lost_writes_max: (missing > lost).then_some(missing),
             outages_ns: service.outages.iter().map(|outage| outage.length()).collect(),
             counts_lost_writes: losses()
@@ -100,5 +109,36 @@ impl Metrics {
             *counts.entry(finding.kind.to_string()).or_default() += finding.count;
         }
         metrics
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_checkers::{Analysis, Anomaly, AnomalyKind};
+
+    use crate::script::{NO_CRASHES, history, plan};
+    use crate::{Assessment, Check, Run, RunRecord};
+
+    #[test]
+    fn no_figure_of_lost_writes_leaves_out_a_workload_that_cannot_count_its_losses() {
+        let lost_writes = |others: &[Analysis]| {
+            let mut set = Analysis::valid("set", "");
+            set.figures.acknowledged_writes = 1;
+            let analyses = [set].into_iter().chain(others.iter().cloned());
+            let checks =
+                &Vec::from_iter(analyses.map(|analysis| Check { analysis, elapsed_ms: 0 }));
+            let (plan, record) = (&plan(), &RunRecord::default());
+            let history = &history("ok-write:n1 final: ok:n1 ok:n2");
+            let run = Run { plan, record, history, crashes: &NO_CRASHES, checks };
+            Assessment::new(run).metrics.lost_writes
+        };
+        let (kind, (key, summary, sentences, witness, edges)) =
+            (AnomalyKind::LostAckedWrite, Default::default());
+        let loss = Anomaly { kind, key, summary, sentences, witness, edges };
+        assert_eq!(lost_writes(&[]), Some(0));
+        assert_eq!(
+            lost_writes(&[Analysis::from_findings("register", "", vec![loss], vec![])]),
+            None
+        );
     }
 }

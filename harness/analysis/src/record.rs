@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{CollectedLog, Death};
+use deposed_core::{CollectedLog, Death, Span};
 use deposed_history::History;
 use serde::{Deserialize, Serialize};
+
+use crate::Interval;
 
 /// The runner's account of a run, written after the logs are collected.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -31,18 +33,38 @@ pub struct RunRecord {
     pub unsupported: BTreeMap<String, String>,
     /// One message for each thing that could not be collected, healed or verified.
     pub missing: Vec<String>,
+    /// One message for a scenario, and for each phase after the faults, that did not end in time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfinished: Vec<String>,
     /// The disks that were full without a fault, each as a noun phrase.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub full_disks: Vec<String>,
     /// The files with the stack traces of a store that had stopped serving, relative to the run directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stacks: Vec<String>,
-    /// The load of the busiest machine in the last minute of the run, if every node told its own.
+    /// The times in which the store or the clients had to wait for a processor. `None` if some
+    /// machine did not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub load: Option<MachineLoad>,
+    pub cpu_waits: Option<Vec<CpuWait>>,
 }
 
 impl RunRecord {
+    /// Returns the fraction of an interval, up to 1, in which neither the store nor the clients waited
+    /// for a processor, on the machine where they waited most. It is 0 if that was not measured.
+    pub(crate) fn processor_share(&self, during: Interval) -> f64 {
+        let Some(waits) = &self.cpu_waits else { return 0.0 };
+        let mut by_machine = BTreeMap::<_, f64>::new();
+        for CpuWait { node, during: Span { from_ns, to_ns }, waited_ns } in waits {
+            let overlap = (*to_ns).min(during.to as i64) - (*from_ns).max(during.from as i64);
+            if overlap > 0 {
+                *by_machine.entry(node).or_default() +=
+                    *waited_ns as f64 * overlap as f64 / (to_ns - from_ns) as f64;
+            }
+        }
+        let longest = by_machine.into_values().fold(0.0, f64::max);
+        (1.0 - longest / during.length().max(1) as f64).max(0.0)
+    }
+
     /// Returns whether the run failed or was stopped before a client invoked anything, as after a
     /// failed setup. The cause is then the only thing to report.
     pub fn ended_before_load(&self, history: &History) -> bool {
@@ -90,28 +112,13 @@ impl Ending {
     }
 }
 
-/// The demand for a machine's processors.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct MachineLoad {
-    /// The load average: the number of tasks that ran, or waited for a processor or a disk.
-    pub runnable: f64,
-    /// The number of processors.
-    pub processors: u32,
-    /// The highest load average that is known for the run. For real hosts, that is the highest of
-    /// their averages over the last 1, 5 and 15 minutes.
-    #[serde(default)]
-    pub peak: f64,
-}
-
-impl MachineLoad {
-    /// Returns the fraction of the time, up to 1, for which a task that wants to run can expect to.
-    pub fn processor_share(self) -> f64 {
-        let processors = f64::from(self.processors.max(1));
-        processors / self.runnable.max(processors)
-    }
-
-    /// Returns the [share](Self::processor_share) at the busiest time of the run.
-    pub fn least_processor_share(self) -> f64 {
-        Self { runnable: self.runnable.max(self.peak), ..self }.processor_share()
-    }
+/// The longest that any thread on one machine waited for a processor, between two samples.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CpuWait {
+    /// The node on which a thread of the store waited, or `None` for the clients on the controller.
+    pub node: Option<String>,
+    /// The time between the samples.
+    pub during: Span,
+    /// The nanoseconds of that time for which it waited.
+    pub waited_ns: u64,
 }

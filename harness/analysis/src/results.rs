@@ -46,6 +46,9 @@ pub struct Results {
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
     pub gaps: Vec<Gap>,
+    /// What the run could not judge, through no failure of deposed's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unjudged: Vec<crate::Unjudged>,
     /// The state of each node and kind of operation after all faults were healed.
     pub recovery: Recovery,
     /// The way in which the run ended.
@@ -124,7 +127,8 @@ impl Assessment<'_> {
                 mixed_ns: self.upgrade.as_ref().map_or(0, |it| it.mixed_ns(self.counts.span_ns)),
             }),
             checks: self.run.checks.to_vec(),
-            crashes: self.run.crashes.clone(),
+            crashes: self.run.crashes.abridged(),
+            unjudged: self.unjudged(),
             logs,
         }
     }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::{Effect, Injection, Value};
+use deposed_history::disturbance::Clock;
+use deposed_history::{Effect, Injection};
 
 use crate::WrongTime;
 
@@ -10,19 +11,12 @@ use crate::WrongTime;
 /// A fault that was not seen to heal lasts until `end_ns`, the end of the history.
 pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Vec<WrongTime>> {
     let mut wrong: BTreeMap<String, Vec<WrongTime>> = BTreeMap::new();
-    let applied = |injection: &&Injection| {
-        injection.fault == "clock" && injection.effect() != Effect::Skipped
-    };
-    for injection in injections.iter().filter(applied) {
+    for injection in injections.iter().filter(|injection| injection.effect() != Effect::Skipped) {
         let healed = injection.healed.filter(|_| injection.is_healed());
         let (from_ns, to_ns) = (injection.begin.time, healed.map_or(end_ns, |moment| moment.time));
-        for node in &injection.nodes {
-            let motion = injection.choice.get("motions").and_then(|motions| motions.get(node));
-            let Some((ahead_min_ns, ahead_max_ns)) =
-                motion.and_then(|motion| offset_range(motion, to_ns.saturating_sub(from_ns)))
-            else {
-                continue;
-            };
+        for (node, disturbance) in &injection.disturbances {
+            let range = offset_range(disturbance.clock, to_ns.saturating_sub(from_ns));
+            let Some((ahead_min_ns, ahead_max_ns)) = range else { continue };
             let time = WrongTime { from_ns, to_ns, ahead_min_ns, ahead_max_ns };
             wrong.entry(node.clone()).or_default().push(time);
         }
@@ -30,24 +24,22 @@ pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Ve
     wrong
 }
 
-/// Returns the smallest and largest offset, in nanoseconds, that a motion reaches in `for_ns`.
-fn offset_range(motion: &Value, for_ns: u64) -> Option<(i64, i64)> {
-    let number = |name: &str| serde_json::json!(motion.get(name)?).as_f64();
-    // The cast saturates.
-    let ms = |name: &str| Some((number(name)? * 1e6) as i64);
-    Some(match motion.get("motion")?.as_str()? {
-        "drift" => {
-            let total = (number("rate_ppm")? * 1e-6 * for_ns as f64) as i64;
-            (total.min(0), total.max(0))
+/// Returns the smallest and largest offset, in nanoseconds, that a wrong clock reaches in `for_ns`.
+fn offset_range(clock: Clock, for_ns: u64) -> Option<(i64, i64)> {
+    match clock {
+        Clock::True | Clock::Wrong => None,
+        Clock::JumpMs(ms) => Some((ms.saturating_mul(1_000_000), ms.saturating_mul(1_000_000))),
+        Clock::DriftPpm(ppm) => {
+            // The cast saturates.
+            let total = (ppm as f64 * 1e-6 * for_ns as f64) as i64;
+            Some((total.min(0), total.max(0)))
         }
-        _ => (ms("offset_ms")?, ms("offset_ms")?),
-    })
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::{Evidence, Moment, Position};
-    use serde_json::json;
+    use deposed_history::{Evidence, Moment, Position, Value};
 
     use super::*;
 
@@ -56,12 +48,12 @@ mod tests {
         let moment = |time| Moment { position: Position::FIRST, time };
         let evidence =
             |effect| Some(Evidence { effect, summary: String::new(), figures: Value::Nil });
-        let injection = |motion: serde_json::Value, healing| Injection {
+        let injection = |clock: Clock, healing| Injection {
             fault: "clock".into(),
             id: 1,
             lane: "clock".into(),
-            impact: Default::default(),
-            choice: serde_json::json!({ "motions": { "n4": motion } }).into(),
+            disturbances: [("n4".into(), clock.into())].into(),
+            choice: Value::Nil,
             nodes: vec!["n4".into()],
             begin: moment(1_000),
             applied: Some(moment(1_100)),
@@ -75,11 +67,11 @@ mod tests {
             let WrongTime { from_ns, to_ns, ahead_min_ns, ahead_max_ns } = wrong["n4"][0];
             (from_ns, to_ns, ahead_min_ns, ahead_max_ns)
         };
-        let jump = json!({ "motion": "jump", "offset_ms": -5 });
+        let jump = Clock::JumpMs(-5);
         let ahead = -5_000_000;
-        assert_eq!(bounds(injection(jump.clone(), Effect::Proven)), (1_000, 2_000, ahead, ahead));
-        assert_eq!(bounds(injection(jump.clone(), Effect::Indeterminate)).1, 9_000);
-        let drift = json!({ "motion": "drift", "rate_ppm": 500_000.0 });
+        assert_eq!(bounds(injection(jump, Effect::Proven)), (1_000, 2_000, ahead, ahead));
+        assert_eq!(bounds(injection(jump, Effect::Indeterminate)).1, 9_000);
+        let drift = Clock::DriftPpm(500_000);
         assert_eq!(bounds(injection(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
         let skipped =
             Injection { evidence: evidence(Effect::Skipped), ..injection(jump, Effect::Skipped) };

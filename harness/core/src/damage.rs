@@ -1,6 +1,6 @@
 //! The record that the faults `corrupt` and `wipe` leave in a history.
 
-use deposed_history::{FaultImpact, Injection};
+use deposed_history::{Disturbance, Injection};
 use serde::{Deserialize, Serialize};
 
 /// The way in which the damage to one node ended: that node's figures in the evidence of healing.
@@ -23,7 +23,8 @@ impl DamageOutcome {
     /// Returns the outcome of an injection on a node. `None` if the fault damages no data, was not
     /// healed, or left the store unable to start.
     pub fn of(injection: &Injection, node: &str) -> Option<Self> {
-        let healing = injection.healing.as_ref().filter(|_| damages_data(injection))?;
+        let healing =
+            injection.healing.as_ref().filter(|_| injection.has(Disturbance::damages_data))?;
         Self::deserialize(serde_json::json!(healing.figures.get(node)?)).ok()
     }
 
@@ -55,14 +56,10 @@ impl DigestDifference {
     }
 }
 
-/// Returns whether an injection changed or deleted a store's files.
-pub fn damages_data(injection: &Injection) -> bool {
-    injection.impact == FaultImpact::CorruptsData
-}
-
 /// Returns the option with which `corrupt` repeats an injection on the same kind of file, such as
 /// `flip=wal/#.log`. `None` for any other fault.
 pub fn corruption_of(injection: &Injection) -> Option<&str> {
-    let evidence = injection.evidence.as_ref().filter(|_| damages_data(injection))?;
+    let evidence =
+        injection.evidence.as_ref().filter(|_| injection.has(Disturbance::damages_data))?;
     evidence.figures.get(injection.nodes.first()?.as_str())?.get("option")?.as_str()
 }

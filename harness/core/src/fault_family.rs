@@ -1,8 +1,10 @@
 //! The families into which reports and validations group faults.
 
+use deposed_history::disturbance::{Clock, Disk, Links, Processes};
+use deposed_history::{Disturbance, Injection};
 use serde::{Deserialize, Serialize};
 
-/// A group of faults that look alike to a store. Each kind of fault declares its own.
+/// A group of faults that look alike to a store. It follows from a fault's [`Disturbance`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultFamily {
@@ -34,6 +36,32 @@ pub enum FaultFamily {
 }
 
 impl FaultFamily {
+    /// Returns the family of the faults that have an effect.
+    pub const fn of(disturbance: Disturbance) -> Self {
+        let Disturbance { processes, links, disk, clock, is_removed, .. } = disturbance;
+        match (disk, processes, links, clock) {
+            _ if is_removed => Self::Membership,
+            (Disk::Corrupted | Disk::Wiped | Disk::WipedAtOnce, ..) => Self::Damage,
+            (Disk::LosesUnsynced, ..) => Self::PowerLoss,
+            (Disk::Slow | Disk::Failing, ..) => Self::Disk,
+            (_, Processes::Stopped | Processes::PoweredOff, ..) => Self::Crash,
+            (_, Processes::Held | Processes::Unsupervised | Processes::Paused, ..) => Self::Pause,
+            (_, Processes::Operated | Processes::Restarted | Processes::TakenDown, ..) => {
+                Self::Operation
+            }
+            (_, Processes::Upgraded, ..) => Self::Upgrade,
+            (.., Links::FarSide | Links::Cut | Links::CutOff, _) => Self::Partition,
+            (.., Links::Degraded, _) => Self::Packets,
+            (.., Clock::Wrong | Clock::JumpMs(_) | Clock::DriftPpm(_)) => Self::Clock,
+            _ => Self::Other,
+        }
+    }
+
+    /// Returns the family of a recorded injection. That of one without nodes is `Other`.
+    pub fn of_injection(injection: &Injection) -> Self {
+        injection.disturbances.values().next().map_or(Self::Other, |&first| Self::of(first))
+    }
+
     /// Returns the family's name in reports, such as `partitions`.
     pub const fn title(self) -> &'static str {
         match self {

@@ -24,6 +24,10 @@ pub const DAMAGED: &str = "damaged: ";
 /// cannot parse, and so cannot have written.
 pub const GARBLED: &str = "garbled: ";
 
+/// The beginning of the `error` of an operation whose whole reply the client could not parse. Unlike a
+/// [`GARBLED`] value, that proves nothing: the reply may only have been cut off.
+pub const UNPARSED: &str = "unparsed: ";
+
 /// The function of an operation, as the `f` of a history records it.
 ///
 /// Operations with any other `f` are checked and counted, but are neither reads nor writes to the

@@ -45,7 +45,7 @@ pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::Cluster;
 pub use configuration::{Configuration, Upload};
-pub use damage::{DamageOutcome, DigestDifference, corruption_of, damages_data};
+pub use damage::{DamageOutcome, DigestDifference, corruption_of};
 pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, TriggerSpec, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,
@@ -54,7 +54,9 @@ pub use endpoint::{
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
 pub use fault_family::FaultFamily;
-pub use function::{Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, WITHHELD};
+pub use function::{
+    Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, UNPARSED, WITHHELD,
+};
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
 pub use lane::{FirstStart, Lane, Stop, StopSender};
@@ -82,7 +84,8 @@ pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};
 pub use store_build::{BuildChoice, StoreBuild};
 pub use system::{
-    CustomFault, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo, SystemSource,
+    CustomFault, DeclaredEffect, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo,
+    SystemSource,
 };
 pub use upgrade::{Upgradable, UpgradePlan};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use deposed_history::Disturbance;
 pub use deposed_history::Effect;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
@@ -46,16 +47,16 @@ pub trait Nemesis: Send + Sync {
     /// [`FaultError::NoTarget`] makes the lane wait and try again.
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice, FaultError>;
 
-    /// Returns the nodes that `choice` takes out of service. If they include the leader, the
-    /// default schedule holds the fault until there is a new one.
-    fn disabled_nodes(&self, _view: &ClusterView, _choice: &Choice) -> Vec<String> {
-        Vec::new()
+    /// Returns the effect of `choice` on one of its nodes, if that is more exact than what the kind of
+    /// fault has `declared`.
+    fn disturbance_on(&self, _node: &str, _choice: &Choice, declared: Disturbance) -> Disturbance {
+        declared
     }
 
-    /// Returns the nodes that `choice` keeps entirely out of the cluster, or none if it also affects
-    /// the others. It is asked only of a kind of fault that is declared to be an outage.
-    fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
-        choice.nodes.clone()
+    /// Returns the nodes that `choice` leaves without a connection to a majority. If they include the
+    /// leader, the default schedule holds the fault until there is a new one.
+    fn nodes_without_quorum(&self, _view: &ClusterView, _choice: &Choice) -> Vec<String> {
+        Vec::new()
     }
 
     /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script

@@ -181,6 +181,9 @@ pub struct ClusterPlan {
     pub nodes: Vec<Node>,
     /// Derived: the names of the nodes that clients connect to.
     pub client_nodes: Vec<String>,
+    /// The nodes that hold no replica, such as a coordinator or a shared volume.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub helpers: Vec<String>,
 }
 
 impl ClusterPlan {
@@ -195,7 +198,12 @@ impl ClusterPlan {
 
 impl Default for ClusterPlan {
     fn default() -> Self {
-        Self { origin: Self::EMBEDDED.into(), nodes: Vec::new(), client_nodes: Vec::new() }
+        Self {
+            origin: Self::EMBEDDED.into(),
+            nodes: Vec::new(),
+            client_nodes: Vec::new(),
+            helpers: Vec::new(),
+        }
     }
 }
 

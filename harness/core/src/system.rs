@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_history::Disturbance;
+use deposed_history::disturbance::{Disk, Links, Processes};
 use futures_util::future::try_join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -336,7 +338,7 @@ pub struct SystemSource {
 }
 
 /// A fault that a system defines by shell commands, such as a compaction or a switchover.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CustomFault {
     /// The name for `--faults`.
     pub name: String,
@@ -346,7 +348,9 @@ pub struct CustomFault {
     pub target: Option<String>,
     /// The kind of administrative operation that this is, if it is one.
     pub operation: Option<Operation>,
-    /// Whether the target is out of service until the fault is healed.
+    /// Its effect on the target, if that is the effect of a built-in fault.
+    pub effect: Option<DeclaredEffect>,
+    /// Whether the target is out of service until the fault is healed, in some other way.
     pub disruptive: bool,
     /// Whether the fault can destroy data, and so needs consent on an attached system.
     pub destructive: bool,
@@ -354,6 +358,41 @@ pub struct CustomFault {
     pub timeout: Duration,
     /// The scripts for each node that can be a target, by node name.
     pub scripts: BTreeMap<String, FaultScripts>,
+}
+
+/// The effect on its target that a fault of a description declares. It is then treated like the
+/// built-in faults with that effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DeclaredEffect {
+    /// The store's processes stand still.
+    Pause,
+    /// The store's processes end.
+    Crash,
+    /// They end, and their unsynced writes are lost.
+    PowerLoss,
+    /// The node cannot reach any peer.
+    Partition,
+    /// Its links lose or delay packets.
+    SlowNetwork,
+    /// Its syncs take long.
+    SlowDisk,
+    /// Its file operations fail.
+    DiskError,
+}
+
+impl From<DeclaredEffect> for Disturbance {
+    fn from(effect: DeclaredEffect) -> Self {
+        match effect {
+            DeclaredEffect::Pause => Processes::Paused.into(),
+            DeclaredEffect::Crash => Processes::Stopped.into(),
+            DeclaredEffect::PowerLoss => Disk::LosesUnsynced.into(),
+            DeclaredEffect::Partition => Links::CutOff.into(),
+            DeclaredEffect::SlowNetwork => Links::Degraded.into(),
+            DeclaredEffect::SlowDisk => Disk::Slow.into(),
+            DeclaredEffect::DiskError => Disk::Failing.into(),
+        }
+    }
 }
 
 /// A kind of administrative operation: a command from the store's manual that a healthy cluster

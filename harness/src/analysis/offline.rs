@@ -6,7 +6,7 @@ use deposed_analysis::{
     Status as FindingStatus, checkers,
 };
 use deposed_core::plan::Plan;
-use deposed_history::{History, ReadOptions};
+use deposed_history::{History, Injection, ReadOptions, injections};
 use deposed_report::{Line, Report, ShrinkSummary};
 
 use super::check::{load_history, run_checker};
@@ -228,7 +228,16 @@ impl Analyzed {
 }
 
 fn load_run_history(dir: &RunDir, events: &Events) -> Result<History, Failure> {
-    load_history(&dir.history_input()?, &ReadOptions::default(), events)
+    let history = load_history(&dir.history_input()?, &ReadOptions::default(), events)?;
+    // Without the effects of its faults, a run would blame the store for what they did.
+    let lacks_effects = |fault: &Injection| fault.disturbances.len() < fault.nodes.len();
+    if injections(&history).iter().any(lacks_effects) {
+        return Err(Failure::usage(anyhow::anyhow!(
+            "{} does not record the effects of its faults: check it with the deposed that recorded it",
+            dir.path().display()
+        )));
+    }
+    Ok(history)
 }
 
 /// Reads the result of `deposed shrink`, if there is one.

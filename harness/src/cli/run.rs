@@ -20,7 +20,7 @@ use crate::{Failure, Registry, exit, runner};
 /// Unless a cluster is named, the run creates a temporary lab on this machine, using sudo.
 ///
 ///   deposed run etcd --time 30s --faults partition,kill,pause
-///   deposed run etcd --set read=serializable --faults partition --time 30s
+///   deposed run etcd --set read=serializable --guarantee linearizable_reads=true
 ///   deposed run etcd --cluster cluster.toml --dry-run
 ///   deposed run --plan latest
 ///

@@ -707,7 +707,7 @@ impl Lane for LateFault {
                 action,
                 choice: Value::Nil,
                 nodes: Vec::new(),
-                impact: Default::default(),
+                disturbances: Default::default(),
                 evidence: None,
             };
             let op = event.to_op();

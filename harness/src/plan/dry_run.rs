@@ -227,7 +227,7 @@ fn describe(
             }
         }
         if hosts.iter().any(|host| host.node.name == node.name && host.clock == ClockOwner::Own) {
-            for fault in faults.iter().filter(|fault| fault.family == FaultFamily::Clock) {
+            for fault in faults.iter().filter(|fault| fault.family() == FaultFamily::Clock) {
                 steps.push(format!(
                     "set the machine's own clock, for all its programs, and pause its time-sync \
                      daemon whenever {} selects this node (clock = \"own\")",

@@ -27,7 +27,7 @@ use super::trust;
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
 
-/// The workloads for a system that names none: the first that its client supports.
+/// The workloads for a system that names none: the first that can run on it.
 const DEFAULT_WORKLOADS: [&str; 2] = ["register", "overwrite"];
 const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
 /// One more in a lab. On real hosts it may set a machine's clock, or stamp data that outlives the run.
@@ -195,15 +195,9 @@ pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
 pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<Test, Failure> {
     let definition = find_system(&plan, registry)?;
     let summary = definition.summary()?;
-    let is_supported = |name: &&str| {
-        registry
-            .workloads
-            .get(name)
-            .is_some_and(|it| it.requires().is_subset(&summary.info.supports))
-    };
-    let fallback = DEFAULT_WORKLOADS.into_iter().find(is_supported).unwrap_or(DEFAULT_WORKLOADS[0]);
+    let has_default_workload = plan.workload.name.is_empty();
     let has_default_faults = plan.faults.faults.is_empty();
-    apply_defaults(&mut plan, &summary.info, fallback);
+    apply_defaults(&mut plan, &summary.info);
     plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
         registry.workload(&plan.workload.name)?;
@@ -217,9 +211,24 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
         load_system(&mut plan, &definition, registry, consent)
             .map_err(|_| Failure::usage(anyhow!(error)))
     })?;
+    for assignment in &plan.system.guarantee_overrides {
+        let applied = plan.system.guarantees.apply(assignment);
+        errors.extend(applied.err().map(|error| format!("--guarantee {assignment}: {error}")));
+    }
+    let has_fresh_reads = plan.system.guarantees.linearizable_reads;
+    let can_run = |workload: &dyn Workload| {
+        workload.requires().is_subset(system.supports())
+            && (has_fresh_reads || !workload.needs_fresh_reads())
+    };
+    if has_default_workload
+        && plan.workload.name == DEFAULT_WORKLOADS[0]
+        && !can_run(&*registry.workload(DEFAULT_WORKLOADS[0])?)
+    {
+        plan.workload.name = DEFAULT_WORKLOADS[1].into();
+    }
     if plan.workload.name == WorkloadPlan::ALL {
         let mut all = Vec::from_iter(registry.workloads.values());
-        all.retain(|workload| workload.mixes() && workload.requires().is_subset(system.supports()));
+        all.retain(|workload| workload.mixes() && can_run(&***workload));
         if all.is_empty() {
             let name = system.name();
             return Err(Failure::usage(anyhow!(
@@ -235,10 +244,6 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
     let actions = system.custom_faults().iter().filter(|fault| fault.is_instantaneous());
     plan.system.actions = actions.map(|fault| fault.name.clone()).collect();
-    for assignment in &plan.system.guarantee_overrides {
-        let applied = plan.system.guarantees.apply(assignment);
-        errors.extend(applied.err().map(|error| format!("--guarantee {assignment}: {error}")));
-    }
     // A random jump would mostly exceed a declared bound, and excuse the rest of the run.
     let bound_ms = plan.system.guarantees.clock_error_ms;
     for spec in plan.faults.faults.iter_mut().filter(|it| *it == DEFAULT_CLOCK_FAULT) {
@@ -275,7 +280,7 @@ pub(super) fn find_system(plan: &Plan, registry: &Registry) -> Result<Registered
     })
 }
 
-fn apply_defaults(plan: &mut Plan, info: &SystemInfo, fallback_workload: &str) {
+fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     let defaults = &info.defaults;
     plan.schema = PLAN_SCHEMA;
     plan.id = format!("{:06x}", rand::random::<u32>() >> 8);
@@ -283,7 +288,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo, fallback_workload: &str) {
     plan.deposed = crate::VERSION.into();
     plan.environment = None;
     if plan.workload.name.is_empty() {
-        plan.workload.name = defaults.workload.as_deref().unwrap_or(fallback_workload).into();
+        plan.workload.name = defaults.workload.as_deref().unwrap_or(DEFAULT_WORKLOADS[0]).into();
     }
     if plan.faults.faults.is_empty()
         && plan.faults.schedule.is_none()
@@ -409,6 +414,8 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     let (mut errors, name) = (Vec::new(), workload.name());
     let serving = plan.cluster.nodes.iter().filter(|node| system.serves_clients(node));
     plan.cluster.client_nodes = serving.map(|node| node.name.to_string()).collect();
+    let helpers = plan.cluster.nodes.iter().filter(|node| !system.is_replica(node));
+    plan.cluster.helpers = helpers.map(|node| node.name.to_string()).collect();
     let nodes = plan.cluster.client_nodes.len();
     if nodes == 0 {
         errors.push(format!("{} serves clients on none of the nodes", system.name()));
@@ -434,6 +441,12 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
     errors.extend(queue_error(plan, system, workload));
     errors.extend(large_load_error(plan, system, workload));
+    if workload.needs_fresh_reads() && !plan.system.guarantees.linearizable_reads {
+        errors.push(format!(
+            "--workload: {name} takes every read to be fresh, but linearizable_reads is waived; use \
+             overwrite or set, or demand it with --guarantee linearizable_reads=true"
+        ));
+    }
     let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
     if !lacking.is_empty() {
         errors.push(format!(
@@ -512,6 +525,22 @@ mod tests {
         };
         assert_eq!([1, 60, 3600].map(|time| overtime("kill", time)), [120, 300, 300].map(Some));
         assert_eq!(overtime("none", 60), None);
+    }
+
+    #[test]
+    fn a_workload_that_needs_a_waived_guarantee_does_not_run() {
+        let workloads = |name: &str, overrides: &[&str]| {
+            let mut plan = Plan::new("etcd", 1);
+            plan.system.set.insert("read".into(), "serializable".into());
+            plan.system.guarantee_overrides = overrides.iter().map(|&it| it.into()).collect();
+            plan.workload.name = name.into();
+            let test = validate(plan, &Registry::builtin(), Consent::default());
+            test.map_or_else(|error| error.to_string(), |test| test.plan.workload.name)
+        };
+        assert_eq!(workloads("", &[]), "overwrite");
+        assert_eq!(workloads("", &["linearizable_reads=true"]), "register");
+        assert!(workloads("all", &[]).split(',').all(|name| name != "register"));
+        assert!(workloads("register", &[]).contains("linearizable_reads is waived"));
     }
 
     #[test]

@@ -403,11 +403,14 @@ impl Runner<'_> {
         // A wait for readiness that is cut short would blame the harness for a node that stays down.
         let services = plan.cluster.nodes.iter().flat_map(|node| self.test.system.services(node));
         let ready_time: Duration = services.map(|service| service.ready_timeout).sum();
+        let silences = self.follower.silences.take().expect("a run has one workload");
+        let monitor =
+            Monitor { deployment: self.deployment.clone(), limits: plan.limits, silences };
         let spec = RunSpec {
             generator: generators.main,
             recovery: Some(Box::pin(recovery)),
             final_generator: Some(generators.final_phase),
-            monitor: Some(Box::new(Monitor(self.deployment.clone(), plan.limits))),
+            monitor: Some(Box::new(monitor)),
             clients,
             nodes,
             concurrency,
@@ -439,7 +442,7 @@ impl Runner<'_> {
             let redacted = |(fault, why): (_, String)| (fault, self.test.redactor.text(&why));
             self.record.unsupported = progress.unsupported.into_iter().map(redacted).collect();
             let unfinished = progress.unfinished.filter(|_| self.record.ending == Ending::Normal);
-            self.record.missing.extend(unfinished.map(|reason| self.test.redactor.text(&reason)));
+            self.record.unfinished.extend(unfinished.map(|why| self.test.redactor.text(&why)));
         }
         for (node, error) in unready.try_recv().unwrap_or_default() {
             match error {
@@ -454,11 +457,12 @@ impl Runner<'_> {
             }
         }
         if let Recovered::No { reason } = outcome.recovered {
-            self.missing(format!("the store did not recover: {reason}"));
+            self.record.unfinished.push(format!("the store did not recover: {reason}"));
         }
         if outcome.finals == Finals::Incomplete {
-            self.missing("the final phase did not finish".into());
+            self.record.unfinished.push("the final phase did not finish".into());
         }
+        self.record.unfinished.iter().for_each(|reason| self.events.warn(reason.clone()));
         Ok(())
     }
 
@@ -528,7 +532,7 @@ impl Runner<'_> {
         let done = self.events.step("collect");
         let uninterrupted = self.interrupt.level() == InterruptLevel::None;
         let level = if uninterrupted { InterruptLevel::Stop } else { InterruptLevel::HealOnly };
-        let Some(Observed { mut logs, deaths, missing }) =
+        let Some(Observed { mut logs, deaths, missing, cpu_waits }) =
             self.interrupt.unless(level, self.follower.collect()).await
         else {
             if self.record.ending == Ending::Normal {
@@ -537,9 +541,8 @@ impl Runner<'_> {
             return self.missing("log collection was interrupted".into());
         };
         missing.into_iter().for_each(|message| self.missing(message));
-        let machines = self.interrupt.unless(level, self.machines.observe(&self.deployment)).await;
-        let machines = machines.unwrap_or_default();
-        (self.record.full_disks, self.record.load) = (machines.full_disks, machines.load);
+        let disks = self.interrupt.unless(level, self.machines.full_disks(&self.deployment)).await;
+        (self.record.full_disks, self.record.cpu_waits) = (disks.unwrap_or_default(), cpu_waits);
         if self.record.events > 0 {
             match audit_logs::append(&self.deployment, self.dir, &mut logs).await {
                 Ok(count) => self.record.events += count,

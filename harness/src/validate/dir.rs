@@ -291,9 +291,9 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
     Some(Outcome {
         end: match end {
             End::Unsupported { .. } => end.clone(),
-            _ if counts => {
-                End::Checked { verdict: verdict_of_trial(results.verdict, &results.gaps) }
-            }
+            _ if counts => End::Checked {
+                verdict: verdict_of_trial(results.verdict, &results.gaps, &results.unjudged),
+            },
             _ => end.clone(),
         },
         version: results.run.version,
@@ -304,6 +304,7 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         guarantees: results.guarantees,
         findings: results.findings,
         gaps: results.gaps,
+        unjudged: results.unjudged,
         undecided: undecided.collect(),
         lapses: results.recovery.excused_lapses().map(Lapse::describe).collect(),
         single_lapse_ms: (results.recovery.excused_lapses())

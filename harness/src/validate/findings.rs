@@ -6,9 +6,9 @@
 //! faults. Any other violation is a finding of its own. Causes are considered before their
 //! consequences, so it does not matter which was seen first.
 //!
-//! Take a store that does not sync. After a power loss it lacks set elements, and grants a lock twice:
-//! that is one finding. If it also grants a lock twice after a clock jump, in a trial without a power
-//! loss, that is a second.
+//! Take a store that does not sync. After a power loss it lacks set elements and the entries of a log:
+//! that is one finding. If it also grants a lock twice, that is a second, since nothing shows that
+//! locks are kept like data.
 
 use std::collections::BTreeSet;
 

@@ -153,10 +153,10 @@ impl Fault {
             _ => targets.iter().rev().try_for_each(accepts)?,
         }
         targets.retain(|target| accepts(target).is_ok());
-        let takes_skew = kind.family == FaultFamily::Clock && takes("jump=1s:victim").is_ok();
+        let takes_skew = kind.family() == FaultFamily::Clock && takes("jump=1s:victim").is_ok();
         Ok(Some(Self {
             name: kind.name.clone(),
-            family: kind.family,
+            family: kind.family(),
             usage: kind.usage,
             targets,
             is_event: kind.instantaneous,

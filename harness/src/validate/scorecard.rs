@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{Column, GuaranteeTable, Judgement, Scope, TrialResult};
 use deposed_analysis::{FindingRecord, percentile};
-use deposed_checkers::Verdict;
+use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{self, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard};
@@ -167,7 +167,7 @@ impl Validation<'_> {
             count: times.len() as u64,
             median_ns: percentile(&times, 50)?,
             longest_ns: *times.last()?,
-            lost_writes: outcomes.filter_map(|it| it.lost_writes).reduce(|a, b| a + b),
+            lost_writes: outcomes.filter_map(lost_writes).reduce(|a, b| a + b),
         })
     }
 
@@ -239,10 +239,7 @@ impl Validation<'_> {
                 (Some(End::Unsupported { .. }), _) if is_follow_up => continue,
                 (Some(End::Unsupported { reason } | End::Failed { reason }), _) => reason.clone(),
                 (Some(End::Checked { verdict: Verdict::Unknown }), Some(outcome))
-                    if outcome
-                        .gaps
-                        .iter()
-                        .all(|gap| gap.cause != deposed_analysis::GapCause::Store) =>
+                    if outcome.unjudged.is_empty() =>
                 {
                     outcome.gaps.first().map_or(outcome.title.clone(), |gap| gap.reason.clone())
                 }
@@ -251,17 +248,6 @@ impl Validation<'_> {
             spoiled.entry(reason).or_default().insert(record.number.to_string());
         }
         spoiled.into_iter().for_each(|(reason, trials)| omit("trial", trials, &reason));
-        let mut undecided = BTreeMap::<&String, (Vec<String>, &String)>::new();
-        for record in self.records.iter().filter(|it| it.verdict() == Some(Verdict::Valid)) {
-            for (check, why) in record.outcome.iter().flat_map(|outcome| &outcome.undecided) {
-                undecided.entry(check).or_insert((vec![], why)).0.push(record.number.to_string());
-            }
-        }
-        for (check, (trials, why)) in undecided {
-            let trials =
-                Omission::of("trial", &trials, format!("not decided; the first says: {why}"));
-            omissions.push(Omission { what: format!("{check} in {}", trials.what), ..trials });
-        }
         let why = "the store showed none; writes through mmap or io_uring are invisible".into();
         if self.shows_no_crash_points() {
             omissions.push(Omission { what: "crash points".into(), why });
@@ -291,6 +277,13 @@ impl Validation<'_> {
     fn checked(&self) -> impl Iterator<Item = (Verdict, &Outcome)> {
         self.records.iter().filter_map(|record| Some((record.verdict()?, record.outcome.as_ref()?)))
     }
+}
+
+/// Returns the least number of writes that a trial lost, in all its workloads, if any can tell.
+fn lost_writes(outcome: &Outcome) -> Option<u64> {
+    let is_loss = |it: &&FindingRecord| AnomalyKind::from(it.signature.anomaly.as_str()).is_loss();
+    let seen = outcome.findings.iter().filter(is_loss).map(|loss| loss.count).max();
+    outcome.lost_writes.or(seen)
 }
 
 /// Returns the scope of a table with some columns.
@@ -326,6 +319,7 @@ fn result<'a>(
         guarantees: &outcome.guarantees,
         findings: outcome.findings.iter().map(|found| (found, id(found))).collect(),
         gaps: &outcome.gaps,
+        unjudged: &outcome.unjudged,
         lapses: &outcome.lapses,
         injections: &outcome.injections,
     })

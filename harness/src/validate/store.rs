@@ -81,6 +81,8 @@ impl Store {
                 "the client does not support their operations"
             } else if workload.needs_audit_log() && system.records().is_none() {
                 "the system has no resource with an audit log"
+            } else if workload.needs_fresh_reads() && !plan.system.guarantees.linearizable_reads {
+                "they need the guarantee `linearizable_reads`, which is waived"
             } else {
                 longest = longest.max(workload.longest_timer());
                 let guarantees = workload.guarantees(&plan.system.guarantees);

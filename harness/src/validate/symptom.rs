@@ -1,8 +1,8 @@
 //! The symptoms by which [findings](super::findings) are grouped, and which may follow from which.
 //!
 //! A register that returns an old value may have lost a write, applied an old one again, or served a
-//! stale read. A log or a set keeps every value, so its checker tells those three apart. A store with
-//! two of these defects gets two findings, and one whose registers merely reflect a defect gets one.
+//! stale read. A log or a set keeps every value, so its checker tells those three apart. So a loss
+//! takes in the stale reads of its own registers, but none that such a checker has named.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +18,16 @@ use super::trial::Record;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Symptom<'a> {
     pub(super) violation: &'a FindingRecord,
+    /// The workload whose operations show it, if any do.
+    workload: Option<&'a String>,
     /// Whether it is a loss, a duplicate or a stale read that cannot be one of the other two.
     is_exact: bool,
 }
 
-/// The guarantees by the distance of their violations from a cause. A violation may follow from one in
-/// an earlier row of the same table: a store that has lost data serves stale reads too, but a stale
-/// read explains no loss.
-const DATA: &[&[Guarantee]] = &[
+/// The guarantees by the distance of their violations from a cause. Among the operations of one
+/// workload, a violation may follow from one in an earlier row: a store that has lost data serves stale
+/// reads too, but a stale read explains no loss.
+const ROWS: &[&[Guarantee]] = &[
     &[WritesOnce],
     &[Durability],
     &[Convergence, OneLeader],
@@ -33,7 +35,6 @@ const DATA: &[&[Guarantee]] = &[
     &[Linearizability, Isolation, CounterBounds, Fifo, ChangeEvents, MutualExclusion, LeaseExpiry],
     &[Fencing],
 ];
-const SERVICE: &[&[Guarantee]] = &[&[NoCrash], &[Damage, Recovery], &[Progress]];
 
 impl<'a> Symptom<'a> {
     /// Returns the violations of a trial.
@@ -47,39 +48,34 @@ impl<'a> Symptom<'a> {
                 }
                 _ => false,
             };
-            Self { violation, is_exact }
+            Self { violation, workload: name, is_exact }
         };
         record.violations().map(symptom).collect()
     }
 
     /// Returns a key that puts a cause before its consequences.
     pub(super) fn rank(self) -> Option<usize> {
-        self.row_in(DATA).or(self.row_in(SERVICE))
+        ROWS.iter().position(|row| row.contains(&self.guarantee()))
     }
 
-    fn row_in(self, table: &[&[Guarantee]]) -> Option<usize> {
-        table.iter().position(|row| row.contains(&self.guarantee()))
-    }
-
-    /// Whether another is the same symptom, or may follow from this one. `is_beside` says whether the
-    /// other's trial has this symptom too.
+    /// Whether another is the same symptom, or may follow from this one: it breaks the same guarantee,
+    /// or shows in the same operations. `is_beside` says whether the other's trial has this symptom too.
     pub(super) fn accounts_for(self, other: Symptom<'_>, is_beside: bool) -> bool {
-        let precedes = |table| match (self.row_in(table), other.row_in(table)) {
-            (Some(own), Some(others)) => own < others,
-            _ => false,
-        };
+        if self.violation.signature.has_symptom_of(&other.violation.signature) {
+            return true;
+        }
+        let Some((own, others)) = self.rank().zip(other.rank()) else { return false };
+        let is_same_operations = self.workload.is_some() && self.workload == other.workload;
         // Had this been the cause of an exact symptom, that symptom's checker would have named it.
         let is_ruled_out = other.is_exact && !(self.guarantee() == Durability && is_beside);
-        self.violation.signature.has_symptom_of(&other.violation.signature)
-            || precedes(DATA) && self.violation.impact == Impact::Safety && !is_ruled_out
-            || precedes(SERVICE) && is_beside
+        let follows = is_same_operations && own < others && !is_ruled_out;
+        self.violation.impact == Impact::Safety
+            && (self.guarantee() == other.guarantee() || follows)
     }
 
-    /// Whether another is the same symptom, or an old value that this duplicate may have put back.
+    /// Whether another is the same symptom.
     pub(super) fn is_like(self, other: Symptom<'_>) -> bool {
         self.violation.signature.has_symptom_of(&other.violation.signature)
-            || self.guarantee() == WritesOnce
-                && matches!(other.guarantee(), Durability | LinearizableReads)
     }
 
     /// Returns a key that puts a trial with milder faults first.

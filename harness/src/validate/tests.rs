@@ -683,26 +683,29 @@ fn a_duplicate_under_any_absence_is_one_finding_and_a_loss_is_one_for_each_cause
 }
 
 #[test]
-fn a_log_tells_apart_the_defects_that_look_alike_in_a_register() {
-    let mut symptoms = [
-        ("register", "lost-acked-write"),
-        ("register", "stale-read"),
-        ("failover-log", "duplicate-apply"),
-        ("lease-reads", "stale-read"),
-    ];
-    let walk = any_walk();
-    for _ in 0..symptoms.len() {
-        symptoms.rotate_left(1);
-        let mut records = Vec::new();
-        for (workload, anomaly) in symptoms {
-            let mut record = Record { number: records.len() + 1, ..walk.clone() };
-            let outcome = record.outcome.as_mut().unwrap();
-            violate_in((&record.trial, outcome), workload, anomaly, |_| true);
-            records.push(record);
+fn a_finding_takes_in_only_what_breaks_its_guarantee_or_follows_in_its_workload() {
+    let assert_causes = |mut symptoms: [(&str, &str); 2], expected: &[&str]| {
+        let walk = any_walk();
+        // It must not matter which was seen first.
+        for _ in 0..symptoms.len() {
+            symptoms.rotate_left(1);
+            let mut records = Vec::new();
+            for (workload, anomaly) in symptoms {
+                let mut record = Record { number: records.len() + 1, ..walk.clone() };
+                let outcome = record.outcome.as_mut().unwrap();
+                violate_in((&record.trial, outcome), workload, anomaly, |_| true);
+                records.push(record);
+            }
+            let expected = BTreeSet::from_iter(expected.iter().map(|name| format!("{name}: ")));
+            assert_eq!(causes(&records), expected, "{symptoms:?}");
         }
-        let expected = ["duplicate-apply: ", "stale-read: "];
-        assert_eq!(causes(&records), expected.map(String::from).into(), "{symptoms:?}");
-    }
+    };
+    let loss = ("register", "lost-acked-write");
+    assert_causes([loss, ("register", "stale-read")], &["lost-acked-write"]);
+    assert_causes([loss, ("lease-reads", "stale-read")], &["lost-acked-write", "stale-read"]);
+    assert_causes([loss, ("lock", "lease-overlap")], &["lost-acked-write", "lease-overlap"]);
+    let duplicate = ("failover-log", "duplicate-apply");
+    assert_causes([loss, duplicate], &["lost-acked-write", "duplicate-apply"]);
 }
 
 #[test]
@@ -736,23 +739,6 @@ fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
         assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
         assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
         assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
-    });
-}
-
-#[test]
-fn a_cause_takes_over_its_consequence_whichever_was_found_first() {
-    for_each_seed(|seed| {
-        let is_first = std::cell::Cell::new(true);
-        let card = scorecard(&simulate(seed, |_, outcome| {
-            let anomaly = if is_first.get() { "lease-overlap" } else { "lost-element" };
-            violate(outcome, anomaly, |it| it.fault == "disk-power-loss" && it.hit.is_none());
-            is_first.set(is_first.get() && outcome.findings.is_empty());
-        }));
-        let [finding] = &card.findings[..] else { panic!("{:#?}", card.findings) };
-        assert_eq!(finding.symptoms, ["lost-element", "lease-overlap"]);
-        let title = &finding.title;
-        assert!(title.starts_with("toy loses acknowledged writes when"), "{title}");
-        assert!(title.ends_with("power, on 1 node"), "{title}");
     });
 }
 

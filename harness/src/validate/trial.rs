@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::validation::{Column, Injected};
-use deposed_analysis::{FindingRecord, Gap, GuaranteeResult};
+use deposed_analysis::{FindingRecord, Gap, GuaranteeResult, Unjudged};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Condition, Step};
 use deposed_core::{CrashPoint, Effect};
@@ -218,6 +218,8 @@ pub(crate) struct Outcome {
     pub(crate) findings: Vec<FindingRecord>,
     /// The reasons why it is not `valid`.
     pub(crate) gaps: Vec<Gap>,
+    /// What it could not judge, through no failure of deposed's.
+    pub(crate) unjudged: Vec<Unjudged>,
     /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
     pub(crate) undecided: BTreeMap<String, String>,
     /// Its lapses of progress that are no violations, each as a clause.

@@ -22,6 +22,8 @@ refusing.bind(("127.0.0.1", 0))
 def perform(session, operation, outcomes):
     print("a stray line")
     for outcome in outcomes:
+        if outcome == "garbage":
+            return json.loads("<html>")
         port = refusing.getsockname()[1] if outcome == "refuse" else server.server_port
         session.http(port, "PUT", f"/{outcome}", timeout=60, expect=[404])
 
@@ -36,6 +38,7 @@ CASES = [
     ("read", [404], "ok"),
     ("read", [503], "fail"),
     ("read", ["drop"], "fail"),
+    ("read", ["garbage"], "info"),
 ]
 hello = {"node": {"addr": "127.0.0.1"}, "nodes": [], "settings": {}}
 requests = [{"id": id, "f": f, "value": value} for id, (f, value, _) in enumerate(CASES)]
@@ -46,3 +49,4 @@ for request in session:
     session.reply(request, perform(session, request["f"], request["value"]))
 replies = [json.loads(line) for line in output.getvalue().splitlines()[1:]]
 assert [reply["type"] for reply in replies] == [expected for *_, expected in CASES], replies
+assert replies[-1]["error"].startswith("unparsed: "), replies

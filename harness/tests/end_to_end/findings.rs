@@ -33,11 +33,10 @@ fn stale_reads_stop_a_run_with_fail_fast() {
         r#"steps = [{ wait = "writes:10" }, { inject = "partition:victim" }, { wait = "4m" }]"#;
     sandbox.write("cut.toml", steps);
     let flags = "--set read=serializable --op-timeout 1s --scenario cut.toml --time 5m --fail-fast";
-    sandbox.run(&format!("run etcd --lab-nodes 3 {flags}")).exits(1).prints(&[
-        "INVALID",
-        "linearizable",
-        "interrupted by a violation",
-    ]);
+    sandbox
+        .run(&format!("run etcd --lab-nodes 3 --guarantee linearizable_reads=true {flags}"))
+        .exits(1)
+        .prints(&["INVALID", "linearizable", "interrupted by a violation"]);
     let results = sandbox.json("results.json");
     assert_eq!(results["verdict"], "invalid");
     let checks = results["checks"].as_array().unwrap();

@@ -19,6 +19,8 @@ use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::{Observation, Spec};
 use deposed_core::scenario::Role;
 use deposed_core::{DamageOutcome, FaultError, Service, quote};
+use deposed_history::Disturbance;
+use deposed_history::disturbance::Disk;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
@@ -247,8 +249,9 @@ impl NodeFault for Damage {
     const SCOPE: FaultScope = FaultScope::Directory;
     const SHOWS_USE_OF_DATA: bool = true;
 
-    fn disables_node(&self) -> bool {
-        false
+    fn disturbance_on(&self, _: &str, parameters: &Value, declared: Disturbance) -> Disturbance {
+        let is_at_once = declared.disk == Disk::Wiped && parameters["waits"] == false;
+        if is_at_once { Disk::WipedAtOnce.into() } else { declared }
     }
 
     fn reserve(&self, nodes: &[String]) -> bool {

@@ -37,10 +37,6 @@ impl NodeFault for DiskFull {
     type State = ();
     const SCOPE: FaultScope = FaultScope::Disk;
 
-    fn disables_node(&self) -> bool {
-        false
-    }
-
     async fn check(&self, node: &TargetNode) -> Result<()> {
         node.agent.check(spec(node)).await
     }

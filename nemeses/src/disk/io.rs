@@ -75,10 +75,6 @@ impl NodeFault for DiskIo {
     type State = Option<Process>;
     const SCOPE: FaultScope = FaultScope::Directory;
 
-    fn disables_node(&self) -> bool {
-        false
-    }
-
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         let (fail, fsync_ms) = match self {
             Self::Errors { kinds: Some(kinds), .. } => (&kinds[..], 0.0),

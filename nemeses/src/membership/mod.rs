@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, FaultFamily, MEMBERSHIP_FAULT,
-    Membership, Nemesis,
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, MEMBERSHIP_FAULT, Membership,
+    Nemesis,
 };
+use deposed_history::Disturbance;
+use deposed_history::disturbance::Processes;
 use futures_util::future::join_all;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -53,7 +55,8 @@ pub(crate) fn kind() -> NemesisKind {
     let targets = Target::KEYWORDS.into_iter().filter(|it| matches!(it.0, "one" | "primaries"));
     NemesisKind { arguments: targets.collect(), ..NemesisKind::new(MEMBERSHIP_FAULT, about, build) }
         .with_options(&OPTIONS)
-        .used_as(FaultFamily::Membership, Usage::Minority)
+        .causing(Disturbance { is_removed: true, ..Processes::Stopped.into() })
+        .used_as(Usage::Minority)
         .excluding(Exclusion::NodesAndTracer)
         .destructive()
 }
@@ -213,10 +216,6 @@ impl Nemesis for RemoveMember {
                 .then(|| log_uniform(1.0..500.0, rng) as u64),
         });
         Ok(Choice { nodes, parameters })
-    }
-
-    fn disabled_nodes(&self, _: &ClusterView, choice: &Choice) -> Vec<String> {
-        choice.nodes.clone()
     }
 
     /// Without the controller, a node can only be started again. It cannot have itself added.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_core::scenario::{Role, Roles};
 use deposed_core::{ClusterView, TargetBias};
+use deposed_history::disturbance::Links;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
@@ -136,6 +137,24 @@ pub(super) struct Partition {
     /// A description for reports, such as `n2 | n1 n3`.
     pub(super) cut: String,
     pub(super) grudge: Grudge,
+    /// The side that the partition is aimed at. Empty if it has no two sides.
+    #[serde(default)]
+    near_side: Vec<String>,
+}
+
+impl Partition {
+    /// Returns the effect on the links of one of a cluster's `nodes`, which has lost some.
+    pub(super) fn links_of(&self, node: &str, nodes: &[String]) -> Links {
+        let minority = self.grudge.cut_off_minority(nodes);
+        let is_in = |side: &[String]| side.iter().any(|name| name == node);
+        if is_in(&minority) {
+            Links::CutOff
+        } else if minority.is_empty() && (self.near_side.is_empty() || is_in(&self.near_side)) {
+            Links::Cut
+        } else {
+            Links::FarSide
+        }
+    }
 }
 
 impl Shape {
@@ -246,7 +265,12 @@ impl Shape {
         let mut order = nodes.to_vec();
         order.shuffle(rng);
         let n = order.len();
-        let mut grudge = Grudge::default();
+        let (mut grudge, mut near_side) = (Grudge::default(), Vec::new());
+        let mut split = |grudge: &mut Grudge, order: &mut [String], size| {
+            let description = split(grudge, order, size);
+            near_side = order[..size].to_vec();
+            description
+        };
         let cut = match self {
             Self::Halves => split(&mut grudge, &mut order, n / 2),
             Self::One => split(&mut grudge, &mut order, 1),
@@ -277,6 +301,7 @@ impl Shape {
                     order.into_iter().partition(|node| primaries.contains(node));
                 grudge.cut(&leaders, &leaders);
                 grudge.cut(&leaders, &rest);
+                near_side.clone_from(&leaders);
                 let mut groups = leaders;
                 groups.extend((!rest.is_empty()).then(|| rest.join(" ")));
                 groups.join(" | ")
@@ -284,12 +309,13 @@ impl Shape {
             Self::Between(a, b) => {
                 let [a, b] = [a, b].map(|side| side.nodes(primaries));
                 grudge.cut(a, b);
+                near_side = a.to_vec();
                 let b: Vec<&str> =
                     b.iter().filter(|node| a != [(*node).clone()]).map(String::as_str).collect();
                 format!("{} | {} only", a.join(" "), b.join(" "))
             }
         };
-        Partition { shape: self.keyword(), cut, grudge }
+        Partition { shape: self.keyword(), cut, grudge, near_side }
     }
 }
 

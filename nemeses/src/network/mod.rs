@@ -7,7 +7,7 @@ mod partition;
 pub(crate) mod sockets;
 mod topology;
 
-use deposed_core::FaultFamily;
+use deposed_history::disturbance::Links;
 use firewall::Mode;
 
 use crate::kind::{Exclusion, NemesisKind, Usage};
@@ -18,14 +18,13 @@ const SHAPES: &[&str] = &["halves", "bridge", "majorities-ring", "one-way"];
 pub(crate) fn kinds() -> Vec<NemesisKind> {
     let partition = |name, about, mode| NemesisKind {
         arguments: grudge::Shape::KEYWORDS.to_vec(),
-        family: FaultFamily::Partition,
+        disturbance: Links::Cut.into(),
         usage: Usage::Links(match mode {
             Mode::Drop => SHAPES,
             Mode::Delay => &["one-way"],
             Mode::Reject => &[],
         }),
         exclusion: Exclusion::Cluster("firewall"),
-        is_outage: true,
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
     };
     let packets =
@@ -39,7 +38,7 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         partition("reject", "reset connections between nodes", Mode::Reject),
         partition("delay", "keep packets back, and deliver them when healed", Mode::Delay),
         NemesisKind {
-            family: FaultFamily::Packets,
+            disturbance: Links::Degraded.into(),
             usage: Usage::Links(&[]),
             exclusion: Exclusion::Cluster("queues"),
             ..packets.with_options(&packets::OPTIONS)

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use deposed_agent::{BlockAction, Cut, Delay, Port, Protocol, Spec};
 use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
+use deposed_history::Disturbance;
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -204,7 +205,7 @@ impl Nemesis for Partitioner {
         })
     }
 
-    fn disabled_nodes(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
+    fn nodes_without_quorum(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
         let Ok(Partition { grudge, .. }) = Partition::deserialize(&choice.parameters) else {
             return Vec::new();
         };
@@ -218,10 +219,10 @@ impl Nemesis for Partitioner {
         view.nodes.iter().filter(lacks_quorum).cloned().collect()
     }
 
-    fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
+    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
+        let Ok(partition) = Partition::deserialize(&choice.parameters) else { return declared };
         let nodes = Vec::from_iter(self.topology.hosts.keys().map(ToString::to_string));
-        let partition = Partition::deserialize(&choice.parameters);
-        partition.map(|it| it.grudge.cut_off_minority(&nodes)).unwrap_or_default()
+        partition.links_of(node, &nodes).into()
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {

@@ -13,6 +13,7 @@ use deposed_core::{
     Choice, ClusterView, Evidence, FaultContext, FaultError, InputError, Nemesis, Service,
     TargetBias,
 };
+use deposed_history::Disturbance;
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -56,9 +57,15 @@ pub trait NodeFault: Send + Sync + 'static {
     /// directory. Otherwise the store must have been seen to, since the run began.
     const SHOWS_USE_OF_DATA: bool = false;
 
-    /// Returns whether the fault takes its nodes out of service, so that a failover is expected.
-    fn disables_node(&self) -> bool {
-        true
+    /// Returns the effect on a node under the `parameters` of a choice, if that is more exact than what
+    /// the kind of fault has `declared`.
+    fn disturbance_on(
+        &self,
+        _node: &str,
+        _parameters: &Value,
+        declared: Disturbance,
+    ) -> Disturbance {
+        declared
     }
 
     /// Checks, from the system's description alone, that the fault applies to a service.
@@ -367,8 +374,8 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         Err(FaultError::NoTarget(format!("no available node matches `{target}`")))
     }
 
-    fn disabled_nodes(&self, _view: &ClusterView, choice: &Choice) -> Vec<String> {
-        if self.fault.disables_node() { choice.nodes.clone() } else { Vec::new() }
+    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
+        self.fault.disturbance_on(node, &choice.parameters, declared)
     }
 
     fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {

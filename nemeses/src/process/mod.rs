@@ -8,8 +8,8 @@ mod supervisor;
 pub(crate) mod trace;
 mod upgrade;
 
-use deposed_core::FaultFamily::{Crash, Other, Pause, Upgrade};
 use deposed_history::UPGRADE_FAULT;
+use deposed_history::disturbance::Processes;
 
 use crate::kind::{Exclusion, NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
@@ -22,16 +22,13 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 None => adapt(kill::Kill, args, args.argument),
             }
         })
-        .causing_outage()
-        .used_as(Crash, Usage::AnyNodes)
-        .taking_trigger()
-        .restarting(),
+        .causing(Processes::Stopped)
+        .used_as(Usage::AnyNodes)
+        .taking_trigger(),
         Kind::new("stop", "stop the store gracefully, then restart it", |args| {
             adapt(stop::GracefulStop::new(args), args, args.argument)
         })
-        .causing_outage()
-        .used_as(Crash, Usage::OneNode)
-        .restarting(),
+        .causing(Processes::Stopped),
         Kind {
             instantaneous: true,
             ..Kind::new(
@@ -40,22 +37,23 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 upgrade::build,
             )
             .with_options(&upgrade::OPTIONS)
-            .used_as(Upgrade, Usage::Series)
-            .restarting()
+            .causing(Processes::Upgraded)
+            .used_as(Usage::Series)
         },
         Kind::new("pause", "suspend the store with SIGSTOP", |args| {
             adapt(pause::Pause, args, args.argument)
         })
-        .causing_outage()
-        .used_as(Pause, Usage::AnyNodes),
+        .causing(Processes::Paused)
+        .used_as(Usage::AnyNodes),
         Kind::new("hold", "stop one thread of the store at a file operation", trace::hold)
-            .used_as(Pause, Usage::AtCrashPoints)
+            .causing(Processes::Held)
+            .used_as(Usage::AtCrashPoints)
             .taking_trigger()
             .excluding(Exclusion::Tracer),
         Kind::new("trace", "list the store's crash points, for use in triggers", |args| {
             adapt(trace::List(args.shared.tried.clone()), args, args.argument)
         })
-        .used_as(Other, Usage::NoFault)
+        .used_as(Usage::NoFault)
         .excluding(Exclusion::Tracer),
         Kind::new(
             "supervisor",
@@ -63,7 +61,6 @@ pub(crate) fn kinds() -> Vec<Kind> {
             supervisor::build,
         )
         .with_options(&supervisor::OPTIONS)
-        .used_as(Pause, Usage::OneNode)
-        .restarting(),
+        .causing(Processes::Unsupervised),
     ]
 }

@@ -169,10 +169,6 @@ impl NodeFault for Triggered {
     type State = Undone;
     const NEEDS_PROCESSES: bool = false;
 
-    fn disables_node(&self) -> bool {
-        self.kills()
-    }
-
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         match &self.strike {
             Strike::Kill | Strike::Hold => json!({}),
@@ -284,10 +280,6 @@ pub(super) struct List(pub(super) TriedPoints);
 impl NodeFault for List {
     type State = Undone;
     const NEEDS_PROCESSES: bool = false;
-
-    fn disables_node(&self) -> bool {
-        false
-    }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
         check_tracing(node).await

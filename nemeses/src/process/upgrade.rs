@@ -246,10 +246,6 @@ impl Nemesis for RollingUpgrade {
         Ok(Choice { nodes: vec![node], parameters: json!(UpgradeStep { build, steps, members }) })
     }
 
-    fn disabled_nodes(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
-        self.step.disabled_nodes(view, choice)
-    }
-
     fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
         self.step.undo_scripts(choice)
     }

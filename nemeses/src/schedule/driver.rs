@@ -1,14 +1,15 @@
 //! The steps of one injection, whether a lane or a scenario takes them: announce, inject, undo and
 //! recover. Each is recorded in the history with its evidence.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_agent::{Spec, UndoScript};
 use deposed_core::{
-    Choice, Effect, EventSender, Evidence, FaultError, ScheduledInjection, StateDetail, Stop,
-    sample_states,
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, ScheduledInjection,
+    StateDetail, Stop, sample_states,
 };
-use deposed_history::{FaultAction, FaultEvent};
+use deposed_history::{Disturbance, FaultAction, FaultEvent};
 use futures_util::future::join_all;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -98,25 +99,41 @@ impl<'a> Driver<'a> {
         if let Some(step) = self.step {
             set_field(&mut parameters, "step", step);
         }
-        set_field(&mut parameters, "family", json!(self.fault.kind.family));
-        let absent = self.absent_nodes(choice);
-        if !absent.is_empty() {
-            set_field(&mut parameters, "absent", absent);
-        }
-        let event = self.event(id, &choice.nodes, parameters);
+        let disturbances = self.disturbances(choice);
+        let event = FaultEvent { disturbances, ..self.event(id, &choice.nodes, parameters) };
         self.sample_positions(&choice.nodes).await;
         self.record(&event, FaultAction::Inject, None).await;
         (event, name)
     }
 
-    /// Returns the nodes that an injection keeps entirely out of the cluster. One that is limited to
-    /// some services or to a port leaves the rest of its nodes in.
-    pub(super) fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
-        let is_limited = self.fault.spec.split(' ').next().is_some_and(|it| it.contains('@'));
-        match self.fault.kind.is_outage && !is_limited {
-            true => self.fault.nemesis.absent_nodes(choice),
-            false => Vec::new(),
-        }
+    /// Returns the effect of an injection on each of its nodes.
+    pub(super) fn disturbances(&self, choice: &Choice) -> BTreeMap<String, Disturbance> {
+        let Fault { kind, nemesis, is_partial, .. } = &*self.fault;
+        let on_node = |node: &String| {
+            let exact = nemesis.disturbance_on(node, choice, kind.disturbance);
+            (node.clone(), Disturbance { is_partial: *is_partial, ..exact })
+        };
+        choice.nodes.iter().map(on_node).collect()
+    }
+
+    /// Returns the nodes on which the effect of an injection has a property.
+    pub(super) fn nodes_where(
+        &self,
+        choice: &Choice,
+        property: fn(Disturbance) -> bool,
+    ) -> Vec<String> {
+        let disturbances = self.disturbances(choice).into_iter();
+        disturbances
+            .filter(|&(_, disturbance)| property(disturbance))
+            .map(|(node, _)| node)
+            .collect()
+    }
+
+    /// Returns the nodes that an injection takes out of service.
+    pub(super) fn disabled_nodes(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
+        let mut nodes = BTreeSet::from_iter(self.nodes_where(choice, Disturbance::disables_node));
+        nodes.extend(self.fault.nemesis.nodes_without_quorum(view, choice));
+        Vec::from_iter(nodes)
     }
 
     /// Journals the fault's undo scripts on their nodes, and applies it.
@@ -190,7 +207,7 @@ impl<'a> Driver<'a> {
             return self.discard_undo_scripts(choice, name).await.map(|()| choice.nodes.clone());
         }
         let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
-        if healed && self.fault.kind.restarts_services {
+        if healed && self.fault.kind.restarts_services() {
             failed = self.restart_services(&choice.nodes, &mut evidence).await;
             let seen = self.verify_restarted(choice, event, &failed).await;
             let seen = seen.filter(|_| failed.is_empty());
@@ -230,7 +247,8 @@ impl<'a> Driver<'a> {
     /// Records the positions of nodes that this fault is about to stop, or has just restarted.
     async fn sample_positions(&self, nodes: &[String]) {
         let cx = &self.run.cx;
-        if let Some(probe) = cx.system.state_probe().filter(|_| self.fault.kind.restarts_services) {
+        if let Some(probe) = cx.system.state_probe().filter(|_| self.fault.kind.restarts_services())
+        {
             // Asking a store that is down would only run into the time limit.
             let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
             let remotes: Vec<_> = up.filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
@@ -335,7 +353,7 @@ impl<'a> Driver<'a> {
             action: FaultAction::Plan,
             choice: parameters.into(),
             nodes: nodes.to_vec(),
-            impact: self.fault.kind.impact,
+            disturbances: BTreeMap::new(),
             evidence: None,
         }
     }

@@ -14,6 +14,8 @@ pub(crate) struct Fault {
     /// Whether the specification names nodes. A replay does not replace those.
     pub(crate) names_nodes: bool,
     pub(crate) names_primaries: bool,
+    /// Whether the specification limits the fault to some services, or to a port.
+    pub(crate) is_partial: bool,
     /// Whether the fault waits for an untried crash point, of which there may be none left.
     pub(crate) is_exploring: bool,
     /// The roles of a scenario that the specification names.

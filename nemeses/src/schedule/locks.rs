@@ -76,7 +76,7 @@ impl State {
 
 /// Returns whether a fault stops the store at its system calls for as long as it lasts.
 fn keeps_tracing(kind: &NemesisKind) -> bool {
-    kind.family == FaultFamily::Disk && kind.exclusion.needs_tracer() && !kind.takes_trigger
+    kind.family() == FaultFamily::Disk && kind.exclusion.needs_tracer() && !kind.takes_trigger
 }
 
 impl TargetLocks {
@@ -109,15 +109,17 @@ impl TargetLocks {
         // ends it first. Nor can a process have two wrong clocks.
         let disturbs_clock = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
-            match (lock.family, kind.family) {
-                (Some(Clock), Pause) => !kind.is_outage || kind.exclusion != Exclusion::Nodes,
+            match (lock.family, kind.family()) {
+                (Some(Clock), Pause) => {
+                    !kind.disturbance.is_absence() || kind.exclusion != Exclusion::Nodes
+                }
                 (Some(Clock | Pause), Clock) => true,
                 _ => false,
             }
         };
         // A change of membership stops, wipes and starts its node in an order that must not be disturbed.
         let disturbs_change = |lock: &Lock| {
-            let families = [lock.family, Some(kind.family)];
+            let families = [lock.family, Some(kind.family())];
             families.contains(&Some(FaultFamily::Membership))
                 && !families.contains(&Some(FaultFamily::Clock))
                 && ![lock.exclusion, kind.exclusion]
@@ -128,7 +130,7 @@ impl TargetLocks {
         let disturbs_tracer = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
             match lock.keeps_tracing {
-                true => kind.exclusion.needs_tracer() || kind.family == Pause,
+                true => kind.exclusion.needs_tracer() || kind.family() == Pause,
                 false => keeps_tracing(kind) && matches!(lock.family, Some(Clock | Pause)),
             }
         };
@@ -143,9 +145,9 @@ impl TargetLocks {
             return false;
         }
         state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
-        state.insert(lane, kind.exclusion, nodes, kind.restarts_services);
+        state.insert(lane, kind.exclusion, nodes, kind.restarts_services());
         state.by_lane.entry(lane).and_modify(|lock| {
-            (lock.family, lock.keeps_tracing) = (Some(kind.family), keeps_tracing(kind));
+            (lock.family, lock.keeps_tracing) = (Some(kind.family()), keeps_tracing(kind));
         });
         true
     }
@@ -327,7 +329,7 @@ mod tests {
     #[test]
     fn a_scenario_never_changes_the_clock_of_a_suspended_store() {
         let clock = crate::clock::kind();
-        let pause = NemesisKind { family: FaultFamily::Pause, ..crate::clock::kind() };
+        let pause = crate::clock::kind().causing(deposed_history::disturbance::Processes::Paused);
         for [first, second] in [[&clock, &pause], [&pause, &clock]] {
             let locks = TargetLocks::default();
             assert!(locks.try_nest(0, first, &["n1".into()]));

@@ -8,7 +8,7 @@ use deposed_core::{
     EventSender, FaultContext, FaultError, FaultPlan, NotRecorded, SCHEDULE_FILE,
     ScheduledInjection, Stop, StopSender,
 };
-use deposed_history::{Effect, Header, History, Injection, Op, Process, injections};
+use deposed_history::{Disturbance, Effect, Header, History, Injection, Op, Process, injections};
 use deposed_nemeses::{Nemeses, heal_all};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -128,6 +128,7 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
     run.until_applied(2).await;
     let injections = run.finish().await.unwrap();
     assert_eq!(injections[0].choice.get("cut").unwrap().as_str(), Some("n3 | n2 n1"));
+    assert_eq!([injections[0].hit_nodes(), injections[0].absent_nodes()], [["n3"]; 2]);
     assert_eq!(injections[1].nodes, ["n3"]);
     until_clean(&net).await;
 }
@@ -186,7 +187,8 @@ async fn a_blocked_replay_waits_quietly_and_reports_its_deviations() {
         panic!("{:?}", run.injections())
     };
     assert_eq!(flag.evidence.as_ref().unwrap().summary, "n1: raised");
-    assert!(flag.is_healed() && !flag.impact.excuses_crashes() && late.impact.excuses_crashes());
+    assert!(flag.is_healed() && !flag.has(Disturbance::excuses_crashes));
+    assert!(late.has(Disturbance::excuses_crashes));
     assert!(late.deviation().unwrap().ends_with("late"));
     assert!(skipped.deviation().unwrap().ends_with("the run ended first"));
     assert_eq!(skipped.effect(), Effect::Skipped);

@@ -45,6 +45,7 @@ impl Store {
             about: String::new(),
             target: None,
             operation: None,
+            effect: None,
             disruptive: false,
             destructive: false,
             timeout: Duration::from_secs(10),

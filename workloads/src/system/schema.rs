@@ -382,6 +382,8 @@ pub(super) struct FaultSection {
     pub(super) heal: Option<Template>,
     /// A command that succeeds only if the fault is healed.
     pub(super) verify_healed: Option<Template>,
+    /// The effect on the node, if it is that of a built-in fault.
+    pub(super) effect: Option<deposed_core::DeclaredEffect>,
     /// Whether the node is out of service until it is healed.
     #[serde(default)]
     pub(super) disruptive: bool,

@@ -30,6 +30,7 @@ pub(super) enum Property {
     TwoClientsPerNode,
     ThreeClientsPerNode,
     NeedsAuditLog,
+    NeedsFreshReads,
     WritesText,
     LongestTimer(Duration),
 }
@@ -76,6 +77,10 @@ impl Workload for Definition {
 
     fn needs_audit_log(&self) -> bool {
         self.properties.contains(&Property::NeedsAuditLog)
+    }
+
+    fn needs_fresh_reads(&self) -> bool {
+        self.properties.contains(&Property::NeedsFreshReads)
     }
 
     fn writes_text(&self) -> bool {

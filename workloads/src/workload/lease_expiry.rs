@@ -12,7 +12,7 @@ use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, LongestTimer};
+use super::definition::Property::{Keyed, LongestTimer, NeedsFreshReads};
 use super::definition::{Definition, MS, int_field, key_and_payload, numbered_keys, option, read};
 use super::final_phase::with_final_phase;
 use super::per_thread::{PerThread, Script};
@@ -31,7 +31,11 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     about: "a leased key must expire with its lease, neither early nor much later",
     options: &[LEASE_MS],
     requires: &["put-leased", "read"],
-    properties: &[Keyed, LongestTimer(Duration::from_nanos(LEASE_MS.default * MS + MAX_LATE_NS))],
+    properties: &[
+        Keyed,
+        NeedsFreshReads,
+        LongestTimer(Duration::from_nanos(LEASE_MS.default * MS + MAX_LATE_NS)),
+    ],
     generators,
     guarantees: |_| vec![Guarantee::LeaseExpiry],
     checkers: |_| vec![Box::new(CHECKER)],

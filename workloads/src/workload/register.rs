@@ -21,7 +21,7 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 
-use super::definition::Property::{Keyed, TwoClientsPerNode};
+use super::definition::Property::{Keyed, NeedsFreshReads, TwoClientsPerNode};
 use super::definition::{
     Definition, key_and_payload, numbered_keys, ops_per_key, option, read, script_key,
 };
@@ -39,7 +39,7 @@ pub(super) const REGISTER: Definition = Definition {
     about: "reads, writes and compare-and-set must be linearizable",
     options: &[WRITERS, OPS_PER_KEY, READERS, VALUES],
     requires: &["read", "write", "cas"],
-    properties: &[Keyed, TwoClientsPerNode],
+    properties: &[Keyed, NeedsFreshReads, TwoClientsPerNode],
     generators,
     guarantees: |_| {
         vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability]

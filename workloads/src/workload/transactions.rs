@@ -46,7 +46,7 @@ pub(super) const LIST_APPEND: Definition = Definition {
     generators: |options| generators(options, LISTS, Mix::new(options)),
     guarantees: |_| vec![Guarantee::Durability, Guarantee::Isolation],
     checkers: |guarantees| {
-        vec![Box::new(ListAppend { consistency: guarantees.level() }), durability(guarantees)]
+        vec![Box::new(ListAppend { consistency: level(guarantees) }), durability(guarantees)]
     },
 };
 
@@ -56,7 +56,7 @@ pub(super) const RW_REGISTER: Definition = Definition {
     requires: &["register-txn"],
     generators: |options| generators(options, REGISTERS, Mix::new(options)),
     checkers: |guarantees| {
-        vec![Box::new(RwRegister { consistency: guarantees.level() }), durability(guarantees)]
+        vec![Box::new(RwRegister { consistency: level(guarantees) }), durability(guarantees)]
     },
     ..LIST_APPEND
 };
@@ -77,6 +77,14 @@ pub(super) const REPLICA_READS: Definition = Definition {
 
 /// The name of a `list-txn` that only reads, and that the client's own node serves even as a replica.
 const REPLICA_TXN: &str = "replica-txn";
+
+/// Returns the level to check. If reads may be stale, real time orders no transaction that only reads.
+fn level(guarantees: &Guarantees) -> Consistency {
+    let declared = guarantees.level();
+    let real_time = Consistency::parse("strong-snapshot-isolation").expect("the level exists");
+    let needs_fresh_reads = declared.implies(real_time) && !guarantees.linearizable_reads;
+    if needs_fresh_reads { level_with_replicas(declared) } else { declared }
+}
 
 /// Weakens a store's level to what remains of it when replicas are read. They lag, so nothing about
 /// real time remains, and they take no part in the primary's checks for serializability. A level that

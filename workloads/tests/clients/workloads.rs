@@ -319,7 +319,7 @@ fn final_reads_wait_for_a_bounded_time() {
         (5.0, 0..3, false, Verdict::Valid, 5..8),
         (5.0, 0..3, true, Verdict::Valid, 5..8),
         (20.0, 2..3, false, Verdict::Valid, 20..23),
-        (EVER, 0..3, false, Verdict::Invalid, 10..13),
+        (EVER, 0..3, false, Verdict::Invalid, 15..18),
         (EVER, 0..3, true, Verdict::Unknown, 30..33),
         // Divergence is not loss. The analysis of the run reports it.
         (EVER, 2..3, false, Verdict::Valid, 30..33),

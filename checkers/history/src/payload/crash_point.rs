@@ -386,7 +386,7 @@ mod tests {
             fault: "kill".into(),
             id: 1,
             lane: "kill".into(),
-            impact: Default::default(),
+            disturbances: Default::default(),
             action,
             choice: Value::Nil,
             nodes: vec!["n1".into(), "n2".into()],

@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr};
 
-use crate::{History, Op, OpRef, OpType, Position, Process, Value, ValueRef};
+use crate::disturbance::Links;
+use crate::{Disturbance, History, Op, OpRef, OpType, Position, Process, Value, ValueRef};
 
 /// The conclusion drawn from the evidence of an injection or a heal.
 #[derive(
@@ -74,28 +75,6 @@ impl FaultAction {
     }
 }
 
-/// The possible effect of a fault on the store's processes on its nodes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Display, EnumString)]
-#[strum(serialize_all = "kebab-case")]
-pub enum FaultImpact {
-    /// They keep running.
-    #[default]
-    None,
-    /// They may end in any way, and are restarted when the fault is healed.
-    Stops,
-    /// They may also crash, as is right on a full disk, until the node is ready again.
-    FailsDisk,
-    /// They may also crash later, whenever they come upon the damage.
-    CorruptsData,
-}
-
-impl FaultImpact {
-    /// Returns whether a crash is a correct response to the fault.
-    pub const fn excuses_crashes(self) -> bool {
-        matches!(self, Self::FailsDisk | Self::CorruptsData)
-    }
-}
-
 /// Recorded observations of a fault or of its healing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Evidence {
@@ -122,8 +101,8 @@ pub struct FaultEvent {
     pub choice: Value,
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// The fault's possible effect on the store's processes on those nodes.
-    pub impact: FaultImpact,
+    /// The fault's effect on each of those nodes.
+    pub disturbances: BTreeMap<String, Disturbance>,
     /// The observations, present in every event except invocations and plans.
     pub evidence: Option<Evidence>,
 }
@@ -143,8 +122,8 @@ impl FaultEvent {
             pairs.push(("choice".into(), self.choice.clone()));
             pairs.push(("nodes".into(), Value::List(nodes)));
         }
-        if self.impact != FaultImpact::None {
-            pairs.push(("impact".into(), self.impact.to_string().into()));
+        if !self.disturbances.is_empty() {
+            pairs.push(("disturbances".into(), serde_json::json!(self.disturbances).into()));
         }
         if let Some(evidence) = &self.evidence {
             pairs.push(("effect".into(), evidence.effect.as_str().into()));
@@ -170,7 +149,8 @@ impl FaultEvent {
         });
         let nodes = map.get("nodes").and_then(ValueRef::as_list);
         Some(Self {
-            impact: text("impact").and_then(|name| name.parse().ok()).unwrap_or_default(),
+            disturbances: serde_json::from_value(serde_json::json!(owned("disturbances")))
+                .unwrap_or_default(),
             fault: op.f().to_owned(),
             id: u64::try_from(map.get("id")?.as_int()?).ok()?,
             lane: text("lane")?,
@@ -206,8 +186,8 @@ pub struct Injection {
     pub choice: Value,
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// The fault's possible effect on the store's processes on those nodes.
-    pub impact: FaultImpact,
+    /// The fault's effect on each of those nodes.
+    pub disturbances: BTreeMap<String, Disturbance>,
     /// The start of injection. Before this, the fault was active nowhere.
     pub begin: Moment,
     /// The end of injection.
@@ -241,16 +221,31 @@ impl Injection {
         self.choice.get("step")?.as_int()?.try_into().ok()
     }
 
-    /// Returns the family that the fault declares, such as `crash`, if it was recorded.
-    pub fn family(&self) -> Option<&str> {
-        self.choice.get("family")?.as_str()
+    /// Returns the fault's effect on a node.
+    pub fn disturbance_on(&self, node: &str) -> Disturbance {
+        self.disturbances.get(node).copied().unwrap_or_default()
+    }
+
+    /// Returns whether the fault's effect on some node has a property.
+    pub fn has(&self, property: impl Fn(Disturbance) -> bool) -> bool {
+        self.disturbances.values().copied().any(property)
+    }
+
+    /// Returns the nodes on which the fault's effect has a property, sorted by name.
+    pub fn nodes_where(&self, property: impl Fn(Disturbance) -> bool) -> Vec<&str> {
+        let selected = self.disturbances.iter().filter(|(_, effect)| property(**effect));
+        selected.map(|(node, _)| node.as_str()).collect()
+    }
+
+    /// Returns the nodes that the fault was aimed at: all its nodes but the far side of a partition.
+    pub fn hit_nodes(&self) -> Vec<&str> {
+        self.nodes_where(|disturbance| disturbance.links != Links::FarSide)
     }
 
     /// Returns the nodes that the fault kept entirely out of the cluster while it was in effect,
     /// leaving the others as they were. Empty if it has any other effect.
     pub fn absent_nodes(&self) -> Vec<&str> {
-        let nodes = self.choice.get("absent").and_then(Value::as_list).unwrap_or_default();
-        nodes.iter().filter_map(Value::as_str).collect()
+        self.nodes_where(Disturbance::is_absence)
     }
 
     /// Returns whether the fault took effect. Without evidence, that is indeterminate.
@@ -281,7 +276,7 @@ pub fn injections(history: &History) -> Vec<Injection> {
                 lane: event.lane,
                 choice: event.choice,
                 nodes: event.nodes,
-                impact: event.impact,
+                disturbances: event.disturbances,
                 begin: moment,
                 applied: None,
                 heal: None,
@@ -372,7 +367,7 @@ mod tests {
             action,
             choice: Value::Map(vec![("shape".into(), "one".into())]),
             nodes: vec!["n1".into(), "n2".into()],
-            impact: FaultImpact::FailsDisk,
+            disturbances: [("n1".into(), crate::disturbance::Clock::JumpMs(-5).into())].into(),
             evidence: effect.map(|effect| Evidence {
                 effect,
                 summary: "12 packets dropped".into(),

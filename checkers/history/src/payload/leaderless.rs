@@ -1,5 +1,6 @@
 //! The times in which a store may have been without a working leader, so that no lease could expire.
 
+use crate::disturbance::Processes;
 use crate::{Effect, History, Injection, Leadership, injections, leadership, polls_during};
 
 /// A time in which a store may have had no leader, in nanoseconds since the start of the run.
@@ -63,7 +64,7 @@ pub fn leaderless(history: &History, write: &str) -> Vec<Leaderless> {
 fn spares_leaders(fault: &Injection, polls: &[Leadership]) -> bool {
     let Some(first) = polls.first().filter(|poll| !poll.leaders.is_empty()) else { return false };
     let mut hit = fault.absent_nodes();
-    let is_routine = fault.family() == Some("operation") && fault.impact == Default::default();
+    let is_routine = fault.has(|disturbance| disturbance.processes == Processes::Operated);
     if hit.is_empty() && !is_routine {
         hit.extend(fault.nodes.iter().map(String::as_str));
     }

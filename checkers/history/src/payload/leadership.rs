@@ -254,7 +254,7 @@ mod tests {
                     let action = if begins { FaultAction::Inject } else { FaultAction::Heal };
                     let (choice, nodes) = (Value::Nil, vec![node.into()]);
                     FaultEvent {
-                        impact: Default::default(),
+                        disturbances: Default::default(),
                         fault,
                         id: 1,
                         lane,

@@ -1,6 +1,7 @@
 //! Typed views of the values that faults, monitors and lock workloads record.
 
 pub(crate) mod crash_point;
+pub mod disturbance;
 pub(crate) mod fault;
 pub mod fencing;
 pub(crate) mod leaderless;

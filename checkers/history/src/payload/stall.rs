@@ -6,7 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::monitor::{event, payload};
-use crate::{History, Op, OpRef};
+use crate::disturbance::Processes;
+use crate::{History, Op, OpRef, injections};
 
 const STALL: &str = "stall";
 
@@ -18,6 +19,8 @@ pub enum StallCause {
     Controller,
     /// Every client was being restarted.
     ClientStart,
+    /// A node did not answer the controller over SSH.
+    Unreachable,
 }
 
 /// The value of the event.
@@ -53,10 +56,22 @@ impl Stall {
 
 /// Returns the stalls in order. Where two overlap, the later one is shortened.
 pub fn stalls(history: &History) -> Vec<Stall> {
+    let mut all = Vec::from_iter(history.ops().filter_map(Stall::parse));
+    if all.iter().any(|stall| stall.cause == StallCause::Unreachable) {
+        // A machine that a fault has powered off is meant not to answer.
+        let mut outages = injections(history);
+        outages.retain(|fault| fault.has(|it| it.processes == Processes::PoweredOff));
+        all.retain(|stall| {
+            let is_meant = outages.iter().any(|fault| {
+                fault.begin.time <= stall.to && fault.healed.is_none_or(|at| stall.from <= at.time)
+            });
+            stall.cause != StallCause::Unreachable || !is_meant
+        });
+    }
     let mut end = 0;
     let disjoint = |stall: Stall| {
         let from = stall.from.max(std::mem::replace(&mut end, stall.to)).min(stall.to);
         Stall { from, ..stall }
     };
-    history.ops().filter_map(Stall::parse).map(disjoint).collect()
+    all.into_iter().map(disjoint).collect()
 }

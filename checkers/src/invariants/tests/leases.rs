@@ -40,7 +40,7 @@ fn injection(name: &str, from: u64, effect: Effect, healed: Option<(u64, Effect)
         let seen =
             seen.map(|effect| Evidence { effect, summary: String::new(), figures: Value::Nil });
         let event = FaultEvent {
-            impact: Default::default(),
+            disturbances: Default::default(),
             fault: name.into(),
             id: from + 1,
             lane: name.into(),

@@ -19,6 +19,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_history::fencing::final_phase;
 use deposed_history::{History, Position};
 
 use self::operations::{Batch, KeyHistory, Write, decode};
@@ -48,7 +49,7 @@ impl Checker for Watch {
             BTreeMap::new()
         });
         for (key, ops) in &keys {
-            match check_key(ops, budget) {
+            match check_key(history, ops, budget) {
                 Ok(()) => {}
                 Err(Stop::Undecided(reason)) => undecided.push(Undecided::whole(history, reason)),
                 Err(Stop::Anomaly(kind, summary, witness)) => {
@@ -119,7 +120,7 @@ struct Log<'a> {
     by_value: BTreeMap<i64, Delivered>,
 }
 
-fn check_key(ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
+fn check_key(history: &History, ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
     let mut log = Log::default();
     for batch in budget.pace(&ops.batches) {
         merge(&mut log, batch?, ops)?;
@@ -131,15 +132,30 @@ fn check_key(ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
     check_deletes_were_sent(&log, ops)?;
     check_undelivered(&log, ops, budget)?;
     let newest = log.by_revision.values().rfind(|event| event.write.acknowledged.is_some());
-    match (ops.batches.last(), newest) {
-        (Some(last), Some(newest)) if last.end() < newest.revision => {
-            Err(Stop::Undecided(format!(
-                "the last watcher stopped at revision {}, before revision {}",
-                last.end(),
-                newest.revision
-            )))
+    newest.map_or(Ok(()), |newest| check_caught_up(history, ops, newest.revision))
+}
+
+/// Checks that the last watcher got to a revision, and so did those of every node that had delivered
+/// events and was still asked in the final phase. A node that is down is not asked.
+fn check_caught_up(history: &History, ops: &KeyHistory, revision: i64) -> Result<(), Stop> {
+    let start = final_phase(history).unwrap_or(Position::NEVER);
+    let finals = history.calls().iter().rev().take_while(|call| call.invocation() > start);
+    let watches = finals.map(|call| history.op(call.invocation())).filter(|op| op.f() == "watch");
+    let asked = BTreeSet::from_iter(watches.filter_map(|op| op.node()));
+    let mut reached = BTreeMap::new();
+    for batch in &ops.batches {
+        if let Some(node) = history.op(batch.invocation).node().filter(|node| asked.contains(node))
+        {
+            let end = reached.entry(format!("the watchers on {node}")).or_insert(batch.end());
+            *end = batch.end().max(*end);
         }
-        _ => Ok(()),
+    }
+    let last = ops.batches.last().map(|batch| ("the last watcher".to_owned(), batch.end()));
+    match last.into_iter().chain(reached).find(|(_, end)| *end < revision) {
+        Some((who, end)) => Err(Stop::Undecided(format!(
+            "{who} stopped at revision {end}, before revision {revision}"
+        ))),
+        None => Ok(()),
     }
 }
 

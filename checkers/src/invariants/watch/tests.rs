@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use deposed_history::fencing::LogEvent;
 use deposed_history::{Header, Op, OpType, Process};
 use serde_json::json;
 
@@ -142,4 +143,21 @@ fn watchers_that_never_catch_up_prevent_valid() {
     assert_eq!(verdict(&[behind()]), Verdict::Unknown);
     assert_eq!(verdict(&[complete(), behind()]), Verdict::Unknown);
     assert_eq!(verdict(&[]), Verdict::Unknown);
+}
+
+#[test]
+fn the_watchers_of_one_node_do_not_stand_in_for_those_of_another() {
+    let writes = [Timed(0, 1, OpType::Ok), Timed(2, 3, OpType::Ok)];
+    let verdict = |on_n1: Vec<(i64, i64)>| {
+        let watches = [Timed(4, 5, (0, on_n1)), Timed(6, 7, (0, vec![(1, 0), (2, 1)]))];
+        let mut ops = Vec::from_iter(history(&writes, None, &watches).ops().map(|op| op.to_op()));
+        for op in &mut ops {
+            op.node = Some(if op.time < 6 { "n1" } else { "n2" }.into());
+        }
+        ops.insert(4, Op { time: 3, ..LogEvent::FinalPhase.to_op() });
+        (0..).zip(&mut ops).for_each(|(index, op)| op.index = index);
+        Watch.check(&History::from_ops(Header::default(), &ops), &Budget::unlimited()).verdict
+    };
+    assert_eq!(verdict(vec![(1, 0), (2, 1)]), Verdict::Valid);
+    assert_eq!(verdict(vec![(1, 0)]), Verdict::Unknown);
 }

@@ -23,7 +23,7 @@ fn fault(action: FaultAction, seen: Option<Effect>) -> Op {
 
 fn fault_of(name: &str, id: u64, action: FaultAction, seen: Option<Effect>) -> Op {
     FaultEvent {
-        impact: Default::default(),
+        disturbances: Default::default(),
         fault: name.into(),
         id,
         lane: "kill:one".into(),

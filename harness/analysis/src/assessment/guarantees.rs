@@ -9,12 +9,15 @@ use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
 
 use super::challenges::Scene;
 use super::standing::{GuaranteeResult, Standing};
-use crate::{Assessment, Finding, Gap, Status};
+use crate::{Assessment, Finding, Gap, GapCause, Status};
 
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
 pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
     let findings = assessment.findings.iter().filter(|f| f.status != Status::Permitted);
-    let damage = assessment.faults.iter().filter(|fault| deposed_core::damages_data(fault));
+    let damage = assessment
+        .faults
+        .iter()
+        .filter(|fault| fault.has(deposed_history::Disturbance::damages_data));
     let rows: BTreeSet<Guarantee> = (assessment.run.plan.workload.guarantees.iter().copied())
         .chain([Guarantee::Recovery, Guarantee::NoCrash])
         .chain(assessment.run.plan.system.failover_time.map(|_| Guarantee::Progress))
@@ -35,7 +38,11 @@ pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         Standing::NotTested { reason, advice, required: true }
             if obstacle(assessment, *guarantee).is_none() =>
         {
-            Some(Gap { advice: advice.clone(), ..Gap::new(reason).of(*guarantee) })
+            Some(Gap {
+                advice: advice.clone(),
+                cause: GapCause::TooLittleTested,
+                ..Gap::new(reason).of(*guarantee)
+            })
         }
         _ => None,
     };

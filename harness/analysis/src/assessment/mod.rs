@@ -83,14 +83,14 @@ impl<'a> Assessment<'a> {
         let excuses = Excuses::new(run.plan, run.record, run.history, run.checks);
         for finding in &mut findings {
             finding.narrow(run.plan);
-            finding.attribute(&excuses);
+            finding.attribute(run.history, &excuses);
         }
         let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
+        let service = Service::new(run.plan, run.history, run.checks);
         findings.sort_by_cached_key(|it| {
             let status = (it.status != Status::Violation, it.status == Status::Permitted);
-            (status, Impact::in_run(it.kind, &run, &recovery))
+            (status, Impact::in_run(it.kind, &run, &recovery, &service.outages))
         });
-        let service = Service::new(run.plan, run.history, run.checks);
         let timeline = Timeline::new(&run, &faults, &service);
         let metrics = Metrics::new(&run, &service, &timeline, &findings);
         let mut assessment = Self {
@@ -149,7 +149,7 @@ impl<'a> Assessment<'a> {
 
     /// Returns the harm that a finding did in this run.
     pub fn impact(&self, finding: &Finding<'_>) -> Impact {
-        Impact::in_run(finding.kind, &self.run, &self.recovery)
+        Impact::in_run(finding.kind, &self.run, &self.recovery, &self.outages)
     }
 
     /// Returns the result of each checker.

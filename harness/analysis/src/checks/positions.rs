@@ -6,10 +6,10 @@
 //! - the probe is linearizable, and a later query got a lower answer; or
 //! - the store acknowledged a later write, and then every replica was below the position, with no
 //!   fault in between. The replica that committed the write must have had everything before it; or
-//! - after recovery, a node stays below its own earlier position for the convergence time.
+//! - after recovery, every node stays below a position that one had, for the convergence time.
 //!
-//! A node that stays below another's position for that time is stuck. Two nodes that end with
-//! different digests at one position have diverged.
+//! A node that stays below another's position for that time is stuck, even if it once was further.
+//! Two nodes that end with different digests at one position have diverged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -169,7 +169,10 @@ impl<'a> Samples<'a> {
         }
         let seconds = lasted.as_secs();
         let why = format!("All faults were healed, and {node} stayed there for {seconds} s.");
-        Some(Ok(match own().rfind(is_ahead) {
+        let last_of = |other: &&str| self.all.iter().rfind(|sample| sample.state.node == *other);
+        let highest = self.nodes.iter().filter_map(last_of).map(|it| it.state.position).max();
+        let is_lost = |before: &&StateSample| Some(before.state.position) > highest;
+        Some(Ok(match own().rfind(is_ahead).filter(is_lost) {
             Some(before) => self.went_back(before, last, &why),
             None => {
                 let (other, position) = (&ahead.state.node, last.state.position);
@@ -356,9 +359,10 @@ mod tests {
             ("final: 9,1 9,1 9,1 9,1 9,1 9,1 9,9", "valid"),
             ("final: 9,1 9,2 9,3 9,4 9,5 9,6", "unknown"),
             ("final: 9,1 9,1 9,1 9,1 9,1 9,1", "stuck-replica"),
-            ("5,5 final: 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),
+            ("5,5 final: 9,1 9,1 9,1 9,1 9,1 9,1", "stuck-replica"),
+            ("5,5 final: 4,1 4,1 4,1 4,1 4,1 4,1", "position-regression"),
             ("5,5 final: refuse-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "valid"),
-            ("5,5 final: ok-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),
+            ("5,5 final: ok-write:n1 9,1 9,1 9,1 9,1 9,1 9,1", "stuck-replica"),
             ("5a,5a,6b", "valid"),
             ("5a,5b 5a,5a", "valid"),
             ("5a,5a,5b", "digest-mismatch"),

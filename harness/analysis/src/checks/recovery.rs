@@ -49,7 +49,8 @@ fn anomaly(history: &History, result: &RecoveryResult, failure: &Failure) -> Ano
     sentences.push(match failure.reports_damage() {
         true => "The store itself reports its data as damaged or missing.".into(),
         false => {
-            "Even allowing for the load on the machines, that exceeds the recovery time.".into()
+            "Even without the time spent waiting for a processor, that exceeds the recovery time."
+                .into()
         }
     });
     Anomaly {

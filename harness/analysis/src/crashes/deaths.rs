@@ -1,6 +1,6 @@
 //! Tells the deaths that a fault brought about from those that the store has to answer for.
 
-use deposed_core::{Death, ExitStatus, MEMBERSHIP_FAULT, Span};
+use deposed_core::{Death, ExitStatus, Span};
 use deposed_history::Injection;
 
 use crate::excuses::{Excuses, Symptom, failed_on, time};
@@ -26,7 +26,7 @@ pub(super) fn is_doing_of_fault(death: &Death, excuses: &Excuses) -> bool {
     causes(Symptom::Kill).any(|fault| {
         // An undo starts all services at once. The lane then starts them in order.
         let was_too_early = death.dependent && !failed_on(fault, node);
-        let is_joining = fault.fault == MEMBERSHIP_FAULT;
+        let is_joining = fault.disturbance_on(node).is_removed;
         let symptom = if is_joining { Symptom::FailedJoin } else { Symptom::FailedStart };
         was_too_early || may_be_starting(fault) && causes(symptom).any(|other| other.id != fault.id)
     })

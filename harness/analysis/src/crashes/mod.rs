@@ -18,7 +18,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::io::{self, BufRead};
 
-use deposed_checkers::AnomalyKind;
+use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
 use deposed_history::{Build, History, Injection, Outcome};
@@ -26,7 +26,7 @@ use regex::RegexSet;
 use serde::{Deserialize, Serialize};
 
 use crate::excuses::{END, Excuses, Symptom, active, failed_on};
-use crate::{Gap, LogLine, LogReader, RunRecord, Signature};
+use crate::{Gap, GapCause, LogLine, LogReader, RunRecord, Signature};
 use scan::{CrashReport, Patterns, Scan};
 
 /// The time before a death in which the lines of a log may explain it.
@@ -44,7 +44,7 @@ const MEMORY_ERRORS: [&str; 6] = [
 ];
 /// The end of a process by SIGSEGV. SIGBUS is how a mapped file reports a disk error.
 const SEGMENTATION_FAULT: ExitStatus = ExitStatus::Signal(11);
-/// The most crashes that are listed. All are counted.
+/// The number of crashes after which `results.json` quotes only those with a new message.
 const LISTED_MAX: usize = 16;
 
 /// A crash, an exit or a failure to restart.
@@ -75,7 +75,7 @@ pub struct Crash {
 /// The result of the search for crashes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crashes {
-    /// The first crashes, in order of time.
+    /// The crashes, in order of time.
     pub found: Vec<Crash>,
     /// The number of further crashes.
     pub unlisted: u64,
@@ -101,7 +101,8 @@ impl Crashes {
         let mut result = Self::default();
         let mut compile = |patterns: &[String]| {
             RegexSet::new(patterns).unwrap_or_else(|error| {
-                result.gaps.push(Gap::new(format!("invalid pattern under [logs]: {error}")));
+                let gap = Gap::new(format!("invalid pattern under [logs]: {error}"));
+                result.gaps.push(gap.caused_by(GapCause::Records));
                 RegexSet::empty()
             })
         };
@@ -119,7 +120,7 @@ impl Crashes {
             let each = |line| scan.push(line, &patterns, excuses);
             if let Err(error) = open(log).and_then(|input| reader.read(log, input, each)) {
                 let reason = format!("{} could not be searched for crashes: {error}", log.file);
-                result.gaps.push(Gap::new(reason));
+                result.gaps.push(Gap::new(reason).caused_by(GapCause::Records));
             }
             result.gaps.extend(truncation(log, excuses));
             result.excused += scan.excused;
@@ -133,9 +134,25 @@ impl Crashes {
         judge.remaining_reports();
         let mut result = judge.result;
         result.found.sort_by_key(|crash| crash.time_ns);
-        result.unlisted += result.found.len().saturating_sub(LISTED_MAX) as u64;
-        result.found.truncate(LISTED_MAX);
+        if result.unlisted > 0 {
+            let reason = format!("{} further crash reports were too many to read", result.unlisted);
+            result.gaps.push(Gap::new(reason).of(Guarantee::NoCrash));
+        }
         result
+    }
+
+    /// Returns a copy for display: the first crashes, and the first with each further message.
+    pub(crate) fn abridged(&self) -> Self {
+        let (mut abridged, mut messages) = (self.clone(), BTreeSet::new());
+        let all = std::mem::take(&mut abridged.found);
+        for (position, crash) in all.into_iter().enumerate() {
+            if messages.insert(crash.message.clone()) || position < LISTED_MAX {
+                abridged.found.push(crash);
+            } else {
+                abridged.unlisted += 1;
+            }
+        }
+        abridged
     }
 }
 
@@ -148,7 +165,8 @@ fn truncation(log: &CollectedLog, excuses: &Excuses) -> Option<Gap> {
         log.file,
         when(at.to_ns)
     );
-    Some(Gap::new(reason).advice("let the store keep a rotated copy, or log to standard output"))
+    let advice = "let the store keep a rotated copy, or log to standard output";
+    Some(Gap::new(reason).advice(advice).caused_by(GapCause::Records))
 }
 
 /// Turns what was observed into crashes and gaps. A crash report is used up by the death that it
@@ -230,7 +248,7 @@ impl Judge<'_> {
                     let (kind, restart_after) = (AnomalyKind::CannotRestart, Some(injection.id));
                     self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
                 }
-                (Some(injection), None) if !injection.impact.excuses_crashes() => {
+                (Some(injection), None) if !injection.disturbance_on(node).excuses_crashes() => {
                     let reason = format!("{node} was not ready in time after {}", injection.fault);
                     self.doubt(
                         node,
@@ -359,7 +377,7 @@ impl Judge<'_> {
 
     fn doubt(&mut self, node: &str, gap: Gap) {
         if self.doubted.insert(node.into()) {
-            self.result.gaps.push(gap.by_store());
+            self.result.gaps.push(gap.of(Guarantee::NoCrash));
         }
     }
 }

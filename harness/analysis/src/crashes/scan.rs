@@ -12,7 +12,7 @@ use crate::excuses::{Excuses, Symptom};
 /// The most lines of one crash report that are kept.
 const REPORT_LINES_MAX: usize = 200;
 /// The most crash reports of one log that are kept, with an excuse and without. All are counted.
-const REPORTS_MAX: usize = 40;
+const REPORTS_MAX: usize = 1000;
 /// The number of lines that are kept from before a death.
 const LAST_LINES: usize = 60;
 /// Stands for the time of a line if the run directory has none. No fault excuses such a line.

@@ -250,3 +250,15 @@ fn a_log_that_was_truncated_while_in_use_is_a_gap() {
     Case { truncated: Some(2.5), ..Case::default() }.gives("gap");
     Case { script: "kill:n1 heal:n1", truncated: Some(2.5), ..Case::default() }.gives("");
 }
+
+#[test]
+fn a_new_crash_is_listed_however_many_came_before_it() {
+    let mut lines = Vec::from_iter((1..=20).map(|n| (f64::from(n) * 10.0, "panic: known")));
+    lines.push((300.0, "panic: new"));
+    let deaths = Vec::from_iter(lines.iter().map(|&(time, _)| (time, 2)));
+    let crashes = Case { lines: &lines, deaths: &deaths, ..Case::default() }.search();
+    assert_eq!(crashes.found.len(), 21);
+    let shown = crashes.abridged();
+    assert_eq!((shown.found.len(), shown.unlisted), (LISTED_MAX + 1, 4));
+    assert_eq!(shown.found[LISTED_MAX].message.as_deref(), Some("panic: new"));
+}

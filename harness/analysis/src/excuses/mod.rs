@@ -13,12 +13,12 @@ mod waivers;
 use deposed_checkers::{Guarantee, Guarantees};
 use deposed_core::Span;
 use deposed_core::plan::Plan;
-use deposed_history::{Effect, FaultImpact, History, Injection, injections};
+use deposed_history::{Effect, History, Injection, injections};
 
 use crate::checker_result::Check;
 use crate::record::RunRecord;
 use rules::{Excuse, Rules};
-pub(crate) use rules::{active, failed_on, is_wipe, time};
+pub(crate) use rules::{active, failed_on, time};
 pub use symptom::Symptom;
 
 /// The end of every run: the time at which to ask what a fault still explains.
@@ -83,8 +83,6 @@ impl Excuses {
 
     /// Returns the faults that may stop and restart the services of a node, in order.
     pub(crate) fn restarts(&self, node: &str) -> impl DoubleEndedIterator<Item = &Injection> {
-        self.faults.iter().filter(move |fault| {
-            fault.impact != FaultImpact::None && fault.nodes.iter().any(|name| name == node)
-        })
+        self.faults.iter().filter(move |fault| fault.disturbance_on(node).restarts_store())
     }
 }

@@ -31,17 +31,15 @@
 //! is in [`deposed_history::leaderless`].
 
 use deposed_core::plan::Plan;
-use deposed_core::{
-    DamageOutcome, Death, FaultFamily, MEMBERSHIP_FAULT, Span, damages_data, wrong_times,
-};
+use deposed_core::{DamageOutcome, Death, FaultFamily, Span, wrong_times};
+use deposed_history::disturbance::{Clock, Disk, Processes};
 use deposed_history::{
-    Effect, FaultImpact, History, Injection, Leadership, Moment, Outcome, Value, failovers,
-    leadership, polls_during,
+    Disturbance, Effect, History, Injection, Leadership, Moment, Outcome, failovers, leadership,
+    polls_during,
 };
 
 use super::symptom::Symptom;
 use crate::checker_result::Check;
-use crate::faults::family;
 use crate::interval::Interval;
 use crate::leadership::acknowledged_writes;
 use crate::record::RunRecord;
@@ -115,19 +113,18 @@ impl<'a> Rules<'a> {
         let (healing, healed) = (time(fault.heal), time(fault.healed));
         let noticed = healed.saturating_add(NOTICE_NS);
         let is_untried = DamageOutcome::of(fault, node) == Some(DamageOutcome::Untried);
-        let mut until = match fault.impact {
-            FaultImpact::None => Vec::new(),
-            FaultImpact::Stops => vec![(Kill, healed), (Exit, healing)],
+        let disturbance = fault.disturbance_on(node);
+        let mut until = if disturbance.damages_data() && !is_untried {
+            vec![(Kill, healed), (Abort, noticed), (MemoryError, noticed)]
+        } else if disturbance.disk == Disk::Failing {
             // A store may give up on a failing disk, but it does not follow a null pointer on purpose.
-            FaultImpact::FailsDisk => {
-                vec![(Kill, healed), (Abort, noticed), (Outage, self.next_death(fault, node))]
-            }
-            FaultImpact::CorruptsData if is_untried => vec![(Kill, healed), (Exit, healing)],
-            FaultImpact::CorruptsData => {
-                vec![(Kill, healed), (Abort, noticed), (MemoryError, noticed)]
-            }
+            vec![(Kill, healed), (Abort, noticed), (Outage, self.next_death(fault, node))]
+        } else if disturbance.restarts_store() {
+            vec![(Kill, healed), (Exit, healing)]
+        } else {
+            Vec::new()
         };
-        let is_removal = fault.fault == MEMBERSHIP_FAULT;
+        let is_removal = disturbance.is_removed;
         if is_removal && fault.effect() == Effect::Proven {
             // Whatever ends a node that has been removed does the cluster no harm.
             until.extend([(Abort, healing), (MemoryError, healing)]);
@@ -137,11 +134,8 @@ impl<'a> Rules<'a> {
         if failed_on(fault, node) {
             until.push((Unhealthy, self.next_restart(fault, node)));
         }
-        let is_unknown = match family(fault) {
-            FaultFamily::Operation => fault.impact != FaultImpact::None,
-            family => family == FaultFamily::Other,
-        };
-        if is_unknown {
+        use Processes::{Restarted, TakenDown, Unknown};
+        if matches!(disturbance.processes, Unknown | Restarted | TakenDown) {
             until.push((Unhealthy, THE_END));
         }
         until
@@ -152,12 +146,13 @@ impl<'a> Rules<'a> {
         let (healing, healed) = (time(fault.heal), time(fault.healed));
         let recovered = healed.saturating_add(self.recovery_ns());
         let mut until = Vec::new();
+        let family = FaultFamily::of_injection(fault);
         let disturbs_peers =
-            fault.impact != FaultImpact::None || !matches!(family(fault), Clock | Operation);
+            fault.has(Disturbance::restarts_store) || !matches!(family, Clock | Operation);
         if disturbs_peers {
             until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
         }
-        if !matches!(family(fault), Partition | Crash | Pause | PowerLoss | Packets) {
+        if !matches!(family, Partition | Crash | Pause | PowerLoss | Packets) {
             until.push((Symptom::Stall, healed));
         }
         if self.may_restart_leader(fault)
@@ -166,12 +161,12 @@ impl<'a> Rules<'a> {
         {
             until.push((Symptom::Rollback, recovered));
         }
-        if damages_data(fault) && self.ran_on_damage(fault) {
+        if fault.has(Disturbance::damages_data) && self.ran_on_damage(fault) {
             let is_left = fault.nodes.iter().any(|node| is_damage_left(fault, node));
             until.push((Symptom::Damage, if is_left { THE_END } else { healed }));
             // Wrong contents stay until someone looks at them.
             until.push((Symptom::WrongContents, THE_END));
-            if is_wipe(fault) && fault.choice.get("waits") == Some(&Value::Bool(false)) {
+            if fault.has(|disturbance| disturbance.disk == Disk::WipedAtOnce) {
                 until.push((Symptom::Amnesia, THE_END));
             }
         }
@@ -198,9 +193,7 @@ impl<'a> Rules<'a> {
     /// Returns the beginning of the next fault that restarts the store on a node.
     fn next_restart(&self, fault: &Injection, node: &str) -> i64 {
         let next = self.faults.iter().find(|other| {
-            other.impact != FaultImpact::None
-                && other.nodes.iter().any(|name| name == node)
-                && time(other.healed) > time(fault.healed)
+            other.disturbance_on(node).restarts_store() && time(other.healed) > time(fault.healed)
         });
         time(next.map(|next| next.begin))
     }
@@ -213,7 +206,7 @@ impl<'a> Rules<'a> {
             !poll.leaders.is_empty()
                 && poll.leaders.iter().all(|it| !fault.nodes.contains(&it.node))
         };
-        fault.impact != FaultImpact::None
+        fault.has(Disturbance::restarts_store)
             && (polls.is_empty() || !polls.iter().all(is_led_elsewhere))
     }
 
@@ -250,7 +243,9 @@ impl<'a> Rules<'a> {
     /// Returns the greatest offset between two clocks during a clock fault, in nanoseconds, if that
     /// or the rate of a clock exceeds a bound that the system declares.
     fn excessive_clock_offset(&self, fault: &Injection) -> Option<i64> {
-        let motions = fault.choice.get("motions")?;
+        if FaultFamily::of_injection(fault) != FaultFamily::Clock {
+            return None;
+        }
         let mut together = self.faults.to_vec();
         together.retain(|other| active(other).overlaps(active(fault)));
         let end_ns = self.history.op(self.history.last_position()).time();
@@ -260,12 +255,11 @@ impl<'a> Rules<'a> {
             (behind, ahead) = (wrong.ahead_min_ns.min(behind), wrong.ahead_max_ns.max(ahead));
         }
         let offset_ns = ahead.saturating_sub(behind);
-        let rate = |node: &String| match *motions.get(node)?.get("rate_ppm")? {
-            Value::Int(ppm) => Some(ppm as f64),
-            Value::Float(ppm) => Some(ppm),
-            _ => None,
+        let rate = |disturbance: &Disturbance| match disturbance.clock {
+            Clock::DriftPpm(ppm) => ppm.unsigned_abs(),
+            _ => 0,
         };
-        let drift = fault.nodes.iter().filter_map(rate).fold(0.0, |max, ppm| ppm.abs().max(max));
+        let drift = fault.disturbances.values().map(rate).max().unwrap_or(0) as f64;
 
         let bounds = &self.plan.system.guarantees;
         let exceeds = |value: f64, bound: f64| bound > 0.0 && value > bound;
@@ -302,12 +296,8 @@ fn losses(history: &History, checks: &[Check]) -> Vec<Span> {
 
 /// Returns whether a fault damaged the data of a node, and was not seen to be undone or repaired.
 fn is_damage_left(fault: &Injection, node: &str) -> bool {
-    damages_data(fault) && !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)
-}
-
-/// Returns whether a fault started a node on an empty disk.
-pub(crate) fn is_wipe(fault: &Injection) -> bool {
-    fault.choice.get("corruption").and_then(Value::as_str) == Some("wipe")
+    fault.disturbance_on(node).damages_data()
+        && !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)
 }
 
 /// Returns the time from the beginning of a fault until its nodes were ready again.

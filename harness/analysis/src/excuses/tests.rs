@@ -141,3 +141,24 @@ fn a_loss_is_not_settled_by_a_wrong_clock_if_another_fault_may_have_caused_it() 
         assert_eq!(assess(script, LostElement, "clock_error=1s", has_gap), expected, "{script}");
     }
 }
+
+#[test]
+fn a_waiver_needs_a_cause_for_every_occurrence_and_not_only_for_the_examples() {
+    let history = &history("ok-write:n1 ok:n1 ok-write:n2 corrupt:n1 kept:n1 ok:n2");
+    let [early_write, early_read, write, read] =
+        [0, 1, 2, 3].map(|call| history.calls()[call].invocation());
+    let is_waived = |occurrences: &[_]| {
+        let (kind, witness, (key, summary, sentences, edges)) =
+            (LostElement, vec![write, read], Default::default());
+        let loss = Anomaly { kind, key, summary, sentences, witness, edges };
+        let mut analysis = Analysis::from_findings("set", "", vec![loss], vec![]);
+        analysis.figures.occurrences.insert(LostElement, occurrences.into());
+        let (checks, mut plan) = (&[Check { analysis, elapsed_ms: 0 }], Plan::default());
+        plan.system.guarantees.apply("damage=false").unwrap();
+        let record = &RunRecord::default();
+        let run = Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks };
+        Assessment::new(run).findings[0].status != Status::Violation
+    };
+    assert!(is_waived(&[(write, read)]));
+    assert!(!is_waived(&[(early_write, early_read), (write, read)]));
+}

@@ -1,7 +1,7 @@
 //! Decides whether the store is to blame for a subject that is failing.
 //!
 //! The danger is a healthy store that is merely slow. So a failure must outlast the recovery time
-//! in processor time: on a machine with four runnable tasks for each processor, four times as long.
+//! in processor time: twice as long, if the store or its clients waited for a processor half of the time.
 
 use std::time::Duration;
 
@@ -79,7 +79,10 @@ impl<'a> Calls<'a> {
         };
         let lasted = Duration::from_nanos(failure.lasted_ns);
         let recovery_time = self.plan.limits.recovery_time();
-        let share = self.record.load.map_or(0.0, |load| load.processor_share());
+        let to = calls.last().map_or(self.final_start, |call| self.time(call).to);
+        let share = self
+            .record
+            .processor_share(Interval { from: to.saturating_sub(failure.lasted_ns), to });
         if self.has_death() {
             Some(Doubt::Died)
         } else if self.is_outage_explained(node) {

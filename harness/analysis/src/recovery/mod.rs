@@ -143,7 +143,7 @@ pub enum Doubt {
     Harness,
     /// The failure lasted less than the recovery time.
     Brief,
-    /// It lasted less than that in processor time, or the load on the machines is not known.
+    /// It lasted less than that in processor time, or the waits for a processor are not known.
     BusyMachine,
     /// Only reads failed, and they timed out. There may be more data than one read can fetch in time.
     SlowReads,
@@ -172,6 +172,18 @@ impl Recovery {
     /// Returns the lapses that are no violations.
     pub fn excused_lapses(&self) -> impl Iterator<Item = &Lapse> {
         self.lapses().map(|(_, lapse)| lapse).filter(|lapse| lapse.excuse.is_some())
+    }
+
+    /// Returns whether the store as a whole, or some kind of operation, ended the run out of service.
+    pub(crate) fn stayed_down(&self) -> bool {
+        let mut failing = self.results.iter().filter(|result| result.failure().is_some());
+        failing.any(|result| {
+            use Subject::{Keys, LoadWrites, Operation, Store};
+            matches!(
+                result.subject,
+                Store | Operation { .. } | LoadWrites | Keys { node: None, .. }
+            )
+        })
     }
 
     /// Returns the widest subject that was not shown to recover. Its `Display` describes it.

@@ -4,12 +4,14 @@ use deposed_history::{Header, Op, OpType, Stall, StallCause, Value};
 
 use super::*;
 use crate::script::{NO_CRASHES, assert_gap, history, plan};
-use crate::{Assessment, Check, MachineLoad, Run, SECOND};
+use crate::{Assessment, Check, CpuWait, Run, SECOND};
 
 /// The record of a run on a machine with two processors and this many runnable tasks.
 fn record(runnable: f64) -> RunRecord {
+    let during = deposed_core::Span { from_ns: 0, to_ns: 1000 * SECOND as i64 };
+    let waited_ns = (during.to_ns as f64 * (1.0 - 2.0 / runnable.max(2.0))) as u64;
     RunRecord {
-        load: Some(MachineLoad { runnable, processors: 2, peak: 0.0 }),
+        cpu_waits: Some(vec![CpuWait { node: None, during, waited_ns }]),
         ..RunRecord::default()
     }
 }

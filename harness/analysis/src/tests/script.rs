@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
+use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::{
-    Build, Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Leader,
+    Build, Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader,
     Leadership, Op, OpType, Process, UpgradeStep, Value,
 };
 use serde_json::json;
@@ -24,13 +25,18 @@ pub(crate) static NO_CRASHES: Crashes = Crashes {
 pub(crate) fn history(script: &str) -> History {
     let (mut ops, mut id) = (Vec::new(), 0);
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
-        let injected = match word {
-            "partition" | "jump-5s" | "drift-2%" | "slow-disk" => Some(FaultImpact::None),
-            "kill" | "stop" | "power-off" | "remove-member" | "upgrade" | "roll-back" => {
-                Some(FaultImpact::Stops)
-            }
-            "disk-full" => Some(FaultImpact::FailsDisk),
-            "corrupt" | "wipe-at-once" => Some(FaultImpact::CorruptsData),
+        let injected: Option<Disturbance> = match word {
+            "partition" => Some(Links::Cut.into()),
+            "jump-5s" => Some(Clock::JumpMs(5000).into()),
+            "drift-2%" => Some(Clock::DriftPpm(20_000).into()),
+            "slow-disk" => Some(Disk::Slow.into()),
+            "kill" | "stop" => Some(Processes::Stopped.into()),
+            "power-off" => Some(Disk::LosesUnsynced.into()),
+            "remove-member" => Some(Disturbance { is_removed: true, ..Processes::Stopped.into() }),
+            "upgrade" | "roll-back" => Some(Processes::Upgraded.into()),
+            "disk-full" => Some(Disk::Failing.into()),
+            "corrupt" => Some(Disk::Corrupted.into()),
+            "wipe-at-once" => Some(Disk::WipedAtOnce.into()),
             _ => None,
         };
         id += u64::from(injected.is_some());
@@ -44,17 +50,12 @@ pub(crate) fn history(script: &str) -> History {
         };
         let step =
             |build| json!(UpgradeStep { build, steps: 2, members: plan().cluster.client_nodes });
-        let clock = |motion| json!({ "family": "clock", "motions": { node: motion } });
         let (name, choice) = match word {
             "upgrade" => (word, step(Build::New)),
             "roll-back" => ("upgrade", step(Build::Old)),
-            "partition" => (word, json!({ "family": "partition" })),
-            "jump-5s" => ("clock", clock(json!({ "motion": "jump", "offset_ms": 5000 }))),
-            "drift-2%" => ("clock", clock(json!({ "motion": "drift", "rate_ppm": 20_000.0 }))),
-            "wipe-at-once" => ("wipe", json!({ "corruption": "wipe", "waits": false })),
-            "kill" | "stop" => (word, json!({ "family": "crash" })),
-            "power-off" => (word, json!({ "family": "power-loss" })),
-            _ => (word, json!({ "family": "disk" })),
+            "jump-5s" | "drift-2%" => ("clock", json!(null)),
+            "wipe-at-once" => ("wipe", json!(null)),
+            _ => (word, json!(null)),
         };
         let (effect, summary) = match word {
             "wrong-build" => (Effect::Indeterminate, "it runs the other build"),
@@ -70,7 +71,7 @@ pub(crate) fn history(script: &str) -> History {
                     lane: word.into(),
                     action,
                     choice: choice.clone().into(),
-                    impact: injected.unwrap_or_default(),
+                    disturbances: injected.iter().map(|&it| (node.into(), it)).collect(),
                     nodes: vec![node.into()],
                     evidence,
                 }
@@ -95,6 +96,7 @@ pub(crate) fn history(script: &str) -> History {
                 let figures = json!({ "outcome": "reverted", "difference": difference });
                 ops.extend(fault(FaultAction::Heal, json!({ node: figures })));
             }
+            "unparsed" => ops.extend(client(OpType::Info, "unparsed: extra data")),
             "garbled" => ops.extend(client(OpType::Fail, "garbled: 1x")),
             "wrong-build" | "unconfirmed" => {
                 ops.extend(fault(FaultAction::Hold, json!(null)).into_iter().skip(1))

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cell, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
-use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Impact, Standing};
+use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, Impact, Standing, Unjudged};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
 #[derive(Debug, Clone, Default)]
@@ -79,6 +79,8 @@ pub struct TrialResult<'a> {
     pub findings: Vec<(&'a FindingRecord, String)>,
     /// The reasons why it is not `valid`.
     pub gaps: &'a [Gap],
+    /// What it could not judge.
+    pub unjudged: &'a [Unjudged],
     /// Its lapses of progress that are no violations, each as a clause.
     pub lapses: &'a [String],
     /// Its faults.
@@ -92,6 +94,9 @@ pub struct Suspicion {
     pub trial: usize,
     /// The store's behaviour, as a clause without a full stop.
     pub reason: String,
+    /// The worst harm that it may stand for.
+    #[serde(default)]
+    pub impact: Impact,
 }
 
 /// Everything that is decided about a validation.
@@ -99,7 +104,7 @@ pub struct Suspicion {
 pub struct Judgement {
     /// The outcome for each guarantee under each family of faults.
     pub guarantees: GuaranteeTable,
-    /// The trials that are `unknown` because of something that the store did.
+    /// The worst thing that each trial could not judge, the worst first.
     pub doubts: Vec<Suspicion>,
     /// The lapses of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -112,19 +117,18 @@ pub struct Judgement {
     pub interrupted: Option<String>,
 }
 
-/// Returns the verdict with which a run counts as a trial. One that is `unknown` only because it left
-/// particular guarantees untested or undecided is `valid` evidence for the others.
-/// Other trials must test those.
-pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap]) -> Verdict {
+/// Returns the verdict with which a run counts as a trial. One that is `unknown` only because deposed
+/// left particular guarantees untested is `valid` evidence for the others. Other trials must test those.
+pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap], unjudged: &[Unjudged]) -> Verdict {
     match verdict {
-        Verdict::Unknown if gaps.iter().all(is_local) => Verdict::Valid,
+        Verdict::Unknown if unjudged.is_empty() && gaps.iter().all(is_local) => Verdict::Valid,
         _ => verdict,
     }
 }
 
-/// Returns whether a gap only leaves one guarantee untested.
+/// Returns whether a gap concerns only one guarantee.
 fn is_local(gap: &Gap) -> bool {
-    gap.cause == GapCause::Test && gap.guarantee.is_some()
+    gap.guarantee.is_some()
 }
 
 impl Judgement {
@@ -137,6 +141,7 @@ impl Judgement {
         let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
         for trial in trials {
             trial.record_bad_news(&mut table);
+            trial.record_doubts(&mut table, scope);
             if trial.is_evidence() {
                 for (column, injections) in trial.proven_by_column() {
                     trial.record_evidence(&mut table, scope, column, &injections);
@@ -147,9 +152,11 @@ impl Judgement {
         }
         scope.mark_inapplicable(&mut table, &columns);
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
+        let mut doubts = Vec::from_iter(trials.iter().filter_map(TrialResult::doubt));
+        doubts.sort_by_key(|doubt| doubt.impact);
         Self {
             guarantees: table,
-            doubts: trials.iter().filter_map(TrialResult::doubt).collect(),
+            doubts,
             lapses: trials.iter().flat_map(TrialResult::lapses).collect(),
             untested_families: untested.iter().map(|it| it.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
@@ -160,21 +167,23 @@ impl Judgement {
     /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end,
     /// no trial casts doubt on the store, and every cell that can apply was challenged.
     pub fn verdict(&self) -> Verdict {
-        if self.invalid_trials > 0 { Verdict::Invalid } else { self.verdict_apart_from_findings() }
+        if self.invalid_trials > 0 {
+            Verdict::Invalid
+        } else {
+            self.verdict_apart_from_findings(FailOn::Any)
+        }
     }
 
-    /// Returns `valid` or `unknown`: the verdict for a reader who accepts the violations that were found.
-    pub fn verdict_apart_from_findings(&self) -> Verdict {
+    /// Returns `valid` or `unknown`: the verdict for a reader who accepts the violations that were found,
+    /// and any doubt about something milder than `fail_on`.
+    pub fn verdict_apart_from_findings(&self, fail_on: FailOn) -> Verdict {
         let has_evidence =
             self.guarantees.cells().any(|(.., cell)| matches!(cell, Cell::Held { .. }));
         let is_complete = self.interrupted.is_none()
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
-        if has_evidence && is_complete && self.doubts.is_empty() {
-            Verdict::Valid
-        } else {
-            Verdict::Unknown
-        }
+        let is_in_doubt = self.doubts.iter().any(|doubt| fail_on.includes(doubt.impact));
+        if has_evidence && is_complete && !is_in_doubt { Verdict::Valid } else { Verdict::Unknown }
     }
 
     /// Returns the cells that can apply and were not challenged, each as its guarantee, the heading
@@ -192,17 +201,12 @@ impl TrialResult<'_> {
     /// them, or a frequent one would leave every cell empty.
     fn is_evidence(&self) -> bool {
         let is_mild = |it: &FindingRecord| !it.is_violation() || it.impact != Impact::Safety;
-        let was_checked = match self.verdict {
-            Verdict::Valid => true,
-            Verdict::Unknown => false,
-            Verdict::Invalid => {
-                self.findings.iter().all(|it| is_mild(it.0)) && self.gaps.iter().all(is_local)
-            }
-        };
-        was_checked && !self.is_unreplicated
+        self.findings.iter().all(|it| is_mild(it.0))
+            && self.gaps.iter().all(is_local)
+            && !self.is_unreplicated
     }
 
-    /// Records the guarantees that the trial broke or put in doubt.
+    /// Records the guarantees that the trial broke.
     fn record_bad_news(&self, table: &mut GuaranteeTable) {
         let column = self.blamed_column();
         for GuaranteeResult { guarantee, standing } in self.guarantees {
@@ -219,9 +223,21 @@ impl TrialResult<'_> {
             };
             table.record(*guarantee, column, outcome);
         }
-        for gap in self.store_gaps() {
-            let guarantee = gap.guarantee.unwrap_or(Guarantee::Recovery);
-            table.record(guarantee, column, Cell::InDoubt { trials: [self.number].into() });
+    }
+
+    /// Records the guarantees that the trial could not judge, under each of its faults.
+    fn record_doubts(&self, table: &mut GuaranteeTable, scope: &Scope) {
+        for Unjudged { guarantee, .. } in self.unjudged {
+            let applied = self.injections.iter().filter(|it| it.effect != Effect::Skipped);
+            let mut columns = BTreeSet::from_iter(applied.flat_map(Injected::columns));
+            columns.insert(self.blamed_column());
+            let rows = self.guarantees.iter().map(|result| result.guarantee);
+            let rows = guarantee.map_or(Vec::from_iter(rows), |only| vec![only]);
+            for row in rows.into_iter().filter(|row| !scope.waived.contains(row)) {
+                for &column in columns.iter().filter(|&&column| scope.applies(row, column)) {
+                    table.record(row, column, Cell::InDoubt { trials: [self.number].into() });
+                }
+            }
         }
     }
 
@@ -293,17 +309,13 @@ impl TrialResult<'_> {
         self.findings.iter().filter(move |(found, _)| names.contains(&found.signature.anomaly))
     }
 
-    /// Returns the gaps that the store caused, unless a violation accounts for them.
-    fn store_gaps(&self) -> impl Iterator<Item = &Gap> {
-        let is_unknown = self.verdict == Verdict::Unknown;
-        self.gaps.iter().filter(move |gap| is_unknown && gap.cause == GapCause::Store)
-    }
-
     fn lapses(&self) -> impl Iterator<Item = Suspicion> {
-        self.lapses.iter().map(|lapse| Suspicion { trial: self.number, reason: lapse.clone() })
+        let (trial, impact) = (self.number, Impact::Availability);
+        self.lapses.iter().map(move |lapse| Suspicion { trial, reason: lapse.clone(), impact })
     }
 
     fn doubt(&self) -> Option<Suspicion> {
-        Some(Suspicion { trial: self.number, reason: self.store_gaps().next()?.reason.clone() })
+        let Unjudged { reason, impact, .. } = self.unjudged.iter().min_by_key(|it| it.impact)?;
+        Some(Suspicion { trial: self.number, reason: reason.clone(), impact: *impact })
     }
 }

@@ -1,8 +1,7 @@
 //! The verdict of a validation, which follows from the results of its trials.
 //!
-//! A trial is evidence that a guarantee holds only if it is `valid`, apart from crashes or stalls that
-//! the store got over. Any other can only make a cell or the
-//! verdict worse, so no number of good trials outweighs a bad one.
+//! A trial is evidence for the guarantees that held in it, unless it broke one of safety. Whatever it
+//! could not judge is in doubt for its faults, so no number of good trials outweighs a bad one.
 
 mod injected;
 mod judgement;

@@ -41,7 +41,7 @@ pub enum Cell {
         /// The ids of the findings.
         findings: BTreeSet<String>,
     },
-    /// The store did something that may have broken the guarantee, but nothing proves it.
+    /// A trial could not judge the guarantee, through no failure of deposed's.
     InDoubt {
         /// The numbers of the trials.
         trials: BTreeSet<usize>,

@@ -7,7 +7,10 @@ use deposed_history::Effect;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Severity, Signature, Standing};
+use crate::{
+    FailOn, FindingRecord, Gap, GapCause, GuaranteeResult, Impact, Severity, Signature, Standing,
+    Unjudged,
+};
 
 /// The result of a trial for its one guarantee.
 #[derive(Debug, Clone, Copy)]
@@ -28,6 +31,7 @@ struct Trial {
     guarantees: Vec<GuaranteeResult>,
     finding: FindingRecord,
     gaps: Vec<Gap>,
+    unjudged: Vec<Unjudged>,
     injections: Vec<Injected>,
 }
 
@@ -41,12 +45,16 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         News::Held => (Verdict::Valid, held.clone()),
         News::NotTested => (Verdict::Valid, Standing::not_tested(Gap::new("no need"), false)),
         News::WaivedAndBroken => (Verdict::Valid, Standing::Waived { anomalies }),
-        News::Unknown(_) => (Verdict::Unknown, held.clone()),
+        News::Unknown(_) => (Verdict::Unknown, Standing::not_tested(Gap::new("unknown"), true)),
         News::Violated => (Verdict::Invalid, Standing::Violated { anomalies }),
     };
-    let mut gaps = Vec::new();
+    let (mut gaps, mut unjudged) = (Vec::new(), Vec::new());
     if let News::Unknown(cause) = news {
-        gaps.push(Gap { cause, guarantee: Some(guarantee), ..Gap::new("two nodes led") });
+        gaps.push(Gap::new("no final read").caused_by(cause));
+    }
+    if matches!(news, News::Unknown(GapCause::Store)) {
+        let (reason, impact) = ("no final read".into(), Impact::Safety);
+        unjudged.push(Unjudged { reason, guarantee: Some(guarantee), impact });
     }
     let inject = |(step, &family): (usize, &FaultFamily)| Injected {
         step,
@@ -60,6 +68,11 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         begin_ms: 0,
     };
     let signature = Signature::new("toy", "lost-element");
+    let severity = match news {
+        News::Violated => Severity::Violation,
+        News::WaivedAndBroken => Severity::Waived,
+        _ => Severity::Permitted,
+    };
     Trial {
         verdict,
         is_unreplicated: false,
@@ -67,8 +80,9 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
             GuaranteeResult { guarantee, standing },
             GuaranteeResult { guarantee: Guarantee::NoCrash, standing: held },
         ],
-        finding: FindingRecord::new(signature, Severity::Violation),
+        finding: FindingRecord::new(signature, severity),
         gaps,
+        unjudged,
         injections: families.iter().enumerate().map(inject).collect(),
     }
 }
@@ -84,6 +98,7 @@ fn judge(trials: &[Trial]) -> Judgement {
         guarantees: &trial.guarantees,
         findings: vec![(&trial.finding, "id".into())],
         gaps: &trial.gaps,
+        unjudged: &trial.unjudged,
         lapses: &[],
         injections: &trial.injections,
     });
@@ -149,7 +164,7 @@ fn a_crash_voids_the_challenges_of_its_trial_only_if_it_spoiled_the_checks() {
 fn every_family_and_every_guarantee_needs_a_valid_trial() {
     let mut trials = complete();
     trials[1].injections[0].effect = Effect::Indeterminate;
-    trials.push(trial(Durability, News::Unknown(GapCause::Test), &[Partition]));
+    trials.push(trial(Durability, News::Unknown(GapCause::TooLittleTested), &[Partition]));
     let judgement = judge(&trials);
     assert_eq!(judgement.untested_families, ["partitions"]);
     assert_eq!(judgement.verdict(), Verdict::Unknown);
@@ -183,9 +198,10 @@ fn what_a_store_never_shows_does_not_prevent_valid() {
 
 #[test]
 fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
-    for (cause, verdict, cell) in
-        [(GapCause::Store, Verdict::Unknown, "in doubt"), (GapCause::Test, Verdict::Valid, "held")]
-    {
+    for (cause, verdict, cell) in [
+        (GapCause::Store, Verdict::Unknown, "in doubt"),
+        (GapCause::TooLittleTested, Verdict::Valid, "held"),
+    ] {
         let further =
             [News::Held, News::Unknown(cause)].map(|it| trial(OneLeader, it, &[Partition]));
         let further = [further.to_vec(), vec![trial(OneLeader, News::Held, &[Crash])]].concat();
@@ -235,7 +251,7 @@ const NEWS: [News; 6] = [
     News::Held,
     News::NotTested,
     News::WaivedAndBroken,
-    News::Unknown(GapCause::Test),
+    News::Unknown(GapCause::TooLittleTested),
     News::Unknown(GapCause::Store),
     News::Violated,
 ];
@@ -262,15 +278,33 @@ proptest! {
 #[test]
 fn only_a_gap_in_the_test_of_one_guarantee_leaves_a_trial_its_other_evidence() {
     let local = crate::Gap::new("no stale token").of(deposed_checkers::Guarantee::Fencing);
-    for (gaps, expected) in [
-        (vec![local.clone()], Verdict::Valid),
-        (vec![local.clone().by_store()], Verdict::Unknown),
-        (vec![local, crate::Gap::new("a log is missing")], Verdict::Unknown),
-        // An undecided check leaves no gap, and its guarantees are not tested.
-        (vec![], Verdict::Valid),
-    ] {
-        assert_eq!(super::verdict_of_trial(Verdict::Unknown, &gaps), expected);
-    }
+    let verdict =
+        |gaps: &[Gap], unjudged| super::verdict_of_trial(Verdict::Unknown, gaps, unjudged);
+    assert_eq!(verdict(std::slice::from_ref(&local), &[]), Verdict::Valid);
+    assert_eq!(verdict(&[local, Gap::new("a log is missing")], &[]), Verdict::Unknown);
+    let undecided =
+        [Unjudged { reason: "no time".into(), guarantee: None, impact: Impact::Safety }];
+    assert_eq!(verdict(&[], &undecided), Verdict::Unknown);
+}
+
+#[test]
+fn data_that_was_not_read_back_is_in_doubt_whatever_else_the_trial_found() {
+    let judged = |families: &[FaultFamily], guarantee, impact| {
+        let mut crashed = trial(Guarantee::NoCrash, News::Violated, families);
+        crashed.finding.impact = Impact::Operations;
+        crashed.guarantees.push(GuaranteeResult {
+            guarantee: Durability,
+            standing: Standing::not_tested(Gap::new("no node was ready"), true),
+        });
+        crashed.unjudged = vec![Unjudged { reason: "no node was ready".into(), guarantee, impact }];
+        let judgement = judge(&[complete(), vec![crashed]].concat());
+        let cells = ["partitions", "crashes"].map(|family| label(&judgement, Durability, family));
+        (judgement.verdict_apart_from_findings(FailOn::Safety), cells)
+    };
+    assert_eq!(judged(&[Partition, Crash], None, Impact::Safety).1, ["in doubt"; 2]);
+    assert_eq!(judged(&[Crash], None, Impact::Safety), (Verdict::Unknown, ["held", "in doubt"]));
+    let about_a_crash = judged(&[Crash], Some(Guarantee::NoCrash), Impact::Operations);
+    assert_eq!(about_a_crash, (Verdict::Valid, ["held"; 2]));
 }
 
 #[test]

@@ -74,6 +74,10 @@ impl Workload for MixedWorkload {
         self.0.iter().any(|part| part.tests_failover())
     }
 
+    fn needs_fresh_reads(&self) -> bool {
+        self.0.iter().any(|part| part.needs_fresh_reads())
+    }
+
     fn writes_text(&self) -> bool {
         self.0.iter().any(|part| part.writes_text())
     }

@@ -61,6 +61,12 @@ pub trait Workload: Send + Sync {
         false
     }
 
+    /// Whether its checks take every read to be fresh. It then does not run on a system that waives
+    /// `linearizable_reads`.
+    fn needs_fresh_reads(&self) -> bool {
+        false
+    }
+
     /// Whether the workload writes [text values](crate::text_value) if the client supports them. Only
     /// those grow under a scenario's `large` load.
     fn writes_text(&self) -> bool {

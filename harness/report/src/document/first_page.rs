@@ -272,7 +272,11 @@ fn crash_point(report: &Report<'_>, finding: &Finding<'_>) -> Option<String> {
     earlier.find_map(|injection| {
         let (node, hit) = injection.hits().pop()?;
         let point = text::cut(&hit.trigger().to_string(), 200);
-        let verb = if injection.impact.excuses_crashes() { "hit" } else { "stopped" };
+        let verb = if injection.has(deposed_history::Disturbance::excuses_crashes) {
+            "hit"
+        } else {
+            "stopped"
+        };
         Some(format!("#{} {} {verb} {node} {point}.", injection.id, injection.fault))
     })
 }

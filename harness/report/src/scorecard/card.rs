@@ -166,11 +166,11 @@ impl Scorecard {
         self.judgement.verdict()
     }
 
-    /// Returns the verdict if findings that are milder than `fail_on` are accepted.
+    /// Returns the verdict if findings and doubts that are milder than `fail_on` are accepted.
     pub fn verdict_for(&self, fail_on: FailOn) -> Verdict {
         match self.worst_impact() {
-            Some(worst) if !fail_on.includes(worst) => self.judgement.verdict_apart_from_findings(),
-            _ => self.verdict(),
+            Some(worst) if fail_on.includes(worst) => Verdict::Invalid,
+            _ => self.judgement.verdict_apart_from_findings(fail_on),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The phrases that the scorecard's page and its terminal form share.
 
+use deposed_analysis::FailOn;
 use deposed_analysis::Impact;
 use deposed_analysis::validation::{Column, Judgement, Suspicion};
 use deposed_checkers::Verdict;
@@ -33,16 +34,23 @@ impl Scorecard {
         if let broken @ 1.. = self.waived_and_broken().count() as u64 {
             safe += &format!(", apart from {} that it waives", counted(broken, "guarantee"));
         }
+        let doubt = self.judgement.doubts.first().filter(|it| it.impact == Impact::Safety);
+        let is_in_doubt = doubt.is_some();
+        if let Some(doubt) = doubt {
+            safe = format!("{store}: trial {} leaves its safety in doubt", doubt.trial);
+        }
         if let Some(worst) = self.findings.first() {
             let what = format!("{}, which {}", failure(&worst.signature), worst.takes_phrase());
             return match worst.impact {
                 Impact::Safety => format!("{store} {what}"),
+                Impact::Availability if is_in_doubt => format!("{safe}, and it {what}"),
+                Impact::Operations if is_in_doubt => format!("{safe}, and a node {what}"),
                 Impact::Availability => format!("{safe}, but it {what}"),
                 Impact::Operations => format!("{safe}; at worst, a node {what}"),
             };
         }
         match (self.verdict(), self.judgement.doubts.first()) {
-            (_, Some(Suspicion { trial, reason })) => {
+            (_, Some(Suspicion { trial, reason, .. })) => {
                 format!("{store} is in doubt: in trial {trial}, {reason}")
             }
             (Verdict::Valid, _) => safe,
@@ -52,9 +60,15 @@ impl Scorecard {
 
     /// Says why the validation would not be `valid` even without its findings, if that is so.
     pub fn shortfall(&self) -> Option<String> {
-        match (self.judgement.verdict_apart_from_findings(), self.verdict()) {
-            (Verdict::Valid, _) => None,
-            (_, Verdict::Unknown) => Some(self.title()),
+        // A node that stays down is no news beside the finding that says why.
+        let fail_on = if self.findings.is_empty() { FailOn::Any } else { FailOn::Availability };
+        let doubt = self.judgement.doubts.first().filter(|doubt| fail_on.includes(doubt.impact));
+        match (self.judgement.verdict_apart_from_findings(fail_on), self.verdict(), doubt) {
+            (Verdict::Valid, ..) => None,
+            (_, Verdict::Unknown, _) => Some(self.title()),
+            (.., Some(Suspicion { trial, reason, .. })) => {
+                Some(format!("in trial {trial}, {reason}"))
+            }
             _ => Some("apart from its findings, the store was not tested enough".into()),
         }
     }
@@ -82,14 +96,14 @@ impl Scorecard {
         }
         // The title of an `unknown` validation names the first.
         let named = usize::from(self.verdict() == Verdict::Unknown);
-        for Suspicion { trial, reason } in doubts.iter().take(DOUBTS_SHOWN).skip(named) {
+        for Suspicion { trial, reason, .. } in doubts.iter().take(DOUBTS_SHOWN).skip(named) {
             sentences.push(format!("In trial {trial}, {reason}."));
         }
         if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("scorecard.json lists {more} more such trials."));
         }
         let lapses = &self.judgement.lapses;
-        for Suspicion { trial, reason } in lapses.iter().take(DOUBTS_SHOWN) {
+        for Suspicion { trial, reason, .. } in lapses.iter().take(DOUBTS_SHOWN) {
             sentences.push(format!("Not counted as a violation: in trial {trial}, {reason}."));
         }
         if let more @ 1.. = lapses.len().saturating_sub(DOUBTS_SHOWN) {

@@ -2,8 +2,8 @@
 
 use deposed_analysis::{Finding, Standing, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_core::FaultFamily;
 use deposed_core::plan::{Claim, Plan, Protection};
-use deposed_core::{FaultFamily, damages_data};
 
 use super::{Report, glossary};
 use crate::text;
@@ -45,7 +45,9 @@ impl Report<'_> {
         {
             general = Some(glossary::SYNC);
         }
-        if finding.damage.is_some() && nearby.iter().any(|fault| damages_data(fault)) {
+        if finding.damage.is_some()
+            && nearby.iter().any(|fault| acts_as(fault, FaultFamily::Damage))
+        {
             general = Some(glossary::CHECKSUMS);
         }
         let mut sentences = Vec::new();

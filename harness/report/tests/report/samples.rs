@@ -79,14 +79,19 @@ impl Script {
     }
 
     pub(crate) fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {
-        let family = match name {
-            "kill" => "crash",
-            "disk-power-loss" => "power-loss",
-            other => other,
+        let disturbance = match name {
+            "kill" => json!({ "processes": "stopped" }),
+            "disk-power-loss" => json!({ "processes": "stopped", "disk": "loses-unsynced" }),
+            "pause" => json!({ "processes": "paused" }),
+            "partition" => json!({ "links": "cut" }),
+            "clock" => json!({ "clock": "wrong" }),
+            "operation" => json!({ "processes": "operated" }),
+            _ => json!({ "processes": "unknown" }),
         };
         for (action, at) in [("inject", from), ("heal", to)] {
             let mut event = json!({ "id": from, "lane": name, "action": action, "nodes": [node] });
-            event["choice"] = json!({ "target": "primaries", "family": family });
+            event["choice"] = json!({ "target": "primaries" });
+            event["disturbances"][node] = disturbance.clone();
             self.nemesis(at, OpType::Invoke, name, event.clone());
             event["effect"] = "proven".into();
             event["summary"] = format!("seen on {node}").into();

@@ -1,5 +1,6 @@
 //! Follows the logs and the services of a deployment.
 
+mod cpu;
 mod files;
 mod node;
 mod services;
@@ -9,12 +10,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use deposed_analysis::CpuWait;
 use deposed_core::{CollectedLog, Death, EventSender, FaultError, Lane, Span, Stop};
-use deposed_history::{
-    FaultAction, FaultEvent, FaultImpact, Header, History, Op, OpType, Position, Process,
-};
+use deposed_history::{FaultAction, FaultEvent, Header, History, Op, OpType, Position, Process};
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -22,6 +23,7 @@ use super::deployment::Deployment;
 use crate::interpreter::Clock;
 use crate::redact::Redactor;
 use crate::run_dir::RunDir;
+use cpu::CpuMeter;
 use node::NodeFollower;
 
 /// The bounds of the pause between two polls of a node.
@@ -50,6 +52,9 @@ pub(super) struct Follower {
     /// The start of the run, in nanoseconds since `epoch`.
     start_ns: Option<i64>,
     polling: JoinSet<()>,
+    clients_cpu: Arc<Mutex<CpuMeter>>,
+    /// The length of each time in which a node was unreachable, as soon as that is over.
+    pub(super) silences: Option<UnboundedReceiver<Duration>>,
 }
 
 /// The observations on the nodes during one run, in the time of that run.
@@ -59,6 +64,8 @@ pub(super) struct Observed {
     pub(super) deaths: Vec<Death>,
     /// One message for each log that is incomplete.
     pub(super) missing: Vec<String>,
+    /// The waits for a processor, if every machine reported its own.
+    pub(super) cpu_waits: Option<Vec<CpuWait>>,
 }
 
 impl Follower {
@@ -68,7 +75,7 @@ impl Follower {
         dir: &RunDir,
         redactor: &Redactor,
     ) -> Self {
-        let epoch = Instant::now();
+        let (epoch, (sender, silences)) = (Instant::now(), unbounded_channel());
         let nodes = cluster.remotes().iter().map(|remote| {
             let services = system.services(remote.node());
             let opens_logs = services.iter().any(|service| !service.logs.is_empty());
@@ -78,18 +85,34 @@ impl Follower {
                 dir.path().into(),
                 redactor.clone(),
                 epoch,
+                sender.clone(),
             );
             (
                 remote.node().name.to_string(),
                 Arc::new(FollowedNode { follower: follower.into(), opens_logs }),
             )
         });
-        Self { nodes: Arc::new(nodes.collect()), epoch, start_ns: None, polling: JoinSet::new() }
+        Self {
+            nodes: Arc::new(nodes.collect()),
+            epoch,
+            start_ns: None,
+            polling: JoinSet::new(),
+            clients_cpu: Arc::default(),
+            silences: Some(silences),
+        }
     }
 
     /// Polls the nodes until [`Self::collect`]. Setup must have ended, or the logs could be those of
     /// an earlier deployment.
     pub(super) fn start(&mut self) {
+        let (meter, epoch) = (Arc::clone(&self.clients_cpu), self.epoch);
+        self.polling.spawn(async move {
+            loop {
+                let sample = cpu::sample_clients();
+                meter.lock().await.add(None, sample, epoch.elapsed().as_nanos() as i64);
+                sleep(INTERVAL.1).await;
+            }
+        });
         for node in self.nodes.values().cloned() {
             self.polling.spawn(async move {
                 loop {
@@ -123,10 +146,15 @@ impl Follower {
                 logs: node.logs.values().cloned().collect(),
                 deaths: node.deaths.clone(),
                 missing,
+                // A node without services has nothing that could starve.
+                cpu_waits: node.cpu.waits.clone().or(node.has_no_services().then(Vec::new)),
             }
         });
-        let mut all = Observed::default();
-        for Observed { logs, deaths, missing } in join_all(collecting).await {
+        let cpu_waits = self.clients_cpu.lock().await.waits.clone();
+        let mut all = Observed { cpu_waits, ..Observed::default() };
+        for Observed { logs, deaths, missing, cpu_waits } in join_all(collecting).await {
+            all.cpu_waits =
+                all.cpu_waits.zip(cpu_waits).map(|(known, more)| [known, more].concat());
             all.logs.extend(logs);
             all.deaths.extend(deaths);
             all.missing.extend(missing);
@@ -150,6 +178,7 @@ impl Observed {
             let batches = log.batches.iter_mut().map(|batch| &mut batch.written);
             batches.chain(&mut log.truncations).for_each(shift);
         }
+        self.cpu_waits.iter_mut().flatten().for_each(|wait| shift(&mut wait.during));
         for death in &mut self.deaths {
             shift(&mut death.at);
             death.seen_ns += by_ns;
@@ -199,11 +228,10 @@ async fn read_before(step: &FaultEvent, nodes: &Nodes) {
     let mut reading = Vec::new();
     for name in &step.nodes {
         let Some(node) = nodes.get(name) else { continue };
+        let disturbance = step.disturbances.get(name).copied().unwrap_or_default();
         let limit = match step.action {
-            FaultAction::Inject if step.impact.excuses_crashes() => INJECT_DELAY_MAX,
-            FaultAction::Heal if step.impact != FaultImpact::None && node.opens_logs => {
-                HEAL_DELAY_MAX
-            }
+            FaultAction::Inject if disturbance.excuses_crashes() => INJECT_DELAY_MAX,
+            FaultAction::Heal if disturbance.restarts_store() && node.opens_logs => HEAL_DELAY_MAX,
             _ => continue,
         };
         reading.push(timeout(limit, async move { node.follower.lock().await.catch_up().await }));

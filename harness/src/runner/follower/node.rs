@@ -12,8 +12,10 @@ use deposed_core::{
     Batch, ClockReading, CollectedLog, Death, Remote, Service, ServiceStatus, Span,
 };
 use deposed_nemeses::watch::{Query, StatusQuery, Watcher};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
 
+use super::cpu::CpuMeter;
 use super::files::{Change, LogFiles};
 use super::services::{Poll, ServiceWatch};
 use crate::redact::Redactor;
@@ -22,6 +24,8 @@ use crate::redact::Redactor;
 const ROUNDS_MAX: usize = 16;
 /// The time that the node gets to record the exit status of a process that was just found dead.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
+/// The time without an answer after which a node counts as unreachable.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 /// The size beyond which a copy does not grow, so that a store cannot fill the controller's disk.
 const COPY_BYTES_MAX: u64 = 4 << 30;
 
@@ -44,6 +48,13 @@ pub(super) struct NodeFollower {
     pub(super) deaths: Vec<Death>,
     /// The first failure to write to the run directory.
     write_error: Option<String>,
+    /// The services' processes in the last round, and their waits for a processor.
+    pids: Vec<u32>,
+    pub(super) cpu: CpuMeter,
+    /// The start of the first round that has had no answer.
+    silent_since: Option<Instant>,
+    /// Takes the length of each time in which the node was unreachable, when that is over.
+    silences: UnboundedSender<Duration>,
 }
 
 impl NodeFollower {
@@ -53,6 +64,7 @@ impl NodeFollower {
         dir: PathBuf,
         redactor: Redactor,
         epoch: Instant,
+        silences: UnboundedSender<Duration>,
     ) -> Self {
         let first_stage = services.iter().map(|service| service.stage).min();
         let watch = |service: &Service| {
@@ -73,6 +85,10 @@ impl NodeFollower {
             logs: BTreeMap::new(),
             deaths: Vec::new(),
             write_error: None,
+            pids: Vec::new(),
+            cpu: CpuMeter::default(),
+            silent_since: None,
+            silences,
         }
     }
 
@@ -114,6 +130,10 @@ impl NodeFollower {
         Ok(())
     }
 
+    pub(super) const fn has_no_services(&self) -> bool {
+        self.services.is_empty()
+    }
+
     /// Completes the copies, and returns a message for each that is incomplete.
     pub(super) fn finish(&mut self) -> Vec<String> {
         let now = Span { from_ns: self.read_ns, to_ns: self.now() };
@@ -131,14 +151,23 @@ impl NodeFollower {
             run_directory: service.run_directory().map(Into::into),
         };
         let services = self.services.iter().map(status).collect();
-        let query = Query { services, files: self.files.query() };
+        let query = Query { services, files: self.files.query(), pids: self.pids.clone() };
         let sent_ns = self.now();
+        self.silent_since.get_or_insert_with(Instant::now);
         let report = self.watcher.ask(&query).await?;
+        let silence = self.silent_since.take().map(|since| since.elapsed());
+        if let Some(silence) = silence.filter(|&time| time > UNREACHABLE_AFTER) {
+            // Nobody listens after the workload has ended.
+            let _ = self.silences.send(silence);
+        }
         let previous_ns = self.polled_ns.replace(sent_ns).unwrap_or(0);
         let poll = Poll { previous_ns, sent_ns, received_ns: self.now() };
 
+        self.cpu.add(Some(&self.remote.node().name), report.cpu_waits, poll.received_ns);
+        self.pids.clear();
         for (watch, text) in self.services.iter_mut().zip(&report.statuses) {
             let status = ServiceStatus::parse(text);
+            self.pids.extend(status.processes.iter().map(|process| process.pid));
             self.deaths.extend(watch.update(status, poll));
         }
         let written = Span { from_ns: self.read_ns, to_ns: poll.received_ns };

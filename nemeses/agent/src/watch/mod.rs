@@ -4,11 +4,13 @@
 //! process. A watcher changes nothing, and has a connection of its own: it needs neither the journal
 //! nor the lease, and never waits behind a fault.
 
+mod cpu;
 mod files;
 mod status;
 
 use std::io::{self, BufRead, Write};
 
+pub use cpu::{CpuWaits, cpu_waits};
 pub use files::{Bytes, FileQuery, FileRead, FileReport, Stamp};
 use serde::{Deserialize, Serialize};
 pub use status::StatusQuery;
@@ -23,6 +25,8 @@ pub struct Query {
     pub services: Vec<StatusQuery>,
     /// The log files.
     pub files: FileQuery,
+    /// The processes whose waits for a processor are wanted.
+    pub pids: Vec<u32>,
 }
 
 /// The answer to a [`Query`].
@@ -32,6 +36,8 @@ pub struct Report {
     pub statuses: Vec<String>,
     /// The log files, read after the statuses so that a process's last words arrive with its death.
     pub files: FileReport,
+    /// The waits of the threads of those processes.
+    pub cpu_waits: CpuWaits,
 }
 
 /// Answers queries until end-of-file.
@@ -41,9 +47,13 @@ pub struct Report {
 pub fn serve(queries: impl BufRead, mut replies: impl Write) -> io::Result<()> {
     let mut cache = StatusCache::default();
     for line in queries.lines() {
-        let Query { services, files } = serde_json::from_str(&line?)?;
+        let Query { services, files, pids } = serde_json::from_str(&line?)?;
         let statuses: Result<_> = services.iter().map(|service| cache.status(service)).collect();
-        let report = statuses.map(|statuses| Report { statuses, files: files.answer() });
+        let report = statuses.map(|statuses| Report {
+            statuses,
+            files: files.answer(),
+            cpu_waits: cpu_waits(&pids),
+        });
         let mut line = serde_json::to_vec(&report)?;
         line.push(b'\n');
         replies.write_all(&line)?;

@@ -101,7 +101,7 @@ pub(super) async fn start_under(
             }
             Err(error) => not_applied(error),
         };
-        let (effect, runs_on) = (evidence.effect, nemesis.disabled_nodes(&view, choice).is_empty());
+        let (effect, runs_on) = (evidence.effect, !driver.fault.kind.disturbance.disables_node());
         driver.record(&event, FaultAction::Inject, Some(evidence)).await;
         if effect == Effect::Skipped {
             return driver.remove(choice, &name).await.map(|_| None);

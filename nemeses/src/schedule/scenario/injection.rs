@@ -7,7 +7,7 @@ use deposed_core::scenario::Role;
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, FaultFamily, Stop,
 };
-use deposed_history::{FaultAction, FaultEvent, FaultImpact};
+use deposed_history::{Disturbance, FaultAction, FaultEvent};
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
@@ -85,7 +85,7 @@ impl Handle {
             names_primaries: fault.names_primaries,
             is_operation: fault.kind.instantaneous,
             is_exploring: fault.is_exploring,
-            family: fault.kind.family,
+            family: fault.kind.family(),
             exclusion: fault.kind.exclusion,
             progress: progress.subscribe(),
             orders,
@@ -224,11 +224,11 @@ impl Task<'_> {
                 return Ok(());
             }
         };
-        let disabled = driver.fault.nemesis.disabled_nodes(&view, &planned.choice);
-        let absent = driver.absent_nodes(&planned.choice);
+        let disabled = driver.disabled_nodes(&view, &planned.choice);
+        let absent = driver.nodes_where(&planned.choice, Disturbance::is_absence);
         link.progress.send_modify(|it| (it.disabled, it.absent) = (disabled, absent));
         link.progress.send_modify(|it| it.nodes.clone_from(&planned.choice.nodes));
-        if driver.fault.kind.impact == FaultImpact::CorruptsData {
+        if driver.fault.kind.disturbance.damages_data() {
             link.progress.send_modify(|it| it.damaged.clone_from(&planned.choice.nodes));
         }
         let (event, name) = driver.announce(&planned).await;
@@ -379,8 +379,8 @@ impl AnnouncedInjection<'_> {
         };
         let kind = &driver.fault.kind;
         // A store may well run on after a call that failed.
-        let may_run_on = kind.takes_trigger && kind.impact.excuses_crashes();
-        if fired && kind.restarts_services && !may_run_on {
+        let may_run_on = kind.takes_trigger && kind.disturbance.excuses_crashes();
+        if fired && kind.restarts_services() && !may_run_on {
             run.locks.count_stop(&choice.nodes);
         }
         conclude(nemesis.verify(&run.cx, choice, name).await)

@@ -21,6 +21,7 @@ pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
         about: section.about.clone(),
         target: section.target.clone(),
         operation: section.operation,
+        effect: section.effect,
         disruptive: section.disruptive,
         destructive: section.destructive,
         timeout: section.timeout.unwrap_or(DEFAULT_TIMEOUT),

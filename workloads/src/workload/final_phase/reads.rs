@@ -16,10 +16,8 @@ use indexmap::IndexMap;
 use rand_chacha::ChaCha8Rng;
 
 use super::{Notes, backoff};
-use crate::workload::definition::{MS, key_and_payload};
+use crate::workload::definition::key_and_payload;
 
-/// The usual time for which writes are awaited that every replica lacks.
-const MAX_LAG_NS: u64 = 10_000 * MS;
 /// Keys without expected elements, such as registers, are read only if they are this recent.
 pub(in crate::workload) const RECENT_KEYS: usize = 1000;
 
@@ -72,8 +70,6 @@ pub(super) struct FinalReads {
     /// The last time that a node gave a new answer, and the rounds that have begun since.
     changed_at: u64,
     quiet_rounds: usize,
-    /// The time for which writes are awaited that every replica lacks.
-    lag_ns: u64,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -123,7 +119,6 @@ impl FinalReads {
     pub(super) fn new(notes: Notes, read_back: ReadBack) -> Self {
         Self {
             readers: vec![Reader::default(); notes.nodes],
-            lag_ns: MAX_LAG_NS.min(notes.convergence_ns),
             notes,
             read_back,
             stage: Stage::NotBegun,
@@ -171,7 +166,7 @@ impl FinalReads {
         self.keys.retain(|key| match &key.current(&self.readers)[..] {
             [] => can_read && !lasted(self.notes.read_patience_ns()),
             [(_, first), rest @ ..] if rest.iter().all(|(_, other)| other.hash == first.hash) => {
-                !first.is_complete && !lasted(self.lag_ns)
+                !first.is_complete && !lasted(self.notes.recovery_ns)
             }
             _ => true,
         });
@@ -251,10 +246,6 @@ impl Generator for FinalReads {
             {
                 self.in_flight.insert(thread, index);
                 let op = (self.read_back.read)(&self.keys[index].key);
-                // The store keeps an element back until it notices that its consumer is gone.
-                if op.then_ack {
-                    self.lag_ns = self.lag_ns.max(self.notes.recovery_ns);
-                }
                 return Next::Op { op, thread };
             }
         }

@@ -23,15 +23,15 @@ use std::slice;
 
 use deposed_checkers::{Challenges, Guarantee};
 use deposed_core::{FaultFamily, SUSPENSION_OPTION, wrong_times};
+use deposed_history::disturbance::Disk;
 use deposed_history::fencing::final_phase;
-use deposed_history::{Effect, Injection, Position};
+use deposed_history::{Disturbance, Effect, Injection, Position};
 
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
 use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
 use super::standing::{NOT_PROMISED, Standing};
 use crate::column::Column;
-use crate::excuses::is_wipe;
 use crate::stale_writes::stale_writes;
 use crate::{Assessment, Gap, Interval, SECOND};
 
@@ -147,7 +147,11 @@ impl<'a> Scene<'a> {
             Guarantee::Progress => Box::new(|it| liveness::progress(assessment, accesses, it)),
             Guarantee::NoCrash => Box::new(|it| liveness::served_since(accesses, it)),
             Guarantee::Damage => Box::new(|it| {
-                require(!it.fault.is_some_and(is_wipe), "it left no damaged data to serve")?;
+                let is_corrupted = |disturbance: Disturbance| disturbance.disk == Disk::Corrupted;
+                require(
+                    it.fault.is_none_or(|fault| fault.has(is_corrupted)),
+                    "it left no damaged data to serve",
+                )?;
                 liveness::served_since(accesses, it)
             }),
             Guarantee::LeaseExpiry | Guarantee::Other => Box::new(|it| {

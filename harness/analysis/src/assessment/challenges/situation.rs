@@ -1,9 +1,9 @@
 //! One injection as the definitions of challenges see it: whom it hit, how, and when.
 
-use deposed_core::{FaultFamily, damages_data};
-use deposed_history::{FaultImpact, Injection, Value};
+use deposed_core::FaultFamily;
+use deposed_history::Injection;
+use deposed_history::disturbance::Disk;
 
-use crate::faults::family;
 use crate::{Assessment, Interval, SECOND};
 
 /// The time before a fault in which a store may not yet have synced or replicated a write.
@@ -74,9 +74,11 @@ impl<'a> Situation<'a> {
     pub(super) fn new(assessment: &Assessment<'_>, fault: &'a Injection) -> Self {
         use FaultFamily::{Damage, Membership, Operation, Other, Partition, Pause, Upgrade};
         let plan = assessment.run.plan;
-        let family = if damages_data(fault) { Damage } else { family(fault) };
-        let state = match (fault.impact, family) {
-            (FaultImpact::Stops | FaultImpact::CorruptsData, _) => State::Stopped,
+        let family = FaultFamily::of_injection(fault);
+        // A store on a failing disk may end too, but it need not.
+        let stops = fault.has(|it| it.restarts_store() && it.disk != Disk::Failing);
+        let state = match (stops, family) {
+            (true, _) => State::Stopped,
             (_, Partition) => State::CutOff,
             (_, Pause) if !fault.absent_nodes().is_empty() => State::Paused,
             _ => State::Serving,
@@ -95,7 +97,7 @@ impl<'a> Situation<'a> {
         let before = Interval { from: begin.saturating_sub(JUST_BEFORE), to: from };
         let failover_time = plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
 
-        let hit = hit_nodes(fault);
+        let hit = fault.hit_nodes();
         let clients = &plan.cluster.client_nodes;
         let hit_clients = clients.iter().filter(|node| hit.contains(&node.as_str())).count();
         let hit_majority =
@@ -139,17 +141,5 @@ impl<'a> Situation<'a> {
             State::Serving => self.during.from,
             _ => self.during.to,
         }
-    }
-}
-
-/// Returns the nodes that a fault hit. A partition counts for the minority that it cut off, or else
-/// for the side that its description names first, which is the smaller one.
-fn hit_nodes(fault: &Injection) -> Vec<&str> {
-    match fault.choice.get("cut").and_then(Value::as_str) {
-        Some(_) if !fault.absent_nodes().is_empty() => fault.absent_nodes(),
-        Some(cut) if cut.contains(" | ") => {
-            cut.split(' ').take_while(|word| *word != "|").collect()
-        }
-        _ => fault.nodes.iter().map(String::as_str).collect(),
     }
 }

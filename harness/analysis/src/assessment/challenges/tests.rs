@@ -7,9 +7,10 @@ use deposed_checkers::Guarantee::{self, *};
 use deposed_checkers::{Analysis, Challenges, Undecided, Verdict};
 use deposed_core::Node;
 use deposed_core::plan::Plan;
+use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
-    Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Leader, Leadership,
+    Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership,
     Op, OpType, Process, Value,
 };
 use serde_json::json;
@@ -51,18 +52,21 @@ fn history(script: &str) -> History {
             ")" => Vec::from_iter(waiting.take()),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "clock") => {
                 let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
-                let motions = json!({ &nodes[0]: { "motion": "jump", "offset_ms": offset_ms } });
-                let absent = if family == "clock" { &[][..] } else { &nodes };
-                let stops = matches!(family, "crash" | "power-loss");
+                let disturbance: Disturbance = match family {
+                    "partition" => Links::CutOff.into(),
+                    "pause" => Processes::Paused.into(),
+                    "crash" => Processes::Stopped.into(),
+                    "power-loss" => Disk::LosesUnsynced.into(),
+                    _ => Clock::JumpMs(offset_ms).into(),
+                };
                 active.push(FaultEvent {
                     fault: family.into(),
                     id: ops.len() as u64,
                     lane: family.into(),
                     action: FaultAction::Inject,
-                    choice: json!({ "family": family, "absent": absent, "motions": motions })
-                        .into(),
+                    choice: Value::Nil,
                     nodes: nodes.clone(),
-                    impact: if stops { FaultImpact::Stops } else { FaultImpact::None },
+                    disturbances: nodes.iter().map(|node| (node.clone(), disturbance)).collect(),
                     evidence: None,
                 });
                 fault(&active[active.len() - 1], FaultAction::Inject).into()

@@ -3,7 +3,8 @@
 //! A store on such a disk may crash or lose writes through no defect of its own, and nothing shows
 //! which anomalies the disk caused. So the run has no findings, and is never `invalid`.
 
-use deposed_history::{FaultImpact, Injection};
+use deposed_history::Injection;
+use deposed_history::disturbance::Disk;
 
 use super::Gap;
 use crate::{Assessment, Crash, Run};
@@ -15,6 +16,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let Some(disk) = full_disk(assessment.run, &assessment.faults) else { return Vec::new() };
     let reason =
         format!("{disk} filled up without a fault, so the run says nothing about the store");
+    // The store may have filled it, so other runs do not make up for this one.
     vec![Gap::new(reason).advice("make room on it, or let the store write less")]
 }
 
@@ -22,8 +24,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 pub(crate) fn full_disk(run: Run<'_>, faults: &[Injection]) -> Option<String> {
     // A store may delete the file that it could not finish, so that its disk has room again.
     let had_no_space = |crash: &&Crash| {
-        let is_cause =
-            |f: &Injection| f.impact == FaultImpact::FailsDisk && f.nodes.contains(&crash.node);
+        let is_cause = |fault: &Injection| fault.disturbance_on(&crash.node).disk == Disk::Failing;
         crash.message.as_ref().is_some_and(|message| message.contains(NO_SPACE))
             && !faults.iter().any(is_cause)
     };
@@ -58,6 +59,7 @@ mod tests {
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
             assert_eq!(assessment.verdict(), expected, "{script} {message}");
             assert_eq!(assessment.findings.is_empty(), expected == Verdict::Unknown);
+            assert!(expected == Verdict::Invalid || !assessment.unjudged().is_empty());
         }
     }
 }

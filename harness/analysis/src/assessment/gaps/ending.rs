@@ -1,11 +1,14 @@
 //! Gaps of a run that ended early, or whose records are incomplete.
 
 use super::Gap;
-use crate::{Assessment, Ending};
+use crate::{Assessment, Ending, GapCause};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let record = assessment.run.record;
-    early_end(&record.ending).iter().chain(&record.missing).map(Gap::new).collect()
+    let early =
+        early_end(&record.ending).map(|reason| Gap::new(reason).caused_by(GapCause::Harness));
+    let missing = record.missing.iter().map(|reason| Gap::new(reason).caused_by(GapCause::Records));
+    early.into_iter().chain(missing).chain(record.unfinished.iter().map(Gap::new)).collect()
 }
 
 fn early_end(ending: &Ending) -> Option<String> {

@@ -1,10 +1,11 @@
 //! Gaps in the evidence of faults.
 
-use deposed_core::{FaultPlan, MEMBERSHIP_FAULT};
+use deposed_checkers::Guarantee;
+use deposed_core::FaultPlan;
 use deposed_history::{Effect, Injection, UPGRADE_FAULT};
 
-use super::Gap;
-use crate::Assessment;
+use super::{Gap, too_little};
+use crate::{Assessment, GapCause};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let incomplete = unfinished_upgrade(assessment).into_iter().chain(too_short(assessment));
@@ -21,12 +22,13 @@ pub(super) fn unhealed(assessment: &Assessment<'_>) -> Vec<Gap> {
 fn not_healed(injection: &Injection) -> Gap {
     let (fault, nodes) = (&injection.fault, injection.nodes.join(" "));
     match &injection.healing {
-        Some(healing) if fault == MEMBERSHIP_FAULT => {
+        Some(healing) if injection.has(|disturbance| disturbance.is_removed) => {
             Gap::new(format!("{nodes} was not seen to rejoin after {fault}: {}", healing.summary))
                 .advice(format!("see nodes/{nodes}/, and try [membership] with `deposed doctor`"))
-                .by_store()
+                .of(Guarantee::Recovery)
         }
-        _ => Gap::new(format!("{fault} on {nodes} was not verified as healed")),
+        _ => Gap::new(format!("{fault} on {nodes} was not verified as healed"))
+            .caused_by(GapCause::Harness),
     }
 }
 
@@ -40,12 +42,12 @@ fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
         Some(step) => {
             let evidence =
                 step.evidence.as_ref().map_or("no evidence was recorded", |e| &e.summary);
-            Gap::new(format!("{reason}: {evidence}"))
+            too_little(format!("{reason}: {evidence}"))
         }
         None if faults.scenario.is_some() || faults.schedule.is_some() => {
-            Gap::new(reason).advice("each injection of `upgrade` moves one node")
+            too_little(reason).advice("each injection of `upgrade` moves one node")
         }
-        None => Gap::new(reason).advice("raise --time"),
+        None => too_little(reason).advice("raise --time"),
     })
 }
 
@@ -59,7 +61,7 @@ fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
         return None;
     };
     (plan.required.failovers != Some(0)).then(|| {
-        Gap::new(format!("no fault lasted as long as the system's failover time of {time:?}"))
+        too_little(format!("no fault lasted as long as the system's failover time of {time:?}"))
             .advice("raise --time")
     })
 }

@@ -3,7 +3,7 @@
 use deposed_checkers::Guarantee;
 use deposed_history::leadership;
 
-use super::Gap;
+use super::{Gap, too_little};
 use crate::{Assessment, DoubleClaim, Ending, Excuse, Interval, SECOND, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
@@ -23,7 +23,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
                 .advice("check that the store keeps its term across restarts, and that [primaries] prints it")
         });
         let doubts = two_writers(&assessment.timeline.double_claims).into_iter().chain(regression);
-        gaps.extend(doubts.map(|gap| gap.of(Guarantee::OneLeader).by_store()));
+        gaps.extend(doubts.map(|gap| gap.of(Guarantee::OneLeader)));
     }
     gaps
 }
@@ -43,11 +43,11 @@ fn no_leader(assessment: &Assessment<'_>) -> Option<Gap> {
     if assessment.timeline.polled {
         None
     } else if was_asked && is_replicated {
-        let gap = Gap::new("[primaries] never reported a leader, so failovers could not be seen");
+        let gap = too_little("[primaries] never reported a leader, so failovers could not be seen");
         Some(gap.advice("try it with `deposed doctor`, or remove it if the store has no leader"))
     } else {
         (required_failovers(assessment) > 0).then(|| {
-            Gap::new("no leader was ever observed, so no failover can be shown").advice(
+            too_little("no leader was ever observed, so no failover can be shown").advice(
                 "add [primaries] to system.toml; if no failover is expected, pass --min-failovers 0",
             )
         })
@@ -58,14 +58,14 @@ fn missing_failover(assessment: &Assessment<'_>) -> Option<Gap> {
     let required = required_failovers(assessment);
     match assessment.timeline.failovers.len() as u64 {
         seen if seen >= required => None,
-        0 => Some(Gap::new("no failover happened, because the leader never changed").advice(
+        0 => Some(too_little("no failover happened, because the leader never changed").advice(
             "target the leader (--faults kill:primaries or partition:primaries), and make \
              --fault-duration longer than the store's failure detection; if no failover is \
              expected, pass --min-failovers 0",
         )),
         seen => {
             let reason = format!("only {seen} of {required} required failovers happened");
-            Some(Gap::new(reason).advice("raise --time"))
+            Some(too_little(reason).advice("raise --time"))
         }
     }
 }
@@ -82,7 +82,7 @@ fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
     let (_, lapse) = assessment.recovery.lapses().find(|(_, lapse)| {
         let mut active = (assessment.faults.iter())
             .filter(|fault| Interval::of_fault(fault).distance(lapse.from_ns) == 0);
-        matches!(lapse.excuse, Some(Excuse::Once | Excuse::NeedsNodes | Excuse::BusyMachine))
+        matches!(lapse.excuse, Some(Excuse::Once | Excuse::BusyMachine))
             && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
     })?;
     let gap = Gap::new(format!("the leader was never replaced: {}", lapse.summary));
@@ -116,7 +116,7 @@ fn old_leader_untested(assessment: &Assessment<'_>) -> Option<Gap> {
     };
     let reason = "no failover tested the old leader, because no client wrote through its successor \
                   while the fault still held it";
-    Some(Gap::new(reason).advice(advice).of(guarantee))
+    Some(too_little(reason).advice(advice).of(guarantee))
 }
 
 /// Reports the longest period in which two claimants both acknowledged writes. Without epochs in

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_checkers::Guarantee;
+use deposed_core::UNPARSED;
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, OpType, Outcome, PRECONDITION, leadership};
 
-use super::Gap;
-use crate::{Assessment, Ending, Run, is_write};
+use super::{Gap, too_little};
+use crate::{Assessment, Ending, Interval, Run, Symptom, is_write};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let run = assessment.run;
@@ -15,6 +17,22 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         return Vec::new();
     }
     only_after_healing(run.history).into_iter().chain(unserved_nodes(run)).collect()
+}
+
+/// Reports the replies that a client could not parse, although no fault had cut them off.
+pub(super) fn unparsed_replies(Assessment { run, excuses, .. }: &Assessment<'_>) -> Vec<Gap> {
+    let unparsed = |call: &Call| {
+        let error = run.history.op(call.last_event()).error().as_str()?.strip_prefix(UNPARSED)?;
+        let during = Interval::of_operation(run.history, call);
+        let node = run.history.op(call.invocation()).node();
+        excuses.cause(Symptom::Kill, node, during).is_none().then_some(error)
+    };
+    let errors = Vec::from_iter(run.history.calls().iter().filter_map(unparsed));
+    let Some(first) = errors.first() else { return Vec::new() };
+    let reason =
+        format!("the client could not parse {} of the store's replies: {first}", errors.len());
+    let advice = "if the store returned garbage, have the client report it as `garbled: VALUE`";
+    vec![Gap::new(reason).advice(advice).of(Guarantee::Integrity)]
 }
 
 /// Reports a kind of write that succeeded only in the final phase, where nothing puts it to the test.
@@ -28,7 +46,7 @@ fn only_after_healing(history: &History) -> Option<Gap> {
     let late = &written(finals) - &written(load);
     let last = load.iter().rfind(|call| is_write(history, call) && late.contains(f(call)))?;
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
-    Some(Gap::new(format!("no {} succeeded under load; the last error was: {error}", f(last))))
+    Some(too_little(format!("no {} succeeded under load; the last error was: {error}", f(last))))
 }
 
 /// Reports the nodes on which no operation succeeded.
@@ -60,7 +78,7 @@ fn unserved_nodes(Run { plan, history, .. }: Run<'_>) -> Vec<Gap> {
             Some(error) => {
                 Gap::new(format!("{node} never served a client; the last error was: {error}"))
             }
-            None => Gap::new(format!("{node} never received an operation"))
+            None => too_little(format!("{node} never received an operation"))
                 .advice("raise --concurrency or --time"),
         })
         .collect()
@@ -80,6 +98,13 @@ mod tests {
         ] {
             assert_gap(script, expected);
         }
+    }
+
+    #[test]
+    fn a_reply_that_cannot_be_parsed_is_a_gap_unless_a_fault_cut_it_off() {
+        assert_gap("ok:n1 ok:n2 unparsed:n1", "could not parse 1");
+        assert_gap("ok:n1 ok:n2 kill:n1 unparsed:n1 heal:n1", "");
+        assert_gap("ok:n1 ok:n2 kill:n2 unparsed:n1 heal:n2", "could not parse 1");
     }
 
     #[test]

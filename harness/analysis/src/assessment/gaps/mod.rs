@@ -1,6 +1,7 @@
 //! Finds the reasons why the absence of anomalies in a run may mean nothing.
 //!
-//! Each module looks at one kind of evidence. Every gap prevents `valid`.
+//! Each module looks at one kind of evidence. Every gap prevents `valid`, and casts doubt on the store
+//! unless it is declared to be a failure of deposed's own.
 
 mod disks;
 mod ending;
@@ -10,7 +11,9 @@ mod load;
 mod recovery;
 mod stalls;
 
-use crate::{Assessment, Gap, Interval, Run, Status};
+use deposed_checkers::{AnomalyKind, Guarantee};
+
+use crate::{Assessment, Gap, GapCause, Impact, Interval, Run, Status, Unjudged};
 pub(crate) use disks::full_disk;
 
 /// Returns the gaps of a run, likely causes before their consequences.
@@ -23,6 +26,7 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
         recovery::gaps,
         recovery::recurring_lapses,
         load::gaps,
+        load::unparsed_replies,
         faults::gaps,
         leadership::gaps,
         doubtful_waivers,
@@ -40,18 +44,26 @@ fn unexplained_deaths(assessment: &Assessment<'_>) -> Vec<Gap> {
     assessment.run.crashes.gaps.clone()
 }
 
-/// Reports the anomalies that are waived for a wrong clock, although a fault with all clocks right
-/// may have caused some: one within a witness, or any if not every occurrence has a witness.
+/// Reports the anomalies that are waived for a cause, but perhaps wrongly: not every occurrence was
+/// examined, or a fault with all clocks right lies within a witness that a wrong clock excuses.
 fn doubtful_waivers(Assessment { findings, faults, excuses, .. }: &Assessment<'_>) -> Vec<Gap> {
     let mut gaps = Vec::new();
-    for finding in findings.iter().filter(|it| it.status == Status::Waived("clock_error")) {
-        let (kind, is_sample) = (finding.kind, finding.count > finding.spans.len() as u64);
-        let mut suspects = faults.iter().filter(|it| is_sample || finding.overlaps(it));
-        if let Some(it) = suspects.find(|it| excuses.waiver(kind, Interval::of_fault(it)).is_none())
-        {
-            let gap = Gap::new(format!("{kind} may come from {} or from a wrong clock", it.fault));
-            gaps.push(gap.of(finding.guarantees[0]).advice("keep clock faults within the bound"));
-        }
+    for finding in findings {
+        let (kind, Status::Waived(setting)) = (finding.kind, finding.status) else { continue };
+        let mut suspects =
+            faults.iter().filter(|it| setting == "clock_error" && finding.overlaps(it));
+        let rival = suspects.find(|it| excuses.waiver(kind, Interval::of_fault(it)).is_none());
+        let gap = if let Some(rival) = rival {
+            Gap::new(format!("{kind} may come from {} or from a wrong clock", rival.fault))
+                .advice("keep clock faults within the bound")
+        } else if finding.unexamined > 0 {
+            let count = finding.unexamined;
+            Gap::new(format!("{count} more occurrences of {kind} were not traced to a fault"))
+                .advice("repeat the run with fewer faults, or for less time")
+        } else {
+            continue;
+        };
+        gaps.push(gap.of(finding.guarantees[0]).caused_by(GapCause::TooLittleTested));
     }
     gaps
 }
@@ -59,5 +71,73 @@ fn doubtful_waivers(Assessment { findings, faults, excuses, .. }: &Assessment<'_
 /// Reports the checkers that had nothing to check.
 fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
     let undecided = assessment.analyses().flat_map(|analysis| &analysis.undecided);
-    undecided.filter_map(|part| part.missing()).map(Gap::new).collect()
+    undecided.filter_map(|part| part.missing()).map(too_little).collect()
+}
+
+/// Creates a gap of a run that tested too little.
+fn too_little(reason: impl AsRef<str>) -> Gap {
+    Gap::new(reason).caused_by(GapCause::TooLittleTested)
+}
+
+impl Assessment<'_> {
+    /// Returns what the run could not judge: the gaps that are no failures of deposed's, and the checks
+    /// that had something to check and stayed undecided.
+    pub fn unjudged(&self) -> Vec<Unjudged> {
+        // A store that cannot start makes the healing of a fault fail, and with it the run.
+        let is_down = self.findings.iter().any(|it| *it.kind == AnomalyKind::CannotRestart);
+        if !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness) {
+            return Vec::new();
+        }
+        let may_be_store = |gap: &&Gap| matches!(gap.cause, GapCause::Store | GapCause::Harness);
+        let gaps = self.gaps.iter().filter(may_be_store);
+        let mut open = Vec::from_iter(gaps.map(|gap| (gap.reason.clone(), gap.guarantee)));
+        for check in self.analyses() {
+            let Some(part) = check.undecided.iter().find(|part| part.missing().is_none()) else {
+                continue;
+            };
+            let reason = format!("not decided by {}: {}", check.checker, part.reason);
+            let of_workload = self.run.plan.workload.guarantees_of(check.workload.as_deref());
+            match check.guarantee {
+                None if !of_workload.is_empty() => {
+                    open.extend(of_workload.iter().map(|&it| (reason.clone(), Some(it))));
+                }
+                own => open.push((reason, own)),
+            }
+        }
+        let impact = |guarantee| match guarantee {
+            Some(Guarantee::Recovery) if self.recovery.stayed_down() => Impact::Availability,
+            Some(Guarantee::Progress) => Impact::Availability,
+            Some(Guarantee::Recovery | Guarantee::NoCrash) => Impact::Operations,
+            _ => Impact::Safety,
+        };
+        let unjudged =
+            |(reason, guarantee)| Unjudged { reason, guarantee, impact: impact(guarantee) };
+        open.into_iter().map(unjudged).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_checkers::{Budget, Checker};
+
+    use super::*;
+    use crate::script::{history, plan};
+    use crate::{Check, Crash, Crashes, RunRecord};
+
+    #[test]
+    fn a_healing_that_failed_is_made_up_for_unless_the_store_could_not_start() {
+        let impacts = |found| {
+            let (plan, history) = (&plan(), &history("ok-write:n1 ok:n2 kill:n1"));
+            let (crashes, record) =
+                (&Crashes { found, ..Crashes::default() }, &RunRecord::default());
+            let analysis = crashes.check(history, &Budget::unlimited());
+            let checks = &[Check { analysis, elapsed_ms: 0 }];
+            let unjudged =
+                Assessment::new(Run { plan, record, history, crashes, checks }).unjudged();
+            Vec::from_iter(unjudged.iter().map(|it| it.impact))
+        };
+        assert_eq!(impacts(Vec::new()), []);
+        let refusal = Crash { kind: AnomalyKind::CannotRestart, ..Crash::on("n1") };
+        assert!(impacts(vec![refusal]).contains(&Impact::Safety));
+    }
 }

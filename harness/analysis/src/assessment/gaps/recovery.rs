@@ -15,9 +15,6 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         gap = gap.of(Guarantee::Recovery);
     }
     let doubt = problem.failure().and_then(|failure| failure.doubt);
-    if problem.failure().is_some() && doubt != Some(Doubt::DiskFault) {
-        gap = gap.by_store();
-    }
     let advice = match doubt {
         Some(Doubt::Brief | Doubt::Partial) => "if it only needs longer, raise --recovery-time",
         Some(Doubt::BusyMachine) => {
@@ -40,7 +37,7 @@ pub(super) fn recurring_lapses(assessment: &Assessment<'_>) -> Vec<Gap> {
     });
     let Some((_, second)) = lapses.nth(1) else { return Vec::new() };
     let gap = Gap::new(format!("more than once on a busy machine, {}", second.summary));
-    vec![gap.of(Guarantee::Progress).by_store().advice("repeat the run on an idle one")]
+    vec![gap.of(Guarantee::Progress).advice("repeat the run on an idle one")]
 }
 
 /// If reads fail, nothing shows what became of the data, and no guarantee is tested.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use deposed_history::{StallCause, stalls};
 
 use super::Gap;
-use crate::{Assessment, SECOND};
+use crate::{Assessment, GapCause, SECOND};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let run = assessment.run;
@@ -17,17 +17,25 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         .map(|s| Duration::from_nanos(s.to).min(planned) - Duration::from_nanos(s.from));
     let total: Duration = total.sum();
     let longest = stalls.iter().max_by_key(|stall| stall.to - stall.from);
-    let gap = longest.filter(|_| 2 * total > planned).map(|longest| {
+    // Clients may have failed for as long as a store may take to recover, and nobody can say why.
+    let hides_outage = stalls.iter().any(|stall| {
+        stall.cause == StallCause::Unreachable
+            && Duration::from_nanos(stall.to - stall.from) >= run.plan.limits.recovery_time()
+    });
+    let gap = longest.filter(|_| 2 * total > planned || hides_outage).map(|longest| {
         let (cause, advice) = match longest.cause {
             StallCause::Controller => ("the controller was stalled", "do not suspend or overload it"),
             StallCause::ClientStart => ("all clients were restarting", "raise --concurrency"),
+            StallCause::Unreachable => {
+                ("the controller could not reach a node by SSH", "check the link to the nodes")
+            }
         };
         let (lost, at) = (total.as_secs(), longest.from / SECOND);
         let reason = format!(
             "{lost} of {} s tested nothing: {cause} from {at} s on, which says nothing about the store",
             planned.as_secs()
         );
-        Gap::new(reason).advice(advice)
+        Gap::new(reason).advice(advice).caused_by(GapCause::Harness)
     });
     Vec::from_iter(gap)
 }
@@ -39,6 +47,19 @@ mod tests {
     use super::*;
     use crate::script::{history, plan};
     use crate::{Run, RunRecord};
+
+    #[test]
+    fn an_unreachable_node_is_a_failure_of_the_harness_and_casts_no_doubt() {
+        let mut ops = Vec::from_iter(history("ok:n1 refuse:n2").ops().map(|op| op.to_op()));
+        ops.push(
+            Stall { cause: StallCause::Unreachable, from: 4 * SECOND, to: 30 * SECOND }.to_op(),
+        );
+        let history = &History::from_ops(Header::default(), &ops);
+        let (plan, record, crashes) = (&plan(), &RunRecord::default(), &Default::default());
+        let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
+        assert!(assessment.gaps[0].reason.contains("could not reach a node by SSH"));
+        assert!(assessment.gaps.len() > 1 && assessment.unjudged().is_empty());
+    }
 
     #[test]
     fn a_stall_is_neither_an_outage_nor_testing() {

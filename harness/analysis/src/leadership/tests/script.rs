@@ -41,7 +41,7 @@ pub(crate) fn history(script: &str) -> History {
             ops.extend([None, Some(proven)].map(|evidence| {
                 let (fault, lane, nodes) = ("pause".into(), "pause".into(), vec![node.clone()]);
                 FaultEvent {
-                    impact: Default::default(),
+                    disturbances: Default::default(),
                     fault,
                     id,
                     lane,

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use self::periods::Period;
 use super::calls::Calls;
 use super::{RecoveryResult, RecoveryState, Subject};
-use crate::{Interval, MachineLoad, SECOND, Symptom};
+use crate::{Interval, SECOND, Symptom};
 
 /// The number of separate lapses of one subject that are more than bad luck.
 const LAPSES_MIN: usize = 2;
@@ -54,14 +54,11 @@ pub struct Lapse {
 pub enum Excuse {
     /// It was the only one of its kind without another excuse.
     Once,
-    /// The store was never seen to serve without the nodes that were missing, and they were not
-    /// just its leader.
-    NeedsNodes,
     /// It began with a fault whose effect may outlast its healing, such as a jump of a clock.
     Aftereffect,
     /// A client could not start, or records of the run are missing.
     Harness,
-    /// The machines were starved of processor time, or their load is not known.
+    /// The store or its clients waited for a processor most of the time, or their waits are not known.
     BusyMachine,
 }
 
@@ -78,7 +75,6 @@ impl Excuse {
     const fn describe(self) -> &'static str {
         match self {
             Self::Once => "it did not recur",
-            Self::NeedsNodes => "the store never served without those nodes, and may need them",
             Self::Aftereffect => "it followed a fault whose effect may outlast its healing",
             Self::Harness => "a client could not start, or records of the run are missing",
             Self::BusyMachine => "a busy machine may have slowed the store down",
@@ -145,7 +141,7 @@ impl Progress<'_> {
     /// progress to the start of the lapse.
     fn excuse(&self, before: Interval, lasted_ns: u64) -> Option<Excuse> {
         let Calls { record, excuses, .. } = self.calls;
-        let share = record.load.map_or(0.0, MachineLoad::least_processor_share);
+        let share = record.processor_share(Interval { from: before.to, to: before.to + lasted_ns });
         if excuses.cause(Symptom::Stall, None, before).is_some() {
             Some(Excuse::Aftereffect)
         } else if !record.missing.is_empty() {

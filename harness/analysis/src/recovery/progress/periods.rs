@@ -56,7 +56,11 @@ pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
         let absent = BTreeSet::from_iter(names().filter(|node| absent.contains(node)));
         let is_unhealthy = |node: &&str| absent.contains(node) || is_unsound(calls, node, time);
         let unhealthy = BTreeSet::from_iter(names().filter(is_unhealthy));
-        (2 * unhealthy.len() < nodes.len()).then_some(Period { time, absent, unhealthy })
+        // Nothing says that the replicas can do without a coordinator or a shared volume.
+        let helpers = &calls.plan.cluster.helpers;
+        let has_helpers = helpers.iter().all(|node| !unhealthy.contains(node.as_str()));
+        let has_majority = 2 * unhealthy.len() < nodes.len() - helpers.len();
+        (has_helpers && has_majority).then_some(Period { time, absent, unhealthy })
     };
     changes.windows(2).filter_map(period).collect()
 }

@@ -2,12 +2,12 @@
 
 use deposed_checkers::introduction;
 use deposed_core::Function;
-use deposed_history::{Call, leadership};
+use deposed_history::Call;
 
 use super::periods::Period;
 use super::{Excuse, Lapse, Progress};
 use crate::service::IDLE_MIN;
-use crate::{Interval, SECOND, is_progress, is_write};
+use crate::{Interval, SECOND, is_write};
 
 /// The part of the clients' timeout within which a read counts as quick.
 const QUICK_READ_SHARE: f64 = 0.25;
@@ -56,50 +56,13 @@ impl<'a> Progress<'a> {
         Attempts { noun, served, failed }
     }
 
-    /// Returns the periods in which some attempts made progress.
-    fn serving(&self, attempts: &Attempts<'_>) -> Vec<&Period<'a>> {
-        let calls = self.calls;
-        let mut has_served = vec![false; self.periods.len()];
-        for call in attempts.served.iter().filter(|call| is_progress(calls.history, call)) {
-            let time = calls.time(call);
-            let at = self.periods.partition_point(|period| period.time.to < time.to);
-            if self.periods.get(at).is_some_and(|period| period.contains(time)) {
-                has_served[at] = true;
-            }
-        }
-        self.periods
-            .iter()
-            .zip(has_served)
-            .filter_map(|(it, served)| served.then_some(it))
-            .collect()
-    }
-
     /// Returns the longest lapse in each gap between two attempts that were served.
     fn stalls(&self, attempts: &Attempts<'_>, gaps: impl Iterator<Item = Interval>) -> Vec<Lapse> {
-        let serving = self.serving(attempts);
         let longest_lapse = |gap: Interval| {
-            let lapses = self.periods.iter().filter_map(|period| {
-                let mut lapse = self.stall(period, gap, attempts)?;
-                let can_do_without = period.unhealthy.is_empty()
-                    || self.lacks_only_its_leader(period)
-                    || serving.iter().any(|other| other.absent.is_superset(&period.unhealthy));
-                if !can_do_without {
-                    lapse.excuse = Some(Excuse::NeedsNodes);
-                }
-                Some(lapse)
-            });
+            let lapses = self.periods.iter().filter_map(|period| self.stall(period, gap, attempts));
             lapses.max_by_key(|lapse| (lapse.excuse.is_none(), lapse.lasted_ns))
         };
         gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_lapse).collect()
-    }
-
-    /// Returns whether the one node that is missing is the leader of the whole store. By declaring
-    /// a failover time, the store has promised to do without that one.
-    fn lacks_only_its_leader(&self, period: &Period<'_>) -> bool {
-        let polls = leadership(self.calls.history);
-        let last = polls.iter().rfind(|it| it.time <= period.time.from && !it.leaders.is_empty());
-        let Some([leader]) = last.map(|poll| &poll.leaders[..]) else { return false };
-        leader.group.is_none() && period.unhealthy.iter().eq([&&*leader.node])
     }
 
     /// Judges the part of a period that lies in such a gap.

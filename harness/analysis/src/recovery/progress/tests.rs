@@ -3,14 +3,13 @@ use std::time::Duration;
 use deposed_checkers::{Budget, Guarantee, Verdict};
 use deposed_core::plan::Plan;
 use deposed_core::{Batch, CollectedLog, Death, Node, Span};
+use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
-    Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Op, OpType, Process,
+    Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Process,
     ReplicaState, StateQuery, Value,
 };
-use serde_json::json;
 
-use super::*;
 use crate::script::NO_CRASHES;
 use crate::{Assessment, Caveat, Check, Run, RunRecord, SECOND};
 
@@ -34,8 +33,8 @@ impl Story {
         plan.cluster.client_nodes = NODES.map(Into::into).into();
         plan.system.failover_time = Some(Duration::from_secs(1));
         plan.faults.duration = Some(Duration::ZERO);
-        let load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 0.0 });
-        let record = RunRecord { load, ..RunRecord::default() };
+        let cpu_waits = Some(Vec::new());
+        let record = RunRecord { cpu_waits, ..RunRecord::default() };
         Self { plan, record, ops: Vec::new(), now: 0, active: Vec::new(), position: 0 }.serve()
     }
 
@@ -89,15 +88,24 @@ impl Story {
 
     /// Injects a fault of a family on one node. A crash is an outage.
     fn inject(mut self, family: &str, node: &str) -> Self {
-        let absent = if family == "crash" { vec![node] } else { Vec::new() };
+        let disturbance: Disturbance = match family {
+            "crash" => Processes::Stopped.into(),
+            "partition" => Links::Cut.into(),
+            "packets" => Links::Degraded.into(),
+            "clock" => Clock::Wrong.into(),
+            "disk" => Disk::Slow.into(),
+            "operation" => Processes::Operated.into(),
+            "new" => Processes::Unknown.into(),
+            other => panic!("unknown family {other}"),
+        };
         let event = FaultEvent {
             fault: family.into(),
             id: self.ops.len() as u64,
             lane: family.into(),
             action: FaultAction::Inject,
-            choice: json!({ "family": family, "absent": absent }).into(),
+            choice: Value::Nil,
             nodes: vec![node.into()],
-            impact: if family == "crash" { FaultImpact::Stops } else { FaultImpact::None },
+            disturbances: [(node.into(), disturbance)].into(),
             evidence: None,
         };
         self.record_fault(&event, FaultAction::Inject);
@@ -269,10 +277,17 @@ fn a_dead_node_is_not_healthy_and_one_of_two_is_no_majority() {
 }
 
 #[test]
-fn a_stall_with_an_excuse_is_a_caveat() {
+fn a_store_is_held_to_progress_without_a_replica_but_not_without_a_helper() {
     let without_n2 = |story: Story| story.inject("crash", "n2").refuse(&NODES, 20).heal().serve();
-    let needs_n2 = Story::new().bounce("n1").twice(without_n2);
-    assert_eq!(needs_n2.outcome(), "not tested, NeedsNodes, NeedsNodes");
+    let story = || Story::new().bounce("n1").twice(without_n2);
+    assert_eq!(story().assess(|run| run.verdict()), Verdict::Invalid);
+    let mut needs_n2 = story();
+    needs_n2.plan.cluster.helpers = vec!["n2".into()];
+    assert_eq!(needs_n2.assess(|run| run.verdict()), Verdict::Valid);
+}
+
+#[test]
+fn a_stall_with_an_excuse_is_a_caveat() {
     let after_clock = |story: Story| story.inject("clock", "n1").heal().refuse(&NODES, 20).serve();
     assert_eq!(Story::new().twice(after_clock).outcome(), "not tested, Aftereffect, Aftereffect");
 }
@@ -280,7 +295,9 @@ fn a_stall_with_an_excuse_is_a_caveat() {
 #[test]
 fn a_busy_machine_excuses_one_stall_and_leaves_two_in_doubt() {
     let starved = |mut story: Story| {
-        story.record.load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 12.0 });
+        let during = deposed_core::Span { from_ns: 0, to_ns: 1000 * SECOND as i64 };
+        let wait = crate::CpuWait { node: Some("n1".into()), during, waited_ns: 850 * SECOND };
+        story.record.cpu_waits = Some(vec![wait]);
         story
     };
     assert_eq!(starved(stuck_after_restart(Story::new())).outcome(), "not tested, BusyMachine");

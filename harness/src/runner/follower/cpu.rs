@@ -1,0 +1,68 @@
+//! Measures for how long the store and the clients wait for a processor.
+//!
+//! The measure is the thread that waited longest. A sum over all threads would exceed the time itself
+//! in any busy store, and the load average counts tasks that the store does not wait behind.
+
+use std::fs;
+
+use deposed_analysis::CpuWait;
+use deposed_core::Span;
+use deposed_nemeses::watch::{CpuWaits, cpu_waits};
+
+/// Shorter waits, as a part of the time between two samples, are not worth recording.
+const NOTABLE_PARTS: u64 = 20;
+
+/// Turns the samples of one machine into waits.
+#[derive(Default)]
+pub(super) struct CpuMeter {
+    previous: CpuWaits,
+    previous_ns: i64,
+    /// `None` until a sample has shown that the kernel reports waits.
+    pub(super) waits: Option<Vec<CpuWait>>,
+}
+
+impl CpuMeter {
+    /// Adds a sample from a node, or from the controller, that was complete at `now_ns`.
+    pub(super) fn add(&mut self, node: Option<&str>, sample: CpuWaits, now_ns: i64) {
+        let since = |(thread, total): (&u32, &u64)| total.checked_sub(*self.previous.get(thread)?);
+        let waited_ns = sample.iter().filter_map(since).max().unwrap_or(0);
+        // The kernel adds a wait when it ends, so it may have begun before the previous sample.
+        let from_ns = self.previous_ns.min(now_ns - waited_ns as i64);
+        if !sample.is_empty() {
+            let waits = self.waits.get_or_insert_default();
+            if waited_ns * NOTABLE_PARTS > now_ns.abs_diff(from_ns) {
+                let during = Span { from_ns, to_ns: now_ns };
+                waits.push(CpuWait { node: node.map(Into::into), during, waited_ns });
+            }
+        }
+        (self.previous, self.previous_ns) = (sample, now_ns);
+    }
+}
+
+/// Samples this process, which has the built-in clients, and its children, among which are the others.
+pub(super) fn sample_clients() -> CpuWaits {
+    let mut pids = vec![std::process::id()];
+    for thread in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
+        let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        pids.extend(children.split_whitespace().filter_map(|pid| pid.parse::<u32>().ok()));
+    }
+    cpu_waits(&pids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_is_that_of_the_slowest_thread_and_may_reach_back() {
+        let mut meter = CpuMeter::default();
+        meter.add(None, CpuWaits::new(), 0);
+        assert_eq!(meter.waits, None);
+        meter.add(None, [(1, 9000), (2, 0)].into(), 1000);
+        meter.add(None, [(1, 9300), (2, 200), (3, 900)].into(), 2000);
+        meter.add(None, [(1, 9301)].into(), 3000);
+        meter.add(None, [(1, 10_801)].into(), 4000);
+        let waits = meter.waits.unwrap().into_iter().map(|it| (it.during.from_ns, it.waited_ns));
+        assert_eq!(Vec::from_iter(waits), [(1000, 300), (2500, 1500)]);
+    }
+}
