@@ -10,8 +10,9 @@ use crate::spec::LabSpec;
 use crate::storage::image::{Journal, make_disk};
 use crate::storage::loop_device::LoopDevice;
 
-/// The timeout for the kernel to release a dead node's mounts.
-const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for the kernel to release a dead node's mounts. It first writes their dirty pages, behind
+/// all other writes of the machine.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(45);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
