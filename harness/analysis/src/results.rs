@@ -46,7 +46,7 @@ pub struct Results {
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
     pub gaps: Vec<Gap>,
-    /// What the run could not judge, through no failure of deposed's.
+    /// The guarantees that the run could not judge, through no failure of deposed's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unjudged: Vec<crate::Unjudged>,
     /// The state of each node and kind of operation after all faults were healed.

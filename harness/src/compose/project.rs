@@ -23,7 +23,7 @@ pub(super) struct MountedFile {
     pub(super) mode: u32,
 }
 
-/// What the source of a bind mount is.
+/// The kind of source that a bind mount has.
 #[derive(PartialEq)]
 pub(super) enum Source {
     File,

@@ -41,7 +41,7 @@ pub(crate) struct Exported {
     pub(crate) bytes: usize,
     /// The paths in the archive of the user's own files.
     pub(crate) system_files: Vec<String>,
-    /// What the user has to look at before posting either file.
+    /// The lines and files that the user has to check for secrets.
     pub(crate) review: Review,
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct DoubtfulLine {
     pub(crate) text: String,
 }
 
-/// Who has written a text.
+/// The author of a text, which decides how widely it is searched for secrets.
 #[derive(Clone, Copy, PartialEq)]
 enum Author {
     User,

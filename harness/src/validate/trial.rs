@@ -218,7 +218,7 @@ pub(crate) struct Outcome {
     pub(crate) findings: Vec<FindingRecord>,
     /// The reasons why it is not `valid`.
     pub(crate) gaps: Vec<Gap>,
-    /// What it could not judge, through no failure of deposed's.
+    /// The guarantees that it could not judge, through no failure of deposed's.
     pub(crate) unjudged: Vec<Unjudged>,
     /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
     pub(crate) undecided: BTreeMap<String, String>,

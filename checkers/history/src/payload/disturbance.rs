@@ -1,4 +1,4 @@
-//! What a fault does to one node: to its processes, links, disk, clock and membership.
+//! The effect of a fault on one node: on its processes, links, disk, clock and membership.
 //!
 //! A fault states this once, and every [`Injection`](crate::Injection) records it for each of its
 //! nodes, together with the times at which it began and ended. Families, excuses, challenges and the

@@ -79,7 +79,7 @@ pub struct TrialResult<'a> {
     pub findings: Vec<(&'a FindingRecord, String)>,
     /// The reasons why it is not `valid`.
     pub gaps: &'a [Gap],
-    /// What it could not judge.
+    /// The guarantees that it could not judge.
     pub unjudged: &'a [Unjudged],
     /// Its lapses of progress that are no violations, each as a clause.
     pub lapses: &'a [String],
