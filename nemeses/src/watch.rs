@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use deposed_agent::AgentError;
 pub use deposed_agent::watch::{
-    CpuWaits, FileQuery, FileRead, FileReport, Query, Report, Stamp, StatusQuery, cpu_waits,
+    CpuWaits, FileQuery, FileRead, FileReport, Query, Report, Stamp, StatusQuery, ThreadTimes,
+    cpu_waits,
 };
 use deposed_core::{FaultError, LineChannel, Remote, RemoteError};
 

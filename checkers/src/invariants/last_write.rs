@@ -153,6 +153,9 @@ impl LastWrite {
         let (mut lost_writes, mut occurrences) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for read in &reads {
             let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));
+            // A permitted loss must not hide that the key was served outdated before the final reads.
+            let must_be_fresh = self.permits_loss && !self.permits_stale_reads;
+            let loss = loss.filter(|_| !must_be_fresh || read.invocation > start);
             // If reads are fresh, a key that ends up lost was already wrong at each outdated read.
             if let (State::Outdated, Some(change)) = (read.state, read.latest)
                 && (!self.permits_stale_reads
@@ -349,7 +352,11 @@ mod tests {
             for (permits_loss, permits_stale_reads, expected) in [
                 (false, false, reads.iter().all(is_legal)),
                 (false, true, is_intact && !is_lost),
-                (true, false, is_intact && (is_lost || reads.iter().all(is_legal))),
+                (
+                    true,
+                    false,
+                    is_intact && is_legal(&reads[0]) && (is_lost || reads.iter().all(is_legal)),
+                ),
             ] {
                 let checker = LastWrite { permits_loss, permits_stale_reads };
                 let analysis = checker.check(&history, &Budget::unlimited());

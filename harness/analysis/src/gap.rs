@@ -19,16 +19,19 @@ pub struct Gap {
     pub cause: GapCause,
 }
 
-/// The origin of a [`Gap`]. Every variant but the first is a failure of deposed's own, which other runs
+/// The origin of a [`Gap`]. Every variant but the first two is a failure of deposed's own, which other runs
 /// can make up for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GapCause {
-    /// Anything that is not known to be deposed's doing. It may hide a defect of the store.
+    /// Evidence is missing, and that is not known to be deposed's doing. It may hide a defect of the
+    /// store, unless a [`Harness`](Self::Harness) gap of the same run explains it.
     #[default]
     Store,
+    /// The store did something suspicious, which no failure of deposed's explains.
+    Suspicious,
     /// The run was stopped, or its lab, a client, the healing of a fault or the controller's
-    /// link failed. Whatever else the run lacks may follow from that.
+    /// link failed before the final reads. Whatever else the run lacks may follow from that.
     Harness,
     /// A log or another record was not collected.
     Records,
@@ -44,7 +47,7 @@ impl Gap {
         Self { reason, advice: None, guarantee: None, cause: GapCause::Store }
     }
 
-    /// Declares that a failure of deposed's own is the cause.
+    /// Declares the cause.
     #[must_use]
     pub fn caused_by(self, cause: GapCause) -> Self {
         Self { cause, ..self }

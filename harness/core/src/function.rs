@@ -24,7 +24,7 @@ pub const DAMAGED: &str = "damaged: ";
 /// cannot parse, and so cannot have written.
 pub const GARBLED: &str = "garbled: ";
 
-/// The beginning of the `error` of an operation whose whole reply the client could not parse. Unlike a
+/// The beginning of the `error` of an operation whose reply the client could not parse, or died on. Unlike a
 /// [`GARBLED`] value, that proves nothing: the reply may only have been cut off.
 pub const UNPARSED: &str = "unparsed: ";
 

@@ -135,7 +135,7 @@ impl Report<'_> {
             Ending::Interrupted { by } => format!("the run was interrupted by {by}"),
             Ending::CrashedInSetup => "the store crashed during setup".into(),
             Ending::Client { reason } | Ending::Infrastructure { reason } => {
-                format!("the run failed, not the store: {reason}")
+                format!("the run failed: {reason}")
             }
             Ending::Bug { reason } => format!("a bug in deposed ended the run: {reason}"),
             Ending::Unknown => "the end of the run was not recorded".into(),

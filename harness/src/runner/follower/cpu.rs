@@ -1,7 +1,8 @@
 //! Measures for how long the store and the clients wait for a processor.
 //!
 //! The measure is the thread that waited longest. A sum over all threads would exceed the time itself
-//! in any busy store, and the load average counts tasks that the store does not wait behind.
+//! in any busy store, and the load average counts tasks that the store does not wait behind. A store
+//! whose threads wait for each other is not starved, so the time for which they ran is taken off.
 
 use std::fs;
 
@@ -24,8 +25,15 @@ pub(super) struct CpuMeter {
 impl CpuMeter {
     /// Adds a sample from a node, or from the controller, that was complete at `now_ns`.
     pub(super) fn add(&mut self, node: Option<&str>, sample: CpuWaits, now_ns: i64) {
-        let since = |(thread, total): (&u32, &u64)| total.checked_sub(*self.previous.get(thread)?);
-        let waited_ns = sample.iter().filter_map(since).max().unwrap_or(0);
+        let (mut waited_ns, mut ran_ns) = (0, 0);
+        for (thread, now) in &sample {
+            let Some(before) = self.previous.get(thread) else { continue };
+            waited_ns = now.waited_ns.saturating_sub(before.waited_ns).max(waited_ns);
+            ran_ns += now.ran_ns.saturating_sub(before.ran_ns);
+        }
+        if node.is_some() {
+            waited_ns = waited_ns.saturating_sub(ran_ns);
+        }
         // The kernel adds a wait when it ends, so it may have begun before the previous sample.
         let from_ns = self.previous_ns.min(now_ns - waited_ns as i64);
         if !sample.is_empty() {
@@ -51,18 +59,34 @@ pub(super) fn sample_clients() -> CpuWaits {
 
 #[cfg(test)]
 mod tests {
+    use deposed_nemeses::watch::ThreadTimes;
+
     use super::*;
+
+    /// Builds a sample from the times for which each thread has run and waited.
+    fn sample(threads: &[(u64, u64)]) -> CpuWaits {
+        let times = threads.iter().map(|&(ran_ns, waited_ns)| ThreadTimes { ran_ns, waited_ns });
+        (1..).zip(times).collect()
+    }
 
     #[test]
     fn a_wait_is_that_of_the_slowest_thread_and_may_reach_back() {
         let mut meter = CpuMeter::default();
         meter.add(None, CpuWaits::new(), 0);
         assert_eq!(meter.waits, None);
-        meter.add(None, [(1, 9000), (2, 0)].into(), 1000);
-        meter.add(None, [(1, 9300), (2, 200), (3, 900)].into(), 2000);
-        meter.add(None, [(1, 9301)].into(), 3000);
-        meter.add(None, [(1, 10_801)].into(), 4000);
+        meter.add(None, sample(&[(0, 9000), (0, 0)]), 1000);
+        meter.add(None, sample(&[(0, 9300), (0, 200), (0, 900)]), 2000);
+        meter.add(None, sample(&[(0, 9301)]), 3000);
+        meter.add(None, sample(&[(0, 10_801)]), 4000);
         let waits = meter.waits.unwrap().into_iter().map(|it| (it.during.from_ns, it.waited_ns));
         assert_eq!(Vec::from_iter(waits), [(1000, 300), (2500, 1500)]);
+    }
+
+    #[test]
+    fn a_store_that_waits_behind_its_own_threads_is_not_starved() {
+        let mut meter = CpuMeter::default();
+        meter.add(Some("n1"), sample(&[(0, 0), (0, 0)]), 0);
+        meter.add(Some("n1"), sample(&[(980, 20), (20, 980)]), 1000);
+        assert_eq!(meter.waits, Some(Vec::new()));
     }
 }

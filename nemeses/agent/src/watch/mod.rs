@@ -10,7 +10,7 @@ mod status;
 
 use std::io::{self, BufRead, Write};
 
-pub use cpu::{CpuWaits, cpu_waits};
+pub use cpu::{CpuWaits, ThreadTimes, cpu_waits};
 pub use files::{Bytes, FileQuery, FileRead, FileReport, Stamp};
 use serde::{Deserialize, Serialize};
 pub use status::StatusQuery;

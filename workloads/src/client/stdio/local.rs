@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::probe::{PRIMARIES, ProgramProbe, READY};
 use super::process_tree::{MARKER, new_marker, signal_script};
-use super::protocol::{Program, handshake};
+use super::protocol::{NoReply, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The time a program gets to exit once its input or output is closed.
@@ -126,19 +126,21 @@ struct ChildProgram {
 }
 
 impl ChildProgram {
-    async fn round_trip(&mut self, line: &str) -> Result<String, String> {
-        let stdin = self.stdin.as_mut().ok_or("the program was closed")?;
+    async fn round_trip(&mut self, line: &str) -> Result<String, NoReply> {
+        let closed = || NoReply::Silent("the program was closed".into());
+        let stdin = self.stdin.as_mut().ok_or_else(closed)?;
         // If the pipe is broken, the program's last output or exit status is the better explanation.
         let _ = stdin.write_all(format!("{line}\n").as_bytes()).await;
         let mut reply = Vec::new();
         let mut stdout = (&mut self.stdout).take(MAX_REPLY_BYTES);
-        stdout.read_until(b'\n', &mut reply).await.map_err(|e| format!("read the reply: {e}"))?;
+        let read = stdout.read_until(b'\n', &mut reply).await;
+        read.map_err(|error| NoReply::Silent(format!("read the reply: {error}")))?;
         if reply.ends_with(b"\n") {
             return Ok(String::from_utf8_lossy(&reply).into_owned());
         }
         match timeout(EXIT_TIMEOUT, self.child.wait()).await {
-            Ok(Ok(status)) => Err(format!("the program ended with {status}")),
-            _ => Err("the reply is not a complete line".into()),
+            Ok(Ok(status)) => Err(NoReply::Ended(format!("the program ended with {status}"))),
+            _ => Err(NoReply::Ended("the reply is not a complete line".into())),
         }
     }
 
@@ -157,9 +159,9 @@ impl ChildProgram {
 
 #[async_trait]
 impl Program for ChildProgram {
-    async fn exchange(&mut self, line: &str, limit: Duration) -> Result<String, String> {
+    async fn exchange(&mut self, line: &str, limit: Duration) -> Result<String, NoReply> {
         let reply = timeout(limit, self.round_trip(line)).await;
-        reply.unwrap_or_else(|_| Err(format!("no reply within {limit:?}")))
+        reply.unwrap_or_else(|_| Err(NoReply::Silent(format!("no reply within {limit:?}"))))
     }
 
     async fn set_suspended(&mut self, suspended: bool) {

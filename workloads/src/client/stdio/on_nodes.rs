@@ -8,13 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, Command, Endpoint, LineChannel, Node, Probe,
-    Remote, SystemError, quote,
+    Remote, RemoteError, SystemError, quote,
 };
 use futures_util::future::try_join_all;
 
 use super::probe::ProgramProbe;
 use super::process_tree::{MARKER, new_marker, signal_script};
-use super::protocol::{Program, handshake};
+use super::protocol::{NoReply, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The path of this executable's copy on a node.
@@ -141,9 +141,15 @@ impl NodeProgram {
 
 #[async_trait]
 impl Program for NodeProgram {
-    async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, String> {
-        let channel = self.channel.as_ref().ok_or("the program was closed")?;
-        channel.ask(line, timeout).await.map_err(|error| error.to_string())
+    async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, NoReply> {
+        let closed = || NoReply::Silent("the program was closed".into());
+        let channel = self.channel.as_ref().ok_or_else(closed)?;
+        channel.ask(line, timeout).await.map_err(|error| match error {
+            RemoteError::Deadline { .. } | RemoteError::Connect { .. } => {
+                NoReply::Silent(error.to_string())
+            }
+            _ => NoReply::Ended(error.to_string()),
+        })
     }
 
     async fn set_suspended(&mut self, suspended: bool) {

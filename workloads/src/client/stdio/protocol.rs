@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Client, ClientError, Invocation, Node, OpSet};
+use deposed_core::{Client, ClientError, Invocation, Node, OpSet, UNPARSED};
 use deposed_history::{PRECONDITION, Server, Value};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
@@ -16,11 +16,22 @@ pub(super) const VERSION: u32 = 1;
 /// The time allowed for the handshake. Interpreters start slowly on a busy machine.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The reason why a program gave no reply.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoReply {
+    /// It ended, perhaps on something that the store had returned.
+    #[error("{0}")]
+    Ended(String),
+    /// It took too long, or could not be reached.
+    #[error("{0}")]
+    Silent(String),
+}
+
 /// A running client program. Dropping it kills its whole process tree.
 #[async_trait]
 pub(super) trait Program: Send {
     /// Sends one line and waits for one in reply.
-    async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, String>;
+    async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, NoReply>;
 
     /// Stops or resumes all of the program's processes.
     async fn set_suspended(&mut self, suspended: bool);
@@ -173,7 +184,13 @@ impl Client for ProgramClient {
         let request = json!(Request { id, f: op.name.to_string(), value }).to_string();
         let line = match program.exchange(&request, self.op_timeout).await {
             Ok(line) => line,
-            Err(why) => return Err(ClientError::Indefinite(with_stderr(why, &mut *program).await)),
+            Err(no_reply) => {
+                let why = match no_reply {
+                    NoReply::Ended(why) => format!("{UNPARSED}{why}"),
+                    NoReply::Silent(why) => why,
+                };
+                return Err(ClientError::Indefinite(with_stderr(why, &mut *program).await));
+            }
         };
         let violation = |why| {
             let (request, line) = (excerpt(&request), excerpt(&line));

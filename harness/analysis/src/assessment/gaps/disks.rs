@@ -7,7 +7,7 @@ use deposed_history::Injection;
 use deposed_history::disturbance::Disk;
 
 use super::Gap;
-use crate::{Assessment, Crash, Run};
+use crate::{Assessment, Crash, GapCause, Run};
 
 /// The text of `ENOSPC`, without its first letter, whose case varies.
 const NO_SPACE: &str = "o space left on device";
@@ -17,7 +17,8 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let reason =
         format!("{disk} filled up without a fault, so the run says nothing about the store");
     // The store may have filled it, so other runs do not make up for this one.
-    vec![Gap::new(reason).advice("make room on it, or let the store write less")]
+    let advice = "make room on it, or let the store write less";
+    vec![Gap::new(reason).advice(advice).caused_by(GapCause::Suspicious)]
 }
 
 /// Names a disk that filled up without a fault.

@@ -19,7 +19,7 @@ fn early_end(ending: &Ending) -> Option<String> {
             "the store crashed during setup, so nothing else was tested".into()
         }
         Ending::Client { reason } => format!("the client failed, not the store: {reason}"),
-        Ending::Infrastructure { reason } => format!("the run failed, not the store: {reason}"),
+        Ending::Infrastructure { reason } => format!("the run failed: {reason}"),
         Ending::Bug { reason } => format!("a bug in deposed ended the run: {reason}"),
         Ending::Unknown => {
             "the run has no record of finishing, so recovery and node logs are unchecked".into()

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantee;
-use deposed_core::UNPARSED;
+use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, OpType, Outcome, PRECONDITION, leadership};
 
 use super::{Gap, too_little};
-use crate::{Assessment, Ending, Interval, Run, Symptom, is_write};
+use crate::{Assessment, Ending, GapCause, Interval, Run, Symptom, is_write};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let run = assessment.run;
@@ -32,7 +32,7 @@ pub(super) fn unparsed_replies(Assessment { run, excuses, .. }: &Assessment<'_>)
     let reason =
         format!("the client could not parse {} of the store's replies: {first}", errors.len());
     let advice = "if the store returned garbage, have the client report it as `garbled: VALUE`";
-    vec![Gap::new(reason).advice(advice).of(Guarantee::Integrity)]
+    vec![Gap::new(reason).advice(advice).of(Guarantee::Integrity).caused_by(GapCause::Suspicious)]
 }
 
 /// Reports a kind of write that succeeded only in the final phase, where nothing puts it to the test.
@@ -46,7 +46,10 @@ fn only_after_healing(history: &History) -> Option<Gap> {
     let late = &written(finals) - &written(load);
     let last = load.iter().rfind(|call| is_write(history, call) && late.contains(f(call)))?;
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
-    Some(too_little(format!("no {} succeeded under load; the last error was: {error}", f(last))))
+    let reason = format!("no {} succeeded under load; the last error was: {error}", f(last));
+    // A store that declines, as with a lock that is held, has done nothing wrong.
+    let was_declined = Answer::of(history, last) == Answer::Declined;
+    Some(if was_declined { too_little(reason) } else { Gap::new(reason) })
 }
 
 /// Reports the nodes on which no operation succeeded.

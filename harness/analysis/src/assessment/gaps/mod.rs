@@ -41,7 +41,12 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
 
 /// Reports that the store died or stayed down for a reason that is not known.
 fn unexplained_deaths(assessment: &Assessment<'_>) -> Vec<Gap> {
-    assessment.run.crashes.gaps.clone()
+    let gaps = assessment.run.crashes.gaps.iter().cloned();
+    let mark = |gap: Gap| match gap.cause {
+        GapCause::Store => gap.caused_by(GapCause::Suspicious),
+        _ => gap,
+    };
+    gaps.map(mark).collect()
 }
 
 /// Reports the anomalies that are waived for a cause, but perhaps wrongly: not every occurrence was
@@ -63,7 +68,7 @@ fn doubtful_waivers(Assessment { findings, faults, excuses, .. }: &Assessment<'_
         } else {
             continue;
         };
-        gaps.push(gap.of(finding.guarantees[0]).caused_by(GapCause::TooLittleTested));
+        gaps.push(gap.of(finding.guarantees[0]).caused_by(GapCause::Suspicious));
     }
     gaps
 }
@@ -85,13 +90,15 @@ impl Assessment<'_> {
     pub fn unjudged(&self) -> Vec<Unjudged> {
         // A store that cannot start makes the healing of a fault fail, and with it the run.
         let is_down = self.findings.iter().any(|it| *it.kind == AnomalyKind::CannotRestart);
-        if !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness) {
-            return Vec::new();
-        }
-        let may_be_store = |gap: &&Gap| matches!(gap.cause, GapCause::Store | GapCause::Harness);
-        let gaps = self.gaps.iter().filter(may_be_store);
+        let was_cut_short = !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness);
+        let casts_doubt = |gap: &&Gap| match gap.cause {
+            GapCause::Suspicious => true,
+            GapCause::Store | GapCause::Harness => !was_cut_short,
+            GapCause::Records | GapCause::TooLittleTested => false,
+        };
+        let gaps = self.gaps.iter().filter(casts_doubt);
         let mut open = Vec::from_iter(gaps.map(|gap| (gap.reason.clone(), gap.guarantee)));
-        for check in self.analyses() {
+        for check in self.analyses().filter(|_| !was_cut_short) {
             let Some(part) = check.undecided.iter().find(|part| part.missing().is_none()) else {
                 continue;
             };
@@ -123,6 +130,17 @@ mod tests {
     use super::*;
     use crate::script::{history, plan};
     use crate::{Check, Crash, Crashes, RunRecord};
+
+    #[test]
+    fn an_early_end_explains_what_is_missing_but_not_what_the_store_did() {
+        let ending = crate::Ending::Infrastructure { reason: "n2 went away".into() };
+        let (plan, record) = (&plan(), &RunRecord { ending, ..RunRecord::default() });
+        for (script, doubts) in [("ok:n1 refuse:n2", 0), ("ok:n1 unparsed:n1 refuse:n2", 1)] {
+            let (history, crashes) = (&history(script), &Crashes::default());
+            let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
+            assert_eq!(assessment.unjudged().len(), doubts, "{script}");
+        }
+    }
 
     #[test]
     fn a_healing_that_failed_is_made_up_for_unless_the_store_could_not_start() {

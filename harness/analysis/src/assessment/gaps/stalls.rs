@@ -35,7 +35,10 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
             "{lost} of {} s tested nothing: {cause} from {at} s on, which says nothing about the store",
             planned.as_secs()
         );
-        Gap::new(reason).advice(advice).caused_by(GapCause::Harness)
+        // A stall that was over before the final reads does not explain what those lack.
+        let reaches_end = stalls.iter().any(|stall| stall.to >= assessment.load_ns);
+        let cause = if reaches_end { GapCause::Harness } else { GapCause::TooLittleTested };
+        Gap::new(reason).advice(advice).caused_by(cause)
     });
     Vec::from_iter(gap)
 }
