@@ -66,6 +66,7 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
         rate: None,
         timed_threads: Vec::new(),
         op_timeout: Duration::from_secs(5),
+        patience: None,
         start_limit: RunSpec::START_LIMIT,
         start_time: Duration::ZERO,
         time_limit,

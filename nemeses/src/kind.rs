@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, TriggerSpec};
+use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, Trigger};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::{Disk, Processes};
 
@@ -35,7 +35,7 @@ pub struct NemesisKind {
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
     pub instantaneous: bool,
-    /// Whether a [`TriggerSpec`] may follow the specification.
+    /// Whether a [`Trigger`] may follow the specification.
     pub takes_trigger: bool,
     /// The constructor. It validates the arguments and must not touch the nodes.
     pub build: Arc<dyn Fn(&FaultArgs<'_>) -> Built + Send + Sync>,
@@ -79,7 +79,7 @@ impl NemesisKind {
         Self { usage, ..self }
     }
 
-    /// Lets a [`TriggerSpec`] follow the specification.
+    /// Lets a [`Trigger`] follow the specification.
     pub fn taking_trigger(self) -> Self {
         Self { takes_trigger: true, ..self }
     }
@@ -169,7 +169,7 @@ pub struct FaultArgs<'a> {
     /// The text after the `@`: service names, or a port for partitions.
     pub qualifier: Option<&'a str>,
     /// The trigger, if the kind takes one.
-    pub trigger: Option<&'a TriggerSpec>,
+    pub trigger: Option<&'a Trigger>,
     /// The nodes of the cluster.
     pub nodes: &'a [Node],
     /// The system under test.

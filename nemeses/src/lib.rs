@@ -40,7 +40,7 @@ pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, Usage}
 pub use node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt};
 pub use recovery::heal_all;
 pub use registry::Nemeses;
-pub use shared::{DamageLog, Removed, SharedState, TriedPoints};
+pub use shared::{DamageLog, Removed, SharedState};
 pub use syntax::Keyword;
 pub use target::Target;
 

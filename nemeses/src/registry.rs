@@ -7,7 +7,7 @@ use std::time::Duration;
 use deposed_core::scenario::Scenario;
 use deposed_core::{
     FaultContext, FaultError, FaultPlan, InputError, Lane, Nemesis, Node, SCHEDULE_FILE, System,
-    TriggerSpec,
+    Trigger,
 };
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -19,7 +19,7 @@ use crate::schedule::fault::Fault;
 use crate::schedule::lane::FaultLane;
 use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
-use crate::shared::{SharedState, TriedPoints};
+use crate::shared::SharedState;
 use crate::syntax::{split, unknown};
 use crate::{Result, clock, command, disk, machine, membership, network, process};
 
@@ -100,10 +100,9 @@ impl Nemeses {
         time_limit: Duration,
         run_dir: &Path,
     ) -> Result<Vec<Box<dyn Lane>>> {
-        let tried = TriedPoints::new(plan.tried.clone());
         let damage = crate::DamageLog::new(plan.corruptions.clone());
         let is_walk = plan.scenario.as_ref().is_some_and(|scenario| scenario.walk);
-        let shared = SharedState { tried, damage, is_walk, ..SharedState::default() };
+        let shared = SharedState { damage, is_walk, ..SharedState::default() };
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let (mut faults, timing) = self
             .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
@@ -244,8 +243,7 @@ impl Nemeses {
         let kinds = self.kinds_for(system);
         let kind = (kinds.iter().find(|kind| kind.name == name))
             .ok_or_else(|| unknown("fault", name, kinds.iter().map(|kind| &*kind.name)))?;
-        let trigger =
-            trigger.map(str::parse::<TriggerSpec>).transpose().map_err(|e| e.to_string())?;
+        let trigger = trigger.map(str::parse::<Trigger>).transpose().map_err(|e| e.to_string())?;
         let mut kind = kind.clone();
         if trigger.is_some() {
             if !kind.takes_trigger {
@@ -276,7 +274,6 @@ impl Nemeses {
         let names_nodes = words().any(is_node);
         let roles = words().filter(|word| !is_node(word)).filter_map(|word| word.parse().ok());
         let roles = roles.collect();
-        let is_exploring = matches!(trigger, Some(TriggerSpec::Untried { .. }));
         Ok(Fault {
             spec: spec.to_owned(),
             kind,
@@ -284,7 +281,6 @@ impl Nemeses {
             names_nodes,
             names_primaries,
             is_partial: qualifier.is_some(),
-            is_exploring,
             roles,
         })
     }

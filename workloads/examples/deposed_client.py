@@ -28,7 +28,8 @@ class Session:
     """The conversation with deposed. Iterating over it yields the requests, each of which needs a reply.
 
     `host` is the address of this client's node, `nodes` lists all nodes, `process` is the client's
-    number, and `settings` holds the strings of `[client] settings`.
+    number, and `settings` holds the strings of `[client] settings`. `patience` is 0, or the seconds
+    for which the present request should wait, beyond any usual timeout.
     """
 
     def __init__(self, supports):
@@ -36,15 +37,16 @@ class Session:
         self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
         self.host = self.node.get("client_addr", self.node["addr"])
         self.process = hello.get("process")
-        self._has_connected = False
+        self._has_connected, self.patience = False, 0
         # Whatever else the program prints goes to the log, where it cannot be taken for a reply.
         self._replies, sys.stdout = sys.stdout, sys.stderr
         self._send({"hello": 1, "supports": supports})
 
     def __iter__(self):
         for line in sys.stdin:
-            self._has_connected = False
-            yield json.loads(line)
+            request = json.loads(line)
+            self._has_connected, self.patience = False, request.get("patience_ms", 0) / 1000
+            yield request
 
     def serve(self, perform):
         """Answers every request with `perform(session, operation, value)`, which is `classified`."""
@@ -63,7 +65,7 @@ class Session:
         """
         is_first, self._has_connected = not self._has_connected, True
         try:
-            return socket.create_connection((host or self.host, int(port)), timeout)
+            return socket.create_connection((host or self.host, int(port)), max(timeout, self.patience))
         except OSError as error:
             raise (Fail if is_first else Unknown)(f"connect: {error}") from error
 

@@ -38,11 +38,12 @@ pub use history::{History, HistoryBuilder, OpRef};
 pub use id::{ClientId, Position};
 pub use op::{Op, OpType, PRECONDITION, Process, UNACKNOWLEDGED};
 pub use payload::crash_point::{
-    CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, TriggerSpec, When,
+    CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, When,
 };
 pub use payload::disturbance::{self, Disturbance};
 pub use payload::fault::{
-    Coverage, Effect, Evidence, FaultAction, FaultEvent, Injection, Moment, coverage, injections,
+    Effect, Evidence, FaultAction, FaultEvent, Injection, InjectionCounts, Moment, coverage,
+    injections,
 };
 pub use payload::fencing::{self, LogEvent};
 pub use payload::leaderless::{Leaderless, leaderless};
@@ -50,7 +51,7 @@ pub use payload::leadership::{
     Failover, Leader, Leadership, Server, failovers, groups, leadership, polls_during,
 };
 pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples};
-pub use payload::stall::{Stall, StallCause, stalls};
+pub use payload::stall::{HarnessStall, StallCause, stalls};
 pub use payload::upgrade::{Build, StopFigures, UPGRADE_FAULT, UpgradeStep};
 pub use storage::view::{ListRef, MapRef, ValueRef};
 pub use value::Value;

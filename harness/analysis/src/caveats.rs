@@ -8,7 +8,7 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Position};
 
 use crate::service::serves_write;
-use crate::{Assessment, Interval, Lapse, Standing, split};
+use crate::{Assessment, GuaranteeStatus, Interval, Stall, split};
 
 /// The number of failed writes at the end of the load that is worth a remark.
 const FAILED_WRITES_MIN: usize = 5;
@@ -25,7 +25,7 @@ pub enum Caveat {
     /// The data of some replica was not compared with another's, so it may differ unnoticed.
     UncomparedReplicas,
     /// The store made no progress for a while, but that has an excuse, such as being a single case.
-    Lapse(Lapse),
+    Stall(Stall),
 }
 
 impl Assessment<'_> {
@@ -45,15 +45,15 @@ impl Assessment<'_> {
             .count();
         let is_uncompared = self.guarantees.iter().any(|row| {
             row.guarantee == Guarantee::Convergence
-                && matches!(row.standing, Standing::NotTested { required: false, .. })
+                && matches!(row.status, GuaranteeStatus::NotTested { required: false, .. })
         });
         let caveats = [
             (failed >= FAILED_WRITES_MIN && wrote_only_fresh_keys(history, start))
                 .then_some(Caveat::WritesResumedLate { failed: failed as u64 }),
             is_uncompared.then_some(Caveat::UncomparedReplicas),
         ];
-        let lapses = self.recovery.excused_lapses();
-        caveats.into_iter().flatten().chain(lapses.cloned().map(Caveat::Lapse)).collect()
+        let stalls = self.recovery.excused_stalls();
+        caveats.into_iter().flatten().chain(stalls.cloned().map(Caveat::Stall)).collect()
     }
 }
 

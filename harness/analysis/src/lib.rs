@@ -43,7 +43,7 @@ mod unjudged;
 mod upgrade;
 pub mod validation;
 
-pub use assessment::{Assessment, FailedInjections, GuaranteeResult, Standing};
+pub use assessment::{Assessment, FailedInjections, GuaranteeResult, GuaranteeStatus};
 pub use caveats::Caveat;
 pub use checker_result::Check;
 pub use checks::checkers;
@@ -62,7 +62,7 @@ pub use logs::{Folder, LogExcerpt, LogLine, LogReader};
 pub use metrics::Metrics;
 pub use record::{CpuWait, Ending, RunRecord};
 pub use recovery::{
-    Doubt, Excuse, Failure, Lapse, Recovery, RecoveryResult, RecoveryState, Subject,
+    Doubt, Excuse, Failure, Recovery, RecoveryResult, RecoveryState, Stall, Subject,
 };
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};

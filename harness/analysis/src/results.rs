@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
-use deposed_history::Coverage;
+use deposed_history::InjectionCounts;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
@@ -61,7 +61,7 @@ pub struct Results {
     /// The operation counts.
     pub counts: Counts,
     /// The injection counts by fault.
-    pub faults: BTreeMap<String, Coverage>,
+    pub faults: BTreeMap<String, InjectionCounts>,
     /// The rolling upgrade, if the plan has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,

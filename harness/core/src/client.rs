@@ -1,6 +1,7 @@
 //! The [`Client`] trait: one connection to the system under test, one operation at a time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_history::{Server, Value};
@@ -26,6 +27,8 @@ pub struct Invocation {
     pub then_ack: bool,
     /// The number of bytes by which a [text value](crate::text_value) is padded.
     pub padding: usize,
+    /// The time for which to wait for an answer, if that is to be longer than usual.
+    pub patience: Option<Duration>,
 }
 
 impl Invocation {
@@ -35,7 +38,8 @@ impl Invocation {
     /// Creates an invocation that is recorded under its own name.
     pub fn new(name: impl Into<Arc<str>>, value: Value) -> Self {
         let name = name.into();
-        Self { f: name.clone(), name, value, then_suspend: false, then_ack: false, padding: 0 }
+        let (then_suspend, then_ack, padding, patience) = Default::default();
+        Self { f: name.clone(), name, value, then_suspend, then_ack, padding, patience }
     }
 
     /// Sets the function recorded in the history.

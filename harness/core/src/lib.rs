@@ -46,7 +46,7 @@ pub use clock_error::wrong_times;
 pub use cluster::Cluster;
 pub use configuration::{Configuration, Upload};
 pub use damage::{DamageOutcome, DigestDifference, corruption_of};
-pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, TriggerSpec, When};
+pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,
     SettingError,

@@ -14,6 +14,9 @@ pub struct Limits {
     /// Time after which an operation counts as indeterminate.
     #[serde(with = "humantime_serde")]
     pub op_timeout: Duration,
+    /// The longest time for which one operation on each node goes on waiting while a fault lasts.
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub patience: Option<Duration>,
     /// See [`Limits::recovery_time()`]. Resolving a plan derives it from the store's failover time.
     #[serde(with = "humantime_serde")]
     pub recovery_time: Option<Duration>,
@@ -46,6 +49,7 @@ impl Default for Limits {
         Self {
             time: Duration::from_secs(60),
             op_timeout: Duration::from_secs(5),
+            patience: None,
             recovery_time: None,
             check_time: Duration::from_secs(60),
             check_memory_bytes: 4 << 30,

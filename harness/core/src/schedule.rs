@@ -1,12 +1,12 @@
 //! The fault section of a test plan, and the recorded schedule that a run can replay.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::scenario::Scenario;
-use crate::{Choice, CrashPoint, InputError};
+use crate::{Choice, InputError};
 
 /// The file in a run directory that lists the run's injections, one JSON object per line.
 pub const SCHEDULE_FILE: &str = "schedule.jsonl";
@@ -35,10 +35,6 @@ pub struct FaultPlan {
     /// A scenario to run. When present, all fields above are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<Scenario>,
-    /// Named lists of crash points, which the trigger `before|after untried LIST` passes over. A
-    /// missing list is empty. A point that fires is in its list for the rest of the run.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub tried: BTreeMap<String, BTreeSet<CrashPoint>>,
     /// How often earlier runs have damaged each kind of file, by the option that does so, such as
     /// `flip=wal/#.log`. `corrupt` chooses among the kinds that were damaged least.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -57,6 +57,9 @@ pub(super) struct PlanArgs {
     /// [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
     op_timeout: Option<Duration>,
+    /// Let one operation on each node wait for as long as a fault lasts, up to this time
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
+    patience: Option<Duration>,
     /// Time that the healed store gets to serve again; its replicas get twice as long to agree
     /// [default: three failover times, and at least 15s]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
@@ -119,6 +122,7 @@ impl PlanArgs {
         load.on_nodes = self.clients.map_or(load.on_nodes, |place| place == "on-nodes");
         limits.time = self.time.unwrap_or(limits.time);
         limits.op_timeout = self.op_timeout.unwrap_or(limits.op_timeout);
+        limits.patience = self.patience.or(limits.patience);
         limits.recovery_time = self.recovery_time.or(limits.recovery_time);
         limits.check_time = self.check_time.unwrap_or(limits.check_time);
 

@@ -92,9 +92,9 @@ fn shrink_and_report(
     Ok(code)
 }
 
-fn print_trial(ShrinkTrial { dir, recipe, proven, recurred, .. }: &ShrinkTrial) {
+fn print_trial(ShrinkTrial { dir, config, proven, recurred, .. }: &ShrinkTrial) {
     let Some(recurred) = recurred else { return };
     let result = if *recurred { "recurred" } else { "did not recur" };
-    let (faults, nodes) = (recipe.injections(), recipe.nodes);
+    let (faults, nodes) = (config.injections(), config.nodes);
     note(&format!("{dir}  faults: {faults} ({proven} proven)  nodes: {nodes}  {result}"));
 }

@@ -75,7 +75,7 @@ impl Reproduction {
         }
         let minimal = shrunk.minimal.as_ref()?;
         let trial =
-            shrunk.trials.iter().rfind(|it| it.recurred == Some(true) && it.recipe == *minimal)?;
+            shrunk.trials.iter().rfind(|it| it.recurred == Some(true) && it.config == *minimal)?;
         let plan = self.run.resolve(Path::new(&trial.dir).join("plan.json")).ok()?;
         let run = RunDir::open(plan.parent()?)?;
         Some(Self {

@@ -11,8 +11,8 @@ use deposed_core::{
     Node, NotRecorded, Thread,
 };
 use deposed_history::{
-    FaultAction, FaultEvent, Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION,
-    Position, Process, Server, Stall, StallCause, Value,
+    FaultAction, FaultEvent, HarnessStall, Header, History, Leadership, LogEvent, Op, OpType,
+    PRECONDITION, Position, Process, Server, StallCause, Value,
 };
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -20,6 +20,7 @@ use rand_chacha::ChaCha8Rng;
 use super::inbox::{Completion, Message, Reply};
 use super::lanes::Lanes;
 use super::load::{Steered, writes};
+use super::patience::Patience;
 use super::resumption::Resumption;
 use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
@@ -68,6 +69,10 @@ enum Service {
 }
 
 impl Slot {
+    fn is_patient(&self) -> bool {
+        self.in_flight.as_ref().is_some_and(|flight| flight.op.patience.is_some())
+    }
+
     /// Notes a completion, and returns whether the client has now failed for `limit` nanoseconds.
     fn is_stuck(&mut self, op: &Op, is_write: bool, limit: u64) -> bool {
         let service = &mut self.service[usize::from(is_write)];
@@ -136,6 +141,7 @@ pub(super) struct Interpreter {
     slots: Vec<Slot>,
     next_ticket: u64,
     op_timeout: Duration,
+    patience: Patience,
     start_limit: Duration,
     start_time: u64,
     /// The last time at which the loop was seen to run.
@@ -181,6 +187,7 @@ impl Interpreter {
         let load = lanes.load.clone().unwrap_or_default();
         Self {
             slots,
+            patience: Patience::new(spec.patience, spec.op_timeout, spec.timed_threads.clone()),
             generator: Steered::new(spec.generator, spec.rate, spec.timed_threads, load, nodes)
                 .boxed(),
             cut_short: spec.cut_short,
@@ -440,7 +447,7 @@ impl Interpreter {
     fn notice_stall(&mut self) {
         let now = self.clock.now();
         let from = std::mem::replace(&mut self.awake_at, now);
-        if self.record_stall(Stall { cause: StallCause::Controller, from, to: now }) {
+        if self.record_stall(HarnessStall { cause: StallCause::Controller, from, to: now }) {
             for flight in self.slots.iter_mut().filter_map(|slot| slot.in_flight.as_mut()) {
                 flight.deadline = flight.deadline.saturating_add(now - from);
             }
@@ -448,7 +455,7 @@ impl Interpreter {
     }
 
     /// Records a stall, unless it is too short to matter.
-    fn record_stall(&mut self, stall: Stall) -> bool {
+    fn record_stall(&mut self, stall: HarnessStall) -> bool {
         let matters = stall.to - stall.from >= STALL_NS_MIN;
         if matters {
             self.recorder.append(&mut Op { wall: Some(self.clock.stamp().wall), ..stall.to_op() });
@@ -467,7 +474,7 @@ impl Interpreter {
             Some(from.max(slot.in_flight.as_ref().filter(|_| !slot.has_client)?.invoked_at))
         });
         if let Some(from) = from {
-            self.record_stall(Stall { cause: StallCause::ClientStart, from, to: now });
+            self.record_stall(HarnessStall { cause: StallCause::ClientStart, from, to: now });
         }
         let (slot, deadline) =
             (&mut self.slots[thread], now.saturating_add(nanos(self.op_timeout)));
@@ -530,6 +537,7 @@ impl Interpreter {
             && fault.action != FaultAction::Plan
         {
             self.resumption.observe_fault(time);
+            self.patience.observe(&fault, time);
         }
         (self.sink)(RunEvent::Fault { op });
         self.unacknowledged.push(event);
@@ -565,6 +573,11 @@ impl Interpreter {
         if now < self.next_deadline {
             return;
         }
+        for slot in self.slots.iter_mut().filter(|slot| slot.has_client && slot.is_patient()) {
+            if let Some(flight) = slot.in_flight.as_mut().filter(|flight| flight.deadline <= now) {
+                flight.deadline = self.patience.deadline(flight.invoked_at, now);
+            }
+        }
         let limits = [self.start_limit, self.op_timeout].map(|limit| format!("within {limit:?}"));
         self.abandon_where(|_, flight| flight.deadline <= now, [&limits[0], &limits[1]]);
         let in_flight = self.slots.iter().filter_map(|slot| slot.in_flight.as_ref());
@@ -581,6 +594,7 @@ impl Interpreter {
         let timeout = nanos(self.op_timeout);
         let is_stuck = |slot: &Slot, flight: &InFlight| {
             slot.has_client
+                && !slot.is_patient()
                 && former.iter().all(|name| *name != *slot.node.name)
                 && flight.deadline.saturating_sub(timeout).saturating_add(patience) <= now
         };
@@ -725,6 +739,7 @@ impl Interpreter {
 
     /// Records an invocation. It is dispatched after the next flush.
     fn invoke(&mut self, thread: Thread, at: Stamp, invocation: Invocation) {
+        let invocation = Invocation { patience: self.patience_of(thread), ..invocation };
         self.threads.begin(thread);
         let mut op = Op {
             index: 0,
@@ -751,6 +766,17 @@ impl Interpreter {
         let (invoked_at, op) = (op.time, invocation);
         self.recorded.push((thread, op.clone()));
         self.slots[thread].in_flight = Some(InFlight { ticket, op, invoked_at, deadline });
+    }
+
+    /// Decides whether the next operation of a thread is patient, and returns its longest wait if so.
+    fn patience_of(&self, thread: Thread) -> Option<Duration> {
+        let node = &self.slots[thread].node.name;
+        let others = self.slots.iter().enumerate().filter(|&(other, _)| other != thread);
+        let neighbours = others.filter(|(_, slot)| slot.node.name == *node);
+        let limit = self.patience.grant(thread, neighbours.map(|(_, slot)| slot.is_patient()))?;
+        // Under this load, all clients wait for the one write that is in flight.
+        let load = self.lanes.load.as_ref().map(|control| control.order().load);
+        (!matches!(load, Some(Load::Writes(_)))).then_some(limit)
     }
 
     /// Flushes the recorder, and only then dispatches operations and acknowledges lane events.

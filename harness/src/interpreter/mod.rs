@@ -12,7 +12,7 @@
 //! # Stalls
 //!
 //! Time in which the thread did not run, or in which every client was being restarted, is recorded
-//! as a [`Stall`](deposed_history::Stall), so that it is not blamed on the store.
+//! as a [`HarnessStall`](deposed_history::HarnessStall), so that it is not blamed on the store.
 //!
 //! # Healing
 //!
@@ -30,6 +30,7 @@ mod event_loop;
 mod inbox;
 mod lanes;
 mod load;
+mod patience;
 mod recorder;
 mod resumption;
 mod stats;
@@ -86,6 +87,8 @@ pub struct RunSpec {
     pub timed_threads: Vec<usize>,
     /// Time after which an operation counts as indeterminate.
     pub op_timeout: Duration,
+    /// The longest time for which one operation on each node goes on waiting while a fault lasts.
+    pub patience: Option<Duration>,
     /// Time limit for starting a client, which does not count towards `op_timeout`.
     pub start_limit: Duration,
     /// Time that a client takes to start against a healthy store.

@@ -197,6 +197,7 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         rate: None,
         timed_threads: Vec::new(),
         op_timeout: LONG,
+        patience: None,
         start_limit: LONG,
         start_time: Duration::ZERO,
         time_limit: LONG,

@@ -253,8 +253,8 @@ impl RunDir {
             None if planned.is_empty() => Some(Vec::new()),
             None => Some(self.schedule()?),
         };
-        let deposed_core::FaultPlan { scenario, overtime, tried, .. } = planned;
-        Ok(deposed_core::FaultPlan { schedule, scenario, overtime, tried, ..Default::default() })
+        let deposed_core::FaultPlan { scenario, overtime, .. } = planned;
+        Ok(deposed_core::FaultPlan { schedule, scenario, overtime, ..Default::default() })
     }
 
     /// Writes a file atomically.

@@ -417,6 +417,7 @@ impl Runner<'_> {
             rate: plan.load.rate,
             timed_threads: generators.timed_threads,
             op_timeout: plan.limits.op_timeout,
+            patience: plan.limits.patience,
             start_limit: RunSpec::START_LIMIT,
             start_time,
             time_limit: plan.limits.time,

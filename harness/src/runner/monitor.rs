@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_core::plan::Limits;
 use deposed_core::{EventSender, FaultError, Lane, Stop};
-use deposed_history::{Stall, StallCause};
+use deposed_history::{HarnessStall, StallCause};
 use futures_util::future::join3;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -42,7 +42,8 @@ impl Lane for Monitor {
 /// Marks the times in which clients may have failed because of the controller's own link.
 async fn record_silences(mut silences: UnboundedReceiver<Duration>, events: &EventSender) {
     while let Some(length) = silences.recv().await {
-        let op = Stall { cause: StallCause::Unreachable, from: 0, to: length.as_nanos() as u64 };
+        let op =
+            HarnessStall { cause: StallCause::Unreachable, from: 0, to: length.as_nanos() as u64 };
         let op = op.to_op();
         // The interpreter itself ends the run if the history cannot be written.
         let _ = events.record_nemesis(&op.f, op.kind, op.value).await;

@@ -4,8 +4,8 @@
 //! `shrink/` in the original run's directory. The result goes into `shrink.json`, and the minimal plan
 //! into `minimal-plan.json`.
 
+mod config;
 mod played;
-mod recipe;
 mod reducer;
 mod trial;
 
@@ -19,8 +19,8 @@ use deposed_core::{FaultFamily, FaultPlan, ScheduledInjection, quote};
 use deposed_history::{ReadOptions, injections};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::config::TrialConfig;
 pub(crate) use self::played::Played;
-pub(crate) use self::recipe::Recipe;
 pub(crate) use self::reducer::{Attempt, Origin, Reduction};
 pub(crate) use self::trial::ShrinkTrial;
 use self::trial::Trials;
@@ -79,9 +79,9 @@ pub(crate) struct Shrunk {
     pub(crate) other_findings: Vec<(Signature, String)>,
     /// The reason why the search ended early, in which case a smaller schedule may exist.
     pub(crate) stopped: Option<String>,
-    /// The recipe of the original run, and that of the minimal plan if there is one.
-    pub(crate) original: Recipe,
-    pub(crate) minimal: Option<Recipe>,
+    /// The configuration of the original run, and that of the minimal plan if there is one.
+    pub(crate) original: TrialConfig,
+    pub(crate) minimal: Option<TrialConfig>,
     /// The runs of the minimal plan after the search. The search's own trials would bias the rate
     /// upwards and are not counted.
     pub(crate) rate: HitRate,
@@ -105,14 +105,14 @@ pub(crate) fn shrink(
     let finding = select_finding(&results, options.finding.as_deref())?;
     let is_selected = |signature: &Signature| signature.clone().without_crash_point() == finding;
     let violation = results.findings.iter().find(|it| is_selected(&it.signature));
-    let recipe = &recipe_of(&plan, dir.faults_for_replay()?);
+    let config = &config_of(&plan, dir.faults_for_replay()?);
     let history = load_history(&dir.history(), &ReadOptions::default(), &Events::new(drop))?;
     let injections = &Injected::all(&injections(&history), |_| FaultFamily::default(), &[]);
     let steps_taken = dir.record()?.steps_taken.unwrap_or(0);
     let origin = Origin {
-        recipe,
+        config,
         violation: violation.expect("it was selected from these"),
-        played: recipe.faults.scenario.as_ref().map(|it| Played {
+        played: config.faults.scenario.as_ref().map(|it| Played {
             scenario: it,
             injections,
             steps_taken,
@@ -123,7 +123,7 @@ pub(crate) fn shrink(
     let mut trials = Trials {
         replays: Replays { dir, folder: "shrink", run_args: &options.run_args, interrupt },
         plan: &plan,
-        original: recipe,
+        original: config,
         finding: &finding,
         overhead: Duration::ZERO,
         done: Vec::new(),
@@ -134,7 +134,7 @@ pub(crate) fn shrink(
         result => result.err().map(|failure| failure.to_string()),
     };
     let Reduction { simplest, repeats: rate, .. } = origin.reduce(&trials.attempts());
-    let minimal = simplest.map_or(recipe, |position| &trials.done[position].recipe);
+    let minimal = simplest.map_or(config, |position| &trials.done[position].config);
     let minimal = (rate.hits > 0).then(|| minimal.clone());
     let path = dir.file(MINIMAL_PLAN);
     match &minimal {
@@ -161,7 +161,7 @@ pub(crate) fn shrink(
         finding: finding.clone(),
         other_findings: other_findings(&trials.done, signatures(&results)),
         stopped,
-        original: recipe.clone(),
+        original: config.clone(),
         minimal,
         rate,
         trials: trials.done,
@@ -172,11 +172,11 @@ pub(crate) fn shrink(
 }
 
 /// Returns the parts of a run's plan that a reduction may change.
-fn recipe_of(plan: &Plan, faults: FaultPlan) -> Recipe {
+fn config_of(plan: &Plan, faults: FaultPlan) -> TrialConfig {
     // A prolonged run has faults beyond its planned time.
     let prolonged = faults.schedule.iter().flatten().filter(|_| faults.overtime.is_some());
     let ends = prolonged.map(|it| Duration::from_millis(it.at_ms + it.duration_ms));
-    Recipe {
+    TrialConfig {
         workloads: plan.workload.name.split(',').map(String::from).collect(),
         // On real hosts, a setting may be what keeps the store away from the user's own data.
         settings: if plan.cluster.is_embedded() { plan.system.set.clone() } else { [].into() },
@@ -196,13 +196,13 @@ fn run_trials(
     progress: &dyn Fn(&ShrinkTrial),
 ) -> Result<(), Failure> {
     let (start, mut cut_short) = (Instant::now(), Ok(()));
-    let estimate = |recipe: &Recipe| origin.estimate(recipe, origin.recipe.time);
+    let estimate = |config: &TrialConfig| origin.estimate(config, origin.config.time);
     loop {
         let Reduction { next, confirmation, .. } = origin.reduce(&trials.attempts());
         let Some(next) = next else { return cut_short };
-        let cost = |recipe: &Recipe| estimate(recipe) + trials.overhead;
+        let cost = |config: &TrialConfig| estimate(config) + trials.overhead;
         let left = options.budget.saturating_sub(start.elapsed());
-        // Leave time to confirm the best recipe and, if that fails, the one before it.
+        // Leave time to confirm the best configuration and, if that fails, the one before it.
         let reserved = (cost(&next) * 2 * options.runs).min(options.budget / 2);
         if cut_short.is_ok()
             && cost(&next) + reserved > left
@@ -210,14 +210,14 @@ fn run_trials(
         {
             cut_short = Err(out_of_time(cost(&next)));
         }
-        let Some(recipe) = (if cut_short.is_ok() { Some(next) } else { confirmation }) else {
+        let Some(config) = (if cut_short.is_ok() { Some(next) } else { confirmation }) else {
             return cut_short;
         };
-        if cost(&recipe) > left {
-            return Err(out_of_time(cost(&recipe)));
+        if cost(&config) > left {
+            return Err(out_of_time(cost(&config)));
         }
-        let estimate = estimate(&recipe);
-        progress(trials.run(recipe, estimate)?);
+        let estimate = estimate(&config);
+        progress(trials.run(config, estimate)?);
     }
 }
 

@@ -112,7 +112,7 @@ mod tests {
             });
             let (any, within) =
                 (vec![Condition::Fired(name.into())], Some(Duration::from_millis(1)));
-            let fault = "kill:victim after untried kill".into();
+            let fault = "kill:victim after sync *".into();
             scenario
                 .steps
                 .extend([Step::Inject { fault, name: name.into() }, Step::Wait { any, within }]);

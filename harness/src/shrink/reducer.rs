@@ -11,18 +11,22 @@ use deposed_checkers::AnomalyKind;
 use deposed_core::FaultPlan;
 use deposed_core::scenario::{Condition, Step};
 
-use super::{Played, Recipe};
+use super::{Played, TrialConfig};
 
-/// The attempts at a simpler recipe, unless the finding is known to recur every time.
+/// The attempts at a simpler configuration, unless the finding is known to recur every time.
 const ATTEMPTS: usize = 2;
 /// The duration of a trial whose scenario is taken away.
 const FAULTLESS_TIME: Duration = Duration::from_secs(10);
+/// The rounds in which the faults before a rare finding are played in one trial.
+const ROUNDS: usize = 10;
+/// The time for those rounds, unless that has room for fewer than three.
+const ROUNDS_TIME: Duration = Duration::from_secs(120);
 /// The time before the first fault of a part of a walk.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The run that first showed a finding, and the choices that its reduction has.
 pub(crate) struct Origin<'a> {
-    pub(crate) recipe: &'a Recipe,
+    pub(crate) config: &'a TrialConfig,
     pub(crate) violation: &'a FindingRecord,
     pub(crate) played: Option<Played<'a>>,
     /// The sizes of cluster that can be tried.
@@ -34,7 +38,7 @@ pub(crate) struct Origin<'a> {
 /// A trial that has ended.
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt<'a> {
-    pub(crate) recipe: &'a Recipe,
+    pub(crate) config: &'a TrialConfig,
     /// Whether the finding recurred, or `None` if the trial could not be run.
     pub(crate) hit: Option<bool>,
 }
@@ -42,19 +46,19 @@ pub(crate) struct Attempt<'a> {
 /// The state of a reduction after the attempts so far.
 #[derive(Debug)]
 pub(crate) struct Reduction {
-    /// The position of the attempt with the simplest recipe that has reproduced the finding once more
+    /// The position of the attempt with the simplest configuration that has reproduced the finding once more
     /// after that. `None` stands for the origin.
     pub(crate) simplest: Option<usize>,
-    /// Those repetitions. The hit for which a recipe was chosen would bias its rate.
+    /// Those repetitions. The hit for which a configuration was chosen would bias its rate.
     pub(crate) repeats: HitRate,
     /// The attempts without any of the settings.
     pub(crate) with_defaults: HitRate,
     /// Whether every simplification was tried.
     pub(crate) is_complete: bool,
     /// The next trial, unless the reduction has ended.
-    pub(crate) next: Option<Recipe>,
+    pub(crate) next: Option<TrialConfig>,
     /// The next trial if there is only time to confirm what is known.
-    pub(crate) confirmation: Option<Recipe>,
+    pub(crate) confirmation: Option<TrialConfig>,
 }
 
 impl Origin<'_> {
@@ -67,8 +71,8 @@ impl Origin<'_> {
         let simplest = procedure.hits.iter().rfind(|&&hit| procedure.repeats(hit).hits > 0);
         let simplest = simplest.copied().flatten();
         let has_defaults = |attempt: &&Attempt<'_>| {
-            let has_faults = |&hit: &Hit| procedure.recipe_of(hit).faults == attempt.recipe.faults;
-            attempt.recipe.settings.is_empty() && procedure.hits.iter().any(has_faults)
+            let has_faults = |&hit: &Hit| procedure.config_of(hit).faults == attempt.config.faults;
+            attempt.config.settings.is_empty() && procedure.hits.iter().any(has_faults)
         };
         let repeats = procedure.repeats(simplest);
         Reduction {
@@ -76,59 +80,70 @@ impl Origin<'_> {
             repeats,
             with_defaults: rate(attempts.iter().filter(has_defaults)),
             is_complete: procedure.is_done && procedure.last() == simplest && repeats.hits > 0,
-            next: missing.or(confirmation.clone()).map(|recipe| *recipe),
-            confirmation: confirmation.map(|recipe| *recipe),
+            next: missing.or(confirmation.clone()).map(|config| *config),
+            confirmation: confirmation.map(|config| *config),
         }
     }
 
-    /// Estimates the duration of a recipe's workload, given that of the origin.
-    pub(crate) fn estimate(&self, recipe: &Recipe, took: Duration) -> Duration {
-        let Some((scenario, played)) = recipe.faults.scenario.as_ref().zip(self.played) else {
-            return recipe.time;
+    /// Estimates the duration of a configuration's workload, given that of the origin.
+    pub(crate) fn estimate(&self, config: &TrialConfig, took: Duration) -> Duration {
+        let Some((scenario, played)) = config.faults.scenario.as_ref().zip(self.played) else {
+            return config.time;
         };
         took.mul_f64(scenario.steps.len() as f64 / played.steps_taken.max(1) as f64)
-            .min(recipe.time)
+            .min(config.time)
     }
 
-    /// Returns the parts of a long run that are worth a try before the whole, each with its number of
-    /// attempts: the moves around the violation or at the end, and ever more of those before them.
-    fn cuts(&self) -> Vec<(Recipe, usize)> {
+    /// Returns the parts of a long run that are worth a try before the whole: the moves around the
+    /// violation, once and then in rounds, those at the end, and ever more of those before them.
+    fn cuts(&self) -> Vec<TrialConfig> {
         let Some(played) = self.played.filter(|played| played.scenario.walk) else {
-            let halves = self.recipe.slices(2).into_iter().take(2).rev().map(Recipe::compacted);
-            return halves.filter(|_| self.recipe.schedule().len() > 1).map(|it| (it, 1)).collect();
+            let halves =
+                self.config.slices(2).into_iter().take(2).rev().map(TrialConfig::compacted);
+            return halves.filter(|_| self.config.schedule().len() > 1).collect();
         };
         let around = |earlier| played.steps_around(self.violation, earlier);
         // A walk ends soon after its violation, whatever time the witness has.
         let end =
             played.steps_around(&FindingRecord { first_ms: None, ..self.violation.clone() }, 2);
         let parts = [
-            (around(0), ATTEMPTS),
-            (end, 1),
-            (around(1), ATTEMPTS),
-            (around(4), 1),
-            (0..usize::MAX, 1),
+            (around(0), false),
+            (around(0), true),
+            (around(1), true),
+            (end, false),
+            (around(4), false),
+            (0..usize::MAX, false),
         ];
-        let cut = |(positions, attempts)| {
+        let cut = |(positions, is_repeated)| {
             let mut scenario = played.within(positions)?;
             // The clients need a moment to write something that can be lost.
             scenario.steps.insert(0, Step::wait(Condition::Time(WARM_UP)));
             let faults = FaultPlan { scenario: Some(scenario), ..FaultPlan::default() };
             // The time limit must not end a replay that goes a little slower.
-            Some((Recipe { faults, time: self.recipe.time * 2, ..self.recipe.clone() }, attempts))
+            let once = TrialConfig { faults, time: self.config.time * 2, ..self.config.clone() };
+            if is_repeated { self.in_rounds(&once) } else { Some(once) }
         };
         parts.into_iter().filter_map(cut).collect()
+    }
+
+    /// Returns a configuration that plays the part of a walk many times, unless it does so already.
+    fn in_rounds(&self, once: &TrialConfig) -> Option<TrialConfig> {
+        let walk = once.faults.scenario.as_ref().filter(|it| it.walk && it.round().1 == 1)?;
+        let round = Duration::from_secs(self.estimate(once, self.config.time).as_secs());
+        let time = ROUNDS_TIME.max(round * 3);
+        Some(TrialConfig { time, ..once.with_scenario(walk.repeated(ROUNDS)?) })
     }
 }
 
 /// The position of an attempt in which the finding recurred, or `None` for the origin.
 type Hit = Option<usize>;
-/// The result of a part of the procedure. The error is the recipe whose result is missing.
-type Progress<T> = Result<T, Box<Recipe>>;
+/// The result of a part of the procedure. The error is the configuration whose result is missing.
+type Progress<T> = Result<T, Box<TrialConfig>>;
 
 struct Procedure<'a> {
     origin: &'a Origin<'a>,
     attempts: &'a [Attempt<'a>],
-    /// The origin, and then the first hit of each simpler recipe.
+    /// The origin, and then the first hit of each simpler configuration.
     hits: Vec<Hit>,
     is_done: bool,
 }
@@ -139,27 +154,32 @@ impl<'a> Procedure<'a> {
         if self.origin.violation.signature.anomaly != AnomalyKind::CannotRestart.as_str() {
             self.try_without_faults()?;
         }
-        if self.recipe().injections() > 0 && !self.try_cuts()? && self.recipe().faults.is_walk() {
+        if self.config().injections() > 0 && !self.try_cuts()? && self.config().faults.is_walk() {
             // A miss says nothing about a simplification of so rare a finding.
             return Ok(());
         }
         // A report on the way should be able to offer something.
         self.repeat(self.last(), 1)?;
+        // Taking a fault away shows nothing unless the finding would otherwise recur.
+        let is_rare = self.after(self.last()).next().is_some_and(|again| again.hit == Some(false));
+        if let Some(often) = self.origin.in_rounds(self.config()).filter(|_| is_rare) {
+            self.try_change(1, |config| *config = often)?;
+        }
         if let Some(workload) = &self.origin.violation.workload {
             self.try_change(1, |it| (it.workloads, it.concurrency) = (vec![workload.clone()], 0))?;
         }
-        self.try_change(ATTEMPTS, |recipe| recipe.settings.clear())?;
+        self.try_change(ATTEMPTS, |config| config.settings.clear())?;
         let rate = self.repeat(self.last(), self.origin.repeats.min(3))?;
         if rate.hits == 0 {
             return Ok(());
         }
         let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS };
         self.reduce_faults(attempts)?;
-        for name in self.recipe().settings.keys() {
-            self.try_change(attempts, |recipe| drop(recipe.settings.remove(name)))?;
+        for name in self.config().settings.keys() {
+            self.try_change(attempts, |config| drop(config.settings.remove(name)))?;
         }
         for &size in &self.origin.sizes {
-            if size < self.recipe().nodes {
+            if size < self.config().nodes {
                 self.try_change(attempts, |it| (it.nodes, it.concurrency) = (size, 0))?;
             }
         }
@@ -168,19 +188,19 @@ impl<'a> Procedure<'a> {
     }
 
     fn try_without_faults(&mut self) -> Progress<bool> {
-        self.try_change(1, |recipe| {
-            if recipe.faults.scenario.is_some() {
-                recipe.time = recipe.time.min(FAULTLESS_TIME);
+        self.try_change(1, |config| {
+            if config.faults.scenario.is_some() {
+                config.time = config.time.min(FAULTLESS_TIME);
             }
-            if recipe.injections() > 0 {
-                recipe.faults = FaultPlan::default();
+            if config.injections() > 0 {
+                config.faults = FaultPlan::default();
             }
         })
     }
 
     fn try_cuts(&mut self) -> Progress<bool> {
-        for (cut, attempts) in self.origin.cuts() {
-            if self.try_change(attempts, |recipe| *recipe = cut)? {
+        for cut in self.origin.cuts() {
+            if self.try_change(1, |config| *config = cut)? {
                 return Ok(true);
             }
         }
@@ -188,17 +208,17 @@ impl<'a> Procedure<'a> {
     }
 
     fn reduce_faults(&mut self, attempts: usize) -> Progress<()> {
-        let (mut variants, mut position) = (self.recipe().with_simpler_faults(), 0);
+        let (mut variants, mut position) = (self.config().with_simpler_faults(), 0);
         while let Some(variant) = variants.get(position).cloned() {
-            if !self.try_change(attempts, |recipe| *recipe = variant)? {
+            if !self.try_change(attempts, |config| *config = variant)? {
                 position += 1;
                 continue;
             }
             let count = variants.len();
-            variants = self.recipe().with_simpler_faults();
+            variants = self.config().with_simpler_faults();
             // The variants before this one have failed in much the same form already. What is left of
             // a schedule, though, is cut into other slices.
-            let is_cut_anew = self.recipe().faults.scenario.is_none() && variants.len() + 1 < count;
+            let is_cut_anew = self.config().faults.scenario.is_none() && variants.len() + 1 < count;
             position = if is_cut_anew {
                 0
             } else {
@@ -208,11 +228,11 @@ impl<'a> Procedure<'a> {
         Ok(())
     }
 
-    /// Measures the rate of the simplest recipe or, if it does not recur, of the one before it.
+    /// Measures the rate of the simplest configuration or, if it does not recur, of the one before it.
     fn confirm(&self) -> Progress<()> {
         for &hit in self.hits.iter().rev() {
             // A whole walk takes long, and has been replayed as its last cut.
-            let is_whole_walk = hit.is_none() && self.origin.recipe.faults.is_walk();
+            let is_whole_walk = hit.is_none() && self.origin.config.faults.is_walk();
             if is_whole_walk || self.repeat(hit, self.origin.repeats)?.hits > 0 {
                 break;
             }
@@ -221,26 +241,30 @@ impl<'a> Procedure<'a> {
     }
 
     /// Takes a simplification if the finding recurs with it within `attempts` trials.
-    fn try_change(&mut self, attempts: usize, change: impl FnOnce(&mut Recipe)) -> Progress<bool> {
-        let mut recipe = self.recipe().clone();
-        change(&mut recipe);
-        if self.hits.iter().any(|&hit| *self.recipe_of(hit) == recipe) {
+    fn try_change(
+        &mut self,
+        attempts: usize,
+        change: impl FnOnce(&mut TrialConfig),
+    ) -> Progress<bool> {
+        let mut config = self.config().clone();
+        change(&mut config);
+        if self.hits.iter().any(|&hit| *self.config_of(hit) == config) {
             return Ok(false);
         }
-        let own = self.attempts.iter().enumerate().filter(|(_, it)| *it.recipe == recipe);
+        let own = self.attempts.iter().enumerate().filter(|(_, it)| *it.config == config);
         let own = Vec::from_iter(own);
         match own.iter().find(|(_, attempt)| attempt.hit == Some(true)) {
             Some(&(position, _)) => self.hits.push(Some(position)),
-            None if own.len() < attempts => return Err(recipe.into()),
+            None if own.len() < attempts => return Err(config.into()),
             None => return Ok(false),
         }
         Ok(true)
     }
 
-    /// Runs the recipe of a hit this often, and returns its rate.
+    /// Runs the configuration of a hit this often, and returns its rate.
     fn repeat(&self, hit: Hit, runs: usize) -> Progress<HitRate> {
         if self.after(hit).count() < runs {
-            return Err(self.recipe_of(hit).clone().into());
+            return Err(self.config_of(hit).clone().into());
         }
         Ok(self.repeats(hit))
     }
@@ -249,22 +273,22 @@ impl<'a> Procedure<'a> {
         rate(self.after(hit))
     }
 
-    /// The later attempts with the recipe of a hit.
+    /// The later attempts with the configuration of a hit.
     fn after(&self, hit: Hit) -> impl Iterator<Item = &'a Attempt<'a>> {
-        let (later, recipe) = (&self.attempts[hit.map_or(0, |at| at + 1)..], self.recipe_of(hit));
-        later.iter().filter(move |attempt| attempt.recipe == recipe)
+        let (later, config) = (&self.attempts[hit.map_or(0, |at| at + 1)..], self.config_of(hit));
+        later.iter().filter(move |attempt| attempt.config == config)
     }
 
     fn last(&self) -> Hit {
         self.hits[self.hits.len() - 1]
     }
 
-    fn recipe(&self) -> &'a Recipe {
-        self.recipe_of(self.last())
+    fn config(&self) -> &'a TrialConfig {
+        self.config_of(self.last())
     }
 
-    fn recipe_of(&self, hit: Hit) -> &'a Recipe {
-        hit.map_or(self.origin.recipe, |position| self.attempts[position].recipe)
+    fn config_of(&self, hit: Hit) -> &'a TrialConfig {
+        hit.map_or(self.origin.config, |position| self.attempts[position].config)
     }
 }
 
@@ -284,7 +308,7 @@ mod tests {
     use super::*;
 
     /// Returns twelve overlapping faults, named by their index.
-    fn storm() -> Recipe {
+    fn storm() -> TrialConfig {
         let injection = |index: u64| ScheduledInjection {
             at_ms: 2000 + index * 3000,
             duration_ms: 4000,
@@ -294,20 +318,23 @@ mod tests {
         };
         let schedule = Some((0..12).map(injection).collect());
         let faults = FaultPlan { schedule, ..FaultPlan::default() };
-        Recipe { faults, nodes: 5, time: Duration::from_secs(60), ..Recipe::default() }
+        TrialConfig { faults, nodes: 5, time: Duration::from_secs(60), ..TrialConfig::default() }
     }
 
-    /// Reduces to the end, and returns the simplest recipe if it has recurred.
-    fn shrink(recipe: &Recipe, mut recurs: impl FnMut(&Recipe) -> bool) -> Option<Recipe> {
+    /// Reduces to the end, and returns the simplest configuration if it has recurred.
+    fn shrink(
+        config: &TrialConfig,
+        mut recurs: impl FnMut(&TrialConfig) -> bool,
+    ) -> Option<TrialConfig> {
         let violation = FindingRecord::new(Signature::new("toy", "crash"), Severity::Violation);
         let violation = &FindingRecord { workload: Some("set".into()), ..violation };
-        let origin = Origin { recipe, violation, played: None, sizes: vec![3, 1], repeats: 3 };
-        let mut done: Vec<(Recipe, bool)> = Vec::new();
+        let origin = Origin { config, violation, played: None, sizes: vec![3, 1], repeats: 3 };
+        let mut done: Vec<(TrialConfig, bool)> = Vec::new();
         loop {
-            let attempts = done.iter().map(|(recipe, hit)| Attempt { recipe, hit: Some(*hit) });
+            let attempts = done.iter().map(|(config, hit)| Attempt { config, hit: Some(*hit) });
             let reduction = origin.reduce(&Vec::from_iter(attempts));
             let Some(next) = reduction.next else {
-                let simplest = reduction.simplest.map_or(recipe, |position| &done[position].0);
+                let simplest = reduction.simplest.map_or(config, |position| &done[position].0);
                 return (reduction.repeats.hits > 0).then(|| simplest.clone());
             };
             let hit = recurs(&next);
@@ -315,13 +342,13 @@ mod tests {
         }
     }
 
-    fn has(recipe: &Recipe, fault: u32, duration_ms: u64) -> bool {
-        let mut schedule = recipe.schedule().iter();
+    fn has(config: &TrialConfig, fault: u32, duration_ms: u64) -> bool {
+        let mut schedule = config.schedule().iter();
         schedule.any(|it| it.fault == fault.to_string() && it.duration_ms >= duration_ms)
     }
 
-    fn durations(recipe: &Recipe) -> Vec<(u32, u64)> {
-        recipe.schedule().iter().map(|it| (it.fault.parse().unwrap(), it.duration_ms)).collect()
+    fn durations(config: &TrialConfig) -> Vec<(u32, u64)> {
+        config.schedule().iter().map(|it| (it.fault.parse().unwrap(), it.duration_ms)).collect()
     }
 
     #[test]
@@ -336,7 +363,7 @@ mod tests {
     #[test]
     fn a_finding_that_depends_on_elapsed_time_keeps_its_start() {
         let found =
-            shrink(&storm(), |recipe| recipe.schedule().iter().any(|it| it.at_ms >= 35_000));
+            shrink(&storm(), |config| config.schedule().iter().any(|it| it.at_ms >= 35_000));
         assert_eq!(durations(&found.unwrap()), [(11, 500)]);
     }
 
@@ -347,11 +374,11 @@ mod tests {
     }
 
     #[test]
-    fn a_recipe_that_recurred_only_by_luck_gives_way_to_the_one_before() {
+    fn a_config_that_recurred_only_by_luck_gives_way_to_the_one_before() {
         let mut is_lucky = true;
-        let found = shrink(&storm(), |recipe| {
-            (0..3).all(|fault| has(recipe, fault, 0))
-                || recipe.injections() == 2 && std::mem::take(&mut is_lucky)
+        let found = shrink(&storm(), |config| {
+            (0..3).all(|fault| has(config, fault, 0))
+                || config.injections() == 2 && std::mem::take(&mut is_lucky)
         });
         assert!((0..3).all(|fault| has(found.as_ref().unwrap(), fault, 0)));
     }
@@ -361,19 +388,19 @@ mod tests {
         let move_of = |fault: &str| [Step::inject(fault), Step::Heal { name: fault.into() }];
         let steps = ["pause:victim", "kill:leader", "partition:victim"].map(move_of).concat();
         let scenario = Some(Scenario { name: "three".into(), steps, ..Scenario::default() });
-        let recipe = Recipe {
+        let config = TrialConfig {
             workloads: vec!["lock".into(), "set".into()],
             settings: ["a", "b"].map(|name| (name.into(), "1".into())).into(),
             faults: FaultPlan { scenario, ..FaultPlan::default() },
             ..storm()
         };
-        let found = shrink(&recipe, |recipe| {
-            let mut faults = recipe.faults.scenario.iter().flat_map(Scenario::faults);
+        let found = shrink(&config, |config| {
+            let mut faults = config.faults.scenario.iter().flat_map(Scenario::faults);
             faults.any(|it| it == "kill:leader")
-                && recipe.settings.contains_key("b")
-                && recipe.nodes > 1
+                && config.settings.contains_key("b")
+                && config.nodes > 1
         });
-        let Recipe { workloads, settings, nodes, faults, .. } = found.unwrap();
+        let TrialConfig { workloads, settings, nodes, faults, .. } = found.unwrap();
         assert_eq!(faults.scenario.unwrap().steps, move_of("kill:leader"));
         assert_eq!((workloads, nodes), (vec!["set".to_owned()], 3));
         assert_eq!(Vec::from_iter(settings.keys()), ["b"]);

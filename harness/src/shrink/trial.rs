@@ -1,4 +1,4 @@
-//! Running one recipe in a child process, and reading its findings.
+//! Running one configuration in a child process, and reading its findings.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use deposed_analysis::Signature;
 use deposed_core::plan::{Plan, Required, WorkloadPlan};
 use serde::{Deserialize, Serialize};
 
-use super::{Attempt, Recipe};
+use super::{Attempt, TrialConfig};
 use crate::replay::{Replays, signatures};
 use crate::{Failure, exit, plan};
 
@@ -15,10 +15,10 @@ use crate::{Failure, exit, plan};
 pub(crate) struct ShrinkTrial {
     /// The trial's run directory, relative to that of the original run. Empty if it was refused.
     pub(crate) dir: String,
-    pub(crate) recipe: Recipe,
+    pub(crate) config: TrialConfig,
     /// The number of its injections that were proven.
     pub(crate) proven: u64,
-    /// Whether the finding recurred, or `None` if the recipe cannot work with this system.
+    /// Whether the finding recurred, or `None` if the configuration cannot work with this system.
     pub(crate) recurred: Option<bool>,
     /// The trial's other findings.
     pub(crate) others: Vec<Signature>,
@@ -27,9 +27,9 @@ pub(crate) struct ShrinkTrial {
 /// The runner and record of a reduction's trials.
 pub(super) struct Trials<'a> {
     pub(super) replays: Replays<'a>,
-    /// The original run's plan and recipe.
+    /// The original run's plan and configuration.
     pub(super) plan: &'a Plan,
-    pub(super) original: &'a Recipe,
+    pub(super) original: &'a TrialConfig,
     pub(super) finding: &'a Signature,
     /// The time that the last trial took beyond the estimate of its workload.
     pub(super) overhead: Duration,
@@ -38,50 +38,50 @@ pub(super) struct Trials<'a> {
 
 impl Trials<'_> {
     pub(super) fn attempts(&self) -> Vec<Attempt<'_>> {
-        self.done.iter().map(|it| Attempt { recipe: &it.recipe, hit: it.recurred }).collect()
+        self.done.iter().map(|it| Attempt { config: &it.config, hit: it.recurred }).collect()
     }
 
-    pub(super) fn plan_for(&self, recipe: &Recipe) -> Plan {
-        let mut faults = recipe.faults.clone();
+    pub(super) fn plan_for(&self, config: &TrialConfig) -> Plan {
+        let mut faults = config.faults.clone();
         if faults.scenario.is_none() {
             faults.schedule.get_or_insert_default();
         }
         // Failing fast could stop at another anomaly before this one occurs.
         let mut plan =
             Plan { faults, required: Required::default(), fail_fast: false, ..self.plan.clone() };
-        (plan.limits.time, plan.load.concurrency) = (recipe.time, recipe.concurrency);
+        (plan.limits.time, plan.load.concurrency) = (config.time, config.concurrency);
         let is_dropped = |name: &String| {
-            self.original.settings.contains_key(name) && !recipe.settings.contains_key(name)
+            self.original.settings.contains_key(name) && !config.settings.contains_key(name)
         };
         plan.system.set.retain(|name, _| !is_dropped(name));
-        if recipe.workloads != self.original.workloads {
+        if config.workloads != self.original.workloads {
             plan.workload =
-                WorkloadPlan { name: recipe.workloads.join(","), ..WorkloadPlan::default() };
+                WorkloadPlan { name: config.workloads.join(","), ..WorkloadPlan::default() };
         }
-        if recipe.nodes != self.original.nodes {
-            plan.cluster = plan::embedded_lab(recipe.nodes as u8);
+        if config.nodes != self.original.nodes {
+            plan.cluster = plan::embedded_lab(config.nodes as u8);
         }
         plan
     }
 
-    /// Runs a recipe whose workload should take about `estimate`.
+    /// Runs a configuration whose workload should take about `estimate`.
     pub(super) fn run(
         &mut self,
-        recipe: Recipe,
+        config: TrialConfig,
         estimate: Duration,
     ) -> Result<&ShrinkTrial, Failure> {
         let start = Instant::now();
-        let Recipe { workloads, settings, nodes, .. } = self.original;
+        let TrialConfig { workloads, settings, nodes, .. } = self.original;
         let is_other_setup =
-            (workloads, settings, *nodes) != (&recipe.workloads, &recipe.settings, recipe.nodes);
-        let trial = match self.replays.run(&self.plan_for(&recipe)) {
+            (workloads, settings, *nodes) != (&config.workloads, &config.settings, config.nodes);
+        let trial = match self.replays.run(&self.plan_for(&config)) {
             Ok((dir, results)) => {
                 self.overhead = start.elapsed().saturating_sub(estimate);
                 let (same, others): (Vec<_>, _) = signatures(&results)
                     .into_iter()
                     .partition(|it| it.has_symptom_of(self.finding));
                 let proven = results.faults.values().map(|coverage| coverage.proven).sum();
-                ShrinkTrial { dir, recipe, proven, recurred: Some(!same.is_empty()), others }
+                ShrinkTrial { dir, config, proven, recurred: Some(!same.is_empty()), others }
             }
             // The system may need a setting or a node, or may not start without it.
             Err(failure)
@@ -91,7 +91,7 @@ impl Trials<'_> {
             {
                 ShrinkTrial {
                     dir: String::new(),
-                    recipe,
+                    config,
                     proven: 0,
                     recurred: None,
                     others: Vec::new(),

@@ -14,7 +14,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::findings::FindingGroup;
-use super::follow_up::investigate;
+use super::reduction::investigate;
 use super::store::Store;
 use super::trial::{Purpose, Record};
 
@@ -25,7 +25,7 @@ pub(super) struct Avoidance {
     /// The names of the faults that do not strike at crash points.
     pub(super) at_crash_points: BTreeSet<String>,
     pub(super) workloads: BTreeSet<String>,
-    /// The workloads that a walk leaves out in place of a fault. The floor plays each fault only once,
+    /// The workloads that a walk leaves out in place of a fault. The baseline plays each fault only once,
     /// so it keeps them.
     pub(super) workloads_in_walks: BTreeSet<String>,
     pub(super) settings: BTreeSet<String>,
@@ -41,25 +41,25 @@ impl Avoidance {
     ) -> Self {
         let mut avoided = Self::default();
         for finding in findings {
-            let sightings = finding.sightings_in_search() as u32;
-            if !rng.random_ratio(2 * sightings, 2 * sightings + 1) {
+            let occurrences = finding.occurrences_in_search() as u32;
+            if !rng.random_ratio(2 * occurrences, 2 * occurrences + 1) {
                 continue;
             }
             let (known, suspects) =
                 (investigate(finding, records, store), finding.suspect_injections());
             let showing =
-                finding.sightings.iter().map(|&(trial, it)| trial.workload_of(it).cloned());
+                finding.occurrences.iter().map(|&(trial, it)| trial.workload_of(it).cloned());
             let showing: Option<BTreeSet<String>> = showing.collect();
             if let Some(at_point) = suspects.iter().rfind(|it| it.hit.is_some()) {
-                // After one sighting, the ledger goes on to other points by itself.
-                if sightings > 1 {
+                // After one occurrence, the table goes on to other rows by itself.
+                if occurrences > 1 {
                     avoided.at_crash_points.insert(at_point.fault.clone());
                 }
             } else if suspects.is_empty() {
                 avoided.workloads.extend(finding.main.workload.clone());
                 let with_defaults = known.reduction.with_defaults;
                 if with_defaults.runs > 0 && with_defaults.hits == 0 {
-                    let settings = known.simplest.trial.recipe.settings.keys();
+                    let settings = known.simplest.trial.config.settings.keys();
                     avoided.settings.extend(settings.choose(rng).cloned());
                 }
             } else if let Some(workloads) = showing
@@ -78,9 +78,10 @@ impl Avoidance {
     }
 }
 
-/// Whether a trial is a walk that had the faults which a finding may need, and no violation.
+/// Whether a trial is a walk of several workloads that had the faults which a finding may need, and no violation.
 fn is_valid_walk_through(record: &Record, finding: &FindingGroup<'_>) -> bool {
     record.trial.purpose == Purpose::Walk
+        && record.trial.config.workloads.len() > 1
         && record.verdict() == Some(Verdict::Valid)
         && record.columns().is_superset(&finding.suspects())
 }

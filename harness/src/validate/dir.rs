@@ -10,16 +10,16 @@ use std::time::Duration;
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
 use deposed_analysis::validation::{Injected, verdict_of_trial};
-use deposed_analysis::{Check, Ending, Excuse, Lapse};
+use deposed_analysis::{Check, Ending, Excuse, Stall};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
-use deposed_history::{ReadOptions, injections};
+use deposed_history::{Injection, ReadOptions, injections};
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
-use super::ledger::Ledger;
+use super::coverage::Coverage;
 use super::store::Store;
-use super::trial::{End, FindingKey, Outcome, Record, Trial};
+use super::trial::{End, Focus, Outcome, Record, Trial};
 use crate::Failure;
 use crate::analysis::load_history;
 use crate::event::Events;
@@ -42,12 +42,12 @@ pub(crate) struct Manifest {
     pub(crate) budget: Duration,
     /// The end of the budget in the current execution.
     pub(crate) deadline: DateTime<Utc>,
-    /// The ledger of the earlier validations of the same store.
-    pub(crate) earlier: Ledger,
+    /// The coverage of the earlier validations of the same store.
+    pub(crate) earlier: Coverage,
     /// The arguments of `deposed validate` that say what is tested. They hold no secrets.
     pub(crate) target: Vec<String>,
-    /// The finding whose follow-ups are all that the current execution runs.
-    pub(crate) focus: Option<FindingKey>,
+    /// All that the current execution is for, unless it is a whole search.
+    pub(crate) focus: Option<Focus>,
 }
 
 impl Manifest {
@@ -107,9 +107,13 @@ impl ValidationDir {
         budget: Duration,
     ) -> Result<Self, Failure> {
         // An earlier validation that cannot be read only costs a repetition of its moves.
-        let earlier = Self::latest(results, &plan).and_then(|mut dir| {
+        let coverage_of = |mut dir: Self| {
             dir.refresh().ok()?;
             Some(dir.manifest.earlier.with(&dir.records))
+        };
+        let earlier = Self::latest(results, &plan).and_then(coverage_of).or_else(|| {
+            let other_build = Self::all(results, &plan).max_by_key(|dir| dir.manifest.plan.created);
+            other_build.and_then(coverage_of).map(Coverage::for_new_build)
         });
         let parent = results.join(VALIDATIONS_DIR).join(slug(&plan.system.name));
         let name = format!("{}-{}", plan.created.format("%Y-%m-%dT%H-%M-%SZ"), plan.id);
@@ -142,11 +146,14 @@ impl ValidationDir {
 
     /// Finds the newest validation below `results` of the store that a resolved plan tests.
     pub(crate) fn latest(results: &Path, plan: &Plan) -> Option<Self> {
-        let entries =
-            fs::read_dir(results.join(VALIDATIONS_DIR).join(slug(&plan.system.name))).ok()?;
-        let all = entries.flatten().filter_map(|entry| Self::open(&entry.path()).ok());
-        all.filter(|dir| dir.manifest.tests_same_store(plan))
-            .max_by_key(|dir| dir.manifest.plan.created)
+        let same = Self::all(results, plan).filter(|dir| dir.manifest.tests_same_store(plan));
+        same.max_by_key(|dir| dir.manifest.plan.created)
+    }
+
+    /// Opens the validations below `results` of a plan's system, whatever their builds and settings.
+    fn all(results: &Path, plan: &Plan) -> impl Iterator<Item = Self> + use<> {
+        let entries = fs::read_dir(results.join(VALIDATIONS_DIR).join(slug(&plan.system.name)));
+        entries.into_iter().flatten().flatten().filter_map(|entry| Self::open(&entry.path()).ok())
     }
 
     /// Locks the validation against a second execution until the file is closed. It is about to be
@@ -280,7 +287,10 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
     let (results, record) = (run.results().ok()?, run.record().ok()?);
     let history = load_history(&run.history(), &ReadOptions::default(), &Events::new(drop)).ok()?;
     let injections = injections(&history);
-    let seen = injections.iter().flat_map(|it| it.crash_points()).flat_map(|(_, points)| points);
+    let listed = |injection: &Injection| {
+        let (_, seen) = injection.crash_points().pop()?;
+        Some((injection.step()?, seen.into_iter().map(|seen| seen.point).collect()))
+    };
     let family = |fault: &str| store.map(|store| store.family_of(fault)).unwrap_or_default();
     let ran_to_end = [Ending::Normal, Ending::Interrupted { by: FAIL_FAST.into() }];
     let counts = results.verdict == Verdict::Invalid || ran_to_end.contains(&results.ending);
@@ -306,15 +316,15 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         gaps: results.gaps,
         unjudged: results.unjudged,
         undecided: undecided.collect(),
-        lapses: results.recovery.excused_lapses().map(Lapse::describe).collect(),
-        single_lapse_ms: (results.recovery.excused_lapses())
-            .find(|lapse| lapse.excuse == Some(Excuse::Once))
-            .map(|lapse| lapse.from_ns / 1_000_000),
+        stalls: results.recovery.excused_stalls().map(Stall::describe).collect(),
+        single_stall_ms: (results.recovery.excused_stalls())
+            .find(|stall| stall.excuse == Some(Excuse::Once))
+            .map(|stall| stall.from_ns / 1_000_000),
         failover_ns: results.metrics.failover_ns,
         lost_writes: results.metrics.lost_writes,
         steps_taken: record.steps_taken.unwrap_or(0),
         steps_skipped: record.steps_skipped,
-        crash_points: seen.map(|seen| seen.point).collect(),
+        crash_points: injections.iter().filter_map(listed).collect(),
         unsupported: record.unsupported,
         ..Outcome::default()
     })

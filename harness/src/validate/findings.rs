@@ -1,14 +1,14 @@
 //! Groups the violations of many trials into findings, one for each likely cause.
 //!
-//! A finding is a [symptom](Symptom) together with the faults that it needs. Follow-up trials show
-//! which those are; until then, the faults around its first sighting are suspected. A violation
+//! A finding is a [symptom](Violation) together with the faults that it needs. Reduction trials show
+//! which those are; until then, the faults around its first occurrence are suspected. A violation
 //! belongs to a finding if it has that symptom or one that may follow from it, and its trial had such
 //! faults. Any other violation is a finding of its own. Causes are considered before their
 //! consequences, so it does not matter which was seen first.
 //!
 //! Take a store that does not sync. After a power loss it lacks set elements and the entries of a log:
-//! that is one finding. If it also grants a lock twice, that is a second, since nothing shows that
-//! locks are kept like data.
+//! that is one finding. If it also grants a lock twice, that is a second as soon as the simplest trial
+//! of either lacks the other. Until then nothing tells the two apart.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use deposed_analysis::validation::{Column, FaultsNeeded, Injected};
 use deposed_analysis::{FindingRecord, Impact, Signature};
 
 use super::store::Store;
-use super::symptom::Symptom;
 use super::trial::{FindingKey, Purpose, Record};
+use super::violation::Violation;
 
 /// The violations that probably have one cause.
 #[derive(Debug, Clone)]
@@ -27,31 +27,31 @@ pub(crate) struct FindingGroup<'a> {
     pub(crate) first: &'a Record,
     /// The violation of that trial which accounts for the others.
     pub(super) main: &'a FindingRecord,
-    symptom: Symptom<'a>,
-    /// The follow-up that has shown it with the fewest families of faults.
+    symptom: Violation<'a>,
+    /// The reduction trial that has shown it with the fewest families of faults.
     reduced: Option<&'a Record>,
     /// All its violations, each with its trial.
-    pub(super) sightings: Vec<(&'a Record, &'a FindingRecord)>,
+    pub(super) occurrences: Vec<(&'a Record, &'a FindingRecord)>,
 }
 
 /// Returns the findings, the worst first.
 pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGroup<'a>> {
     let mut candidates = Vec::new();
     for record in records {
-        for (position, symptom) in Symptom::all_in(record, store).into_iter().enumerate() {
+        for (position, symptom) in Violation::all_in(record, store).into_iter().enumerate() {
             candidates.push(FindingGroup::new(record, position, symptom, records));
         }
     }
-    // Of two that explain each other, the one that has had follow-ups stays, or else the earlier.
+    // Of two that explain each other, the one that has had reduction trials stays, or else the earlier.
     candidates.sort_by_key(|it| {
         let ended = it.first.outcome.as_ref().map(|outcome| outcome.ended_after);
-        (it.symptom.rank(), it.reduced.is_none(), it.reduced.map(Symptom::harshness_of), ended)
+        (it.symptom.rank(), it.reduced.is_none(), it.reduced.map(Violation::harshness_of), ended)
     });
     let mut findings: Vec<FindingGroup<'_>> = Vec::new();
     for candidate in candidates {
         let own = findings.iter().position(|finding| finding.is_repeated_by(&candidate));
         match own.or_else(|| findings.iter().position(|finding| finding.explains(&candidate))) {
-            Some(position) => findings[position].sightings.extend(candidate.sightings),
+            Some(position) => findings[position].occurrences.extend(candidate.occurrences),
             None => findings.push(candidate),
         }
     }
@@ -60,27 +60,27 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
 }
 
 impl<'a> FindingGroup<'a> {
-    /// Takes one violation for a finding, with what its follow-ups among `records` have shown.
+    /// Takes one violation for a finding, with what its reduction trials among `records` have shown.
     fn new(
         first: &'a Record,
         position: usize,
-        symptom: Symptom<'a>,
+        symptom: Violation<'a>,
         records: &'a [Record],
     ) -> Self {
         let (key, main) = (FindingKey { trial: first.number, position }, symptom.violation);
         let finding =
-            Self { key, first, main, symptom, reduced: None, sightings: vec![(first, main)] };
-        let hits = records.iter().filter(|it| finding.is_follow_up(it) && finding.recurs_in(it));
+            Self { key, first, main, symptom, reduced: None, occurrences: vec![(first, main)] };
+        let hits = records.iter().filter(|it| finding.is_reduction(it) && finding.recurs_in(it));
         Self { reduced: hits.min_by_key(|record| record.columns().len()), ..finding }
     }
 
-    fn is_follow_up(&self, record: &Record) -> bool {
-        record.trial.purpose == Purpose::FollowUp { finding: self.key }
+    fn is_reduction(&self, record: &Record) -> bool {
+        record.trial.purpose == Purpose::Reduction { finding: self.key }
     }
 
-    /// Whether the other is just this finding, shown again by one of its follow-ups.
+    /// Whether the other is just this finding, shown again by one of its reduction trials.
     fn is_repeated_by(&self, other: &Self) -> bool {
-        self.is_follow_up(other.first) && self.is_same(other.main, other.first)
+        self.is_reduction(other.first) && self.is_same(other.main, other.first)
     }
 
     /// Whether this finding can be the cause of another violation.
@@ -89,7 +89,14 @@ impl<'a> FindingGroup<'a> {
         if other.main.signature.message.is_some() {
             return self.is_same(other.main, other.simplest());
         }
-        // A suspicion does not overrule what follow-ups have shown.
+        let is_inseparable = self.main.signature.message.is_none()
+            && !self.is_same(other.main, other.simplest())
+            && self.recurs_in(other.simplest())
+            && other.recurs_in(self.simplest());
+        if is_inseparable {
+            return true;
+        }
+        // A suspicion does not overrule what reduction trials have shown.
         if self.reduced.is_none() && other.reduced.is_some() {
             return false;
         }
@@ -147,8 +154,8 @@ impl<'a> FindingGroup<'a> {
     /// The worst impact of its violations. A cluster smaller than the user's stops serving when any
     /// node does, which says nothing about the availability of theirs.
     pub(super) fn impact(&self, store: &Store) -> Impact {
-        let impacts = self.sightings.iter().map(|(record, violation)| {
-            match record.trial.recipe.nodes < store.layouts[0].nodes {
+        let impacts = self.occurrences.iter().map(|(record, violation)| {
+            match record.trial.config.nodes < store.clusters[0].nodes {
                 true => Impact::of_kind(&violation.signature.anomaly.as_str().into()),
                 false => violation.impact,
             }
@@ -164,7 +171,8 @@ impl<'a> FindingGroup<'a> {
     /// What it takes at most. A bulk load is no fault.
     pub(super) fn faults_needed(&self, store: &Store) -> FaultsNeeded {
         let mut injections = Vec::from_iter(self.simplest().applied());
-        injections.retain(|injection| !store.is_bulk_load(&injection.fault));
+        let (round, _) = self.simplest().round();
+        injections.retain(|it| it.step < round && !store.is_bulk_load(&it.fault));
         FaultsNeeded::of(&injections)
     }
 
@@ -173,7 +181,7 @@ impl<'a> FindingGroup<'a> {
         self.first.workload_of(self.main)
     }
 
-    /// The injections that it needs or, until that is known, those around its first sighting.
+    /// The injections that it needs or, until that is known, those around its first occurrence.
     pub(super) fn suspect_injections(&self) -> Vec<&'a Injected> {
         match self.reduced {
             Some(record) => record.applied().collect(),
@@ -186,24 +194,31 @@ impl<'a> FindingGroup<'a> {
         self.suspect_injections().into_iter().map(Injected::column).collect()
     }
 
+    /// Whether another finding has the same main symptom.
+    pub(super) fn looks_like(&self, other: &Self) -> bool {
+        self.symptom.is_like(other.symptom)
+    }
+
     /// Whether this very violation of a trial was counted for the finding.
     pub(super) fn has(&self, violation: &FindingRecord) -> bool {
-        self.sightings.iter().any(|(_, own)| std::ptr::eq(*own, violation))
+        self.occurrences.iter().any(|(_, own)| std::ptr::eq(*own, violation))
     }
 
     /// The other trials of the search that had its main symptom, each with that violation.
-    pub(super) fn later_sightings(&self) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
-        self.sightings.iter().copied().filter(|(record, violation)| {
+    pub(super) fn later_occurrences(
+        &self,
+    ) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
+        self.occurrences.iter().copied().filter(|(record, violation)| {
             record.number != self.key.trial
-                && !matches!(record.trial.purpose, Purpose::FollowUp { .. })
+                && !matches!(record.trial.purpose, Purpose::Reduction { .. })
                 && self.main.signature.has_symptom_of(&violation.signature)
         })
     }
 
     /// The number of trials that showed it without being meant to.
-    pub(super) fn sightings_in_search(&self) -> usize {
-        let trials = self.sightings.iter().map(|(record, _)| record);
-        let searching = trials.filter(|it| !matches!(it.trial.purpose, Purpose::FollowUp { .. }));
+    pub(super) fn occurrences_in_search(&self) -> usize {
+        let trials = self.occurrences.iter().map(|(record, _)| record);
+        let searching = trials.filter(|it| !matches!(it.trial.purpose, Purpose::Reduction { .. }));
         BTreeSet::from_iter(searching.map(|record| record.number)).len()
     }
 }

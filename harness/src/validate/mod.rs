@@ -2,27 +2,28 @@
 //! `docs/validate.md`.
 //!
 //! A validation is a list of runs, called trials, in one [directory](dir). The first play the
-//! [floor], and most others are [walks](walk).
+//! [baseline]. Most others work through the table of [crash_points], or are [walks](walk).
 //! Workers, which the suite runner starts, repeat three steps: read the trials so far, let the
-//! [search] choose the next, and run it on a new deployment. The search, the [ledger], the
+//! [search] choose the next, and run it on a new deployment. The search, the [coverage], the
 //! [findings] and the [scorecard] are pure functions of that list, so there is no other state to
 //! resume from.
 
 mod alternatives;
 mod avoidance;
+pub(crate) mod baseline;
+mod cluster;
+mod coverage;
+mod crash_points;
 pub(crate) mod dir;
 pub(crate) mod findings;
-pub(crate) mod floor;
-mod follow_up;
-mod layout;
-mod ledger;
+mod reduction;
 pub(crate) mod scorecard;
 pub(crate) mod search;
 pub(crate) mod store;
-mod symptom;
 #[cfg(test)]
 mod tests;
 mod timers;
 pub(crate) mod trial;
+mod violation;
 mod walk;
 pub(crate) mod worker;

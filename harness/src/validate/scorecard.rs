@@ -10,16 +10,18 @@ use deposed_analysis::{FindingRecord, percentile};
 use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
-use deposed_report::scorecard::{self, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard};
+use deposed_report::scorecard::{
+    self, CrashPointTable, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard,
+};
 
+use super::cluster::UsableFault;
+use super::coverage::Coverage;
+use super::crash_points::{self, Site};
 use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
-use super::follow_up::{Investigation, investigate};
-use super::layout::Fault;
-use super::ledger::Ledger;
+use super::reduction::{Investigation, investigate};
 use super::store::Store;
-use super::trial::{End, Outcome, Purpose, Record, Site, Topic};
-use super::walk::Phase;
+use super::trial::{End, Outcome, Purpose, Record, Topic};
 
 /// A validation, finished or not.
 pub(crate) struct Validation<'a> {
@@ -35,8 +37,8 @@ pub(crate) struct Validation<'a> {
 impl Validation<'_> {
     /// Builds the scorecard. `interrupted` is the reason why the validation has not run to its end.
     pub(crate) fn scorecard(&self, elapsed: Duration, interrupted: Option<String>) -> Scorecard {
-        let (plan, groups) = (&self.manifest.plan, group(self.records, self.store));
-        let findings = Vec::from_iter(groups.iter().map(|finding| self.describe(finding)));
+        let (plan, all) = (&self.manifest.plan, group(self.records, self.store));
+        let (groups, findings): (Vec<_>, Vec<_>) = self.distinct(all).into_iter().unzip();
         let trials =
             self.records.iter().filter_map(|it| result(self.store, it, &groups, &findings));
         let trials = Vec::from_iter(trials);
@@ -69,16 +71,41 @@ impl Validation<'_> {
         }
     }
 
+    /// Describes the findings. Those that no trial has told apart are one: they have the same symptom, and
+    /// either the same title or reductions that are both unfinished.
+    fn distinct<'r>(
+        &self,
+        groups: Vec<FindingGroup<'r>>,
+    ) -> Vec<(FindingGroup<'r>, scorecard::ScorecardFinding)> {
+        let mut distinct: Vec<(FindingGroup<'r>, scorecard::ScorecardFinding)> = Vec::new();
+        for group in groups {
+            let own = self.describe(&group);
+            let twin = distinct.iter_mut().find(|(other, described)| {
+                other.looks_like(&group)
+                    && (described.title == own.title || !described.reduced && !own.reduced)
+            });
+            match twin {
+                Some((twin, described)) => {
+                    twin.occurrences.extend(group.occurrences);
+                    *described = self.describe(twin);
+                }
+                None => distinct.push((group, own)),
+            }
+        }
+        distinct
+    }
+
     fn describe(&self, finding: &FindingGroup<'_>) -> scorecard::ScorecardFinding {
         let Investigation { simplest: record, reduction, .. } =
             investigate(finding, self.records, self.store);
+        let (round, rounds) = record.round();
         let played = record.played().and_then(|played| {
             // Of a whole walk, only the moves around the violation are worth naming.
-            let is_whole_walk = matches!(record.trial.purpose, Purpose::Floor | Purpose::Walk);
+            let is_whole_walk = !matches!(record.trial.purpose, Purpose::Reduction { .. });
             played.within(if is_whole_walk {
                 played.steps_around(finding.main, 0)
             } else {
-                0..usize::MAX
+                0..round
             })
         });
         let played = played.unwrap_or_default();
@@ -90,19 +117,19 @@ impl Validation<'_> {
         let faults = Vec::from_iter(faults.filter(|it| seen.insert(*it)).map(String::from));
         // Causes were added before their consequences.
         let mut seen = BTreeSet::new();
-        let symptoms = finding.sightings.iter().map(|(_, it)| &it.signature.anomaly);
+        let symptoms = finding.occurrences.iter().map(|(_, it)| &it.signature.anomaly);
         let symptoms = Vec::from_iter(symptoms.filter(|it| seen.insert(*it)).cloned());
         let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
-        let recipe = &record.trial.recipe;
+        let config = &record.trial.config;
         let described = scorecard::ScorecardFinding {
             signature: finding.signature(),
             title: String::new(),
             impact: finding.impact(self.store),
             takes: finding.faults_needed(self.store),
             symptoms,
-            sighting: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
+            occurrence: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
             first_trial: finding.key().trial,
             position_in_trial: finding.key().position,
             found_after_seconds: finding
@@ -110,14 +137,15 @@ impl Validation<'_> {
                 .outcome
                 .as_ref()
                 .map_or(0, |it| it.ended_after.as_secs()),
-            workload: finding.main.workload.clone().unwrap_or(match &recipe.workloads[..] {
+            workload: finding.main.workload.clone().unwrap_or(match &config.workloads[..] {
                 [only] => only.clone(),
                 _ => "mixed".into(),
             }),
-            nodes: recipe.nodes,
+            nodes: config.nodes,
             faults,
+            rounds,
             families: finding.suspects().iter().map(|it| it.title().into()).collect(),
-            settings: recipe.settings.clone(),
+            settings: config.settings.clone(),
             reduced: reduction.is_complete,
             repeats: reduction.repeats,
             with_defaults: reduction.with_defaults,
@@ -132,7 +160,7 @@ impl Validation<'_> {
         let valid = || self.checked().filter(|(verdict, _)| *verdict == Verdict::Valid);
         let works = |need: &String| valid().all(|(_, it)| !it.unsupported.contains_key(need));
         let mut columns = BTreeSet::from([Column::NoFaults]);
-        for fault in &self.store.layouts[0].faults {
+        for fault in &self.store.clusters[0].faults {
             let has_moves = !fault.targets.is_empty() || fault.family == FaultFamily::Upgrade;
             if has_moves && works(&fault.name) {
                 columns.insert(Column::Family(fault.family));
@@ -144,22 +172,39 @@ impl Validation<'_> {
         if self.shows_no_crash_points() {
             columns.remove(&Column::CrashPoints);
         }
-        scope(self.store, columns, &self.manifest.earlier.clone().with(self.records))
+        scope(self.store, columns, &self.coverage())
     }
 
-    /// Whether `valid` trials have played through situations without the store passing any point.
+    /// Whether every site has been surveyed without the store passing any point.
     fn shows_no_crash_points(&self) -> bool {
-        let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
-        let sweeps = Ledger::default().with(&Vec::from_iter(valid.cloned())).sweeps;
-        sweeps.len() > 1
-            && sweeps.iter().all(|sweep| {
-                sweep.hits.is_empty() && self.manifest.earlier.list(&sweep.site, 0).1.is_empty()
-            })
+        let (coverage, sites) = (self.coverage(), Site::all(&self.store.clusters[0]));
+        !sites.is_empty() && sites.iter().all(|site| coverage.has_no_points(&site.name()))
+    }
+
+    fn coverage(&self) -> Coverage {
+        self.manifest.earlier.clone().with(self.records)
+    }
+
+    fn crash_point_table(&self, coverage: &Coverage) -> CrashPointTable {
+        let cluster = &self.store.clusters[0].usable(self.records);
+        let rows = crash_points::rows(cluster, coverage, self.store.timers);
+        let done = rows.iter().filter(|row| coverage.attempts(&row.name).finished > 0);
+        let open = rows.iter().filter(|row| coverage.attempts(&row.name).is_open());
+        let sites = Site::all(cluster).into_iter().map(Site::name);
+        CrashPointTable {
+            points: BTreeSet::from_iter(rows.iter().map(|row| &row.point)).len() as u64,
+            rows: rows.len() as u64,
+            rows_done: done.count() as u64,
+            rows_open: open.clone().count() as u64,
+            open_seconds: open.map(|row| row.time).sum::<Duration>().as_secs(),
+            unsurveyed: sites.filter(|site| coverage.attempts(site).finished == 0).collect(),
+        }
     }
 
     fn failovers(&self) -> Option<Failovers> {
-        let floor = self.records.iter().filter(|record| record.trial.purpose == Purpose::Floor);
-        let outcomes = floor.filter_map(|record| record.outcome.as_ref());
+        let baseline =
+            self.records.iter().filter(|record| record.trial.purpose == Purpose::Baseline);
+        let outcomes = baseline.filter_map(|record| record.outcome.as_ref());
         let outcomes = outcomes.filter(|outcome| !outcome.failover_ns.is_empty());
         let mut times = Vec::from_iter(outcomes.clone().flat_map(|it| &it.failover_ns).copied());
         times.sort_unstable();
@@ -172,30 +217,24 @@ impl Validation<'_> {
     }
 
     fn depth(&self) -> Depth {
-        let ledger = self.manifest.earlier.clone().with(self.records);
+        let coverage = self.coverage();
         let all = self.checked().flat_map(|(_, outcome)| &outcome.injections);
         let moves =
             self.faults().flat_map(|it| it.targets.iter().map(|&target| it.move_name(target)));
         let moves = BTreeSet::from_iter(moves);
 
-        let layout = &self.store.layouts[0];
-        let crash = layout.plain(FaultFamily::Crash).filter(|fault| fault.at_crash_points);
-        let is_open = |phase: &String| {
-            let site = |it: &Fault| Site { fault: it.name.clone(), phase: phase.clone() };
-            crash.is_some_and(|fault| ledger.round(&site(fault)) == 0)
-        };
-        let open_situations = Phase::all(layout).into_iter().map(|it| it.name()).filter(is_open);
         let sizes =
-            self.records.iter().filter(|it| it.verdict().is_some()).map(|it| it.trial.recipe.nodes);
+            self.records.iter().filter(|it| it.verdict().is_some()).map(|it| it.trial.config.nodes);
         Depth {
             injections: all.filter(|it| it.effect == Effect::Proven).count() as u64,
-            moves_tried: ledger.proven(Topic::Move).filter(|it| moves.contains(*it)).count() as u64,
+            moves_tried: coverage.proven(Topic::Move).filter(|it| moves.contains(*it)).count()
+                as u64,
             moves: moves.len() as u64,
-            crash_points_tried: ledger.tested.len() as u64,
-            crash_points_seen: ledger.seen.union(&ledger.tested).count() as u64,
-            open_situations: open_situations.collect(),
+            experiments: self.records.iter().map(Record::finished_experiments).sum::<usize>()
+                as u64,
+            crash_points: self.crash_point_table(&coverage),
             cluster_sizes: BTreeSet::from_iter(sizes).into_iter().collect(),
-            continues_earlier: !self.manifest.earlier.tallies.is_empty(),
+            continues_earlier: !self.manifest.earlier.counts.is_empty(),
         }
     }
 
@@ -217,7 +256,7 @@ impl Validation<'_> {
             unproven.into_iter().partition(|name| injections().any(|it| it.fault == *name));
         let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
         let run =
-            BTreeSet::from_iter(valid.flat_map(|record| record.trial.recipe.workloads.clone()));
+            BTreeSet::from_iter(valid.flat_map(|record| record.trial.config.workloads.clone()));
         let unrun =
             &BTreeSet::from_iter(self.store.workloads.iter().map(|it| it.name.clone())) - &run;
 
@@ -233,10 +272,10 @@ impl Validation<'_> {
         omit("workload", unrun, "in no valid trial");
         let mut spoiled = BTreeMap::<String, BTreeSet<String>>::new();
         for record in self.records {
-            let is_follow_up = matches!(record.trial.purpose, Purpose::FollowUp { .. });
+            let is_reduction = matches!(record.trial.purpose, Purpose::Reduction { .. });
             let reason = match (record.end(), &record.outcome) {
                 // A reduction tries what may be too little, such as a partition of one node.
-                (Some(End::Unsupported { .. }), _) if is_follow_up => continue,
+                (Some(End::Unsupported { .. }), _) if is_reduction => continue,
                 (Some(End::Unsupported { reason } | End::Failed { reason }), _) => reason.clone(),
                 (Some(End::Checked { verdict: Verdict::Unknown }), Some(outcome))
                     if outcome.unjudged.is_empty() =>
@@ -269,8 +308,8 @@ impl Validation<'_> {
         omissions
     }
 
-    fn faults(&self) -> impl Iterator<Item = &Fault> {
-        self.store.layouts[0].faults.iter()
+    fn faults(&self) -> impl Iterator<Item = &UsableFault> {
+        self.store.clusters[0].faults.iter()
     }
 
     /// The trials that have a verdict.
@@ -287,10 +326,10 @@ fn lost_writes(outcome: &Outcome) -> Option<u64> {
 }
 
 /// Returns the scope of a table with some columns.
-pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, ledger: &Ledger) -> Scope {
-    let phase = Phase::taking_writes(&store.layouts[0]).name();
+pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverage) -> Scope {
+    let site = Site::taking_writes(&store.clusters[0]).name();
     let (guarantees, waived) = (store.guarantees(), store.waived.clone());
-    Scope { columns, guarantees, waived, writes_unseen: ledger.has_no_points(&phase) }
+    Scope { columns, guarantees, waived, writes_unseen: coverage.has_no_points(&site) }
 }
 
 /// Returns the table of a scorecard, without the ids of its findings.
@@ -315,12 +354,12 @@ fn result<'a>(
     Some(TrialResult {
         number: record.number,
         verdict,
-        is_unreplicated: store.is_unreplicated(record.trial.recipe.nodes),
+        is_unreplicated: store.is_unreplicated(record.trial.config.nodes),
         guarantees: &outcome.guarantees,
         findings: outcome.findings.iter().map(|found| (found, id(found))).collect(),
         gaps: &outcome.gaps,
         unjudged: &outcome.unjudged,
-        lapses: &outcome.lapses,
+        stalls: &outcome.stalls,
         injections: &outcome.injections,
     })
 }

@@ -8,14 +8,14 @@ use deposed_core::FaultFamily;
 use deposed_core::plan::{Plan, WorkloadPlan};
 use deposed_report::scorecard::Omission;
 
-use super::layout::Layout;
+use super::cluster::SizedCluster;
 use super::timers::Timers;
 use crate::plan::{self, Consent, Search, Test};
-use crate::shrink::Recipe;
+use crate::shrink::TrialConfig;
 
 /// The failover time of a system that declares none.
 const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);
-/// A walk waits for writes, so its clients must not wait long for a node that is gone.
+/// A walk waits for writes, so most of its clients must not wait long for a node that is gone.
 const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sizes of the smallest clusters that survive the loss of one node, and of two.
 const USUAL_SIZES: [usize; 2] = [3, 5];
@@ -32,7 +32,7 @@ pub(crate) struct Store {
     /// The alternative values of those options.
     pub(super) alternatives: BTreeMap<String, Vec<String>>,
     /// The clusters to test, that of the user's size first.
-    pub(super) layouts: Vec<Layout>,
+    pub(super) clusters: Vec<SizedCluster>,
     pub(super) timers: Timers,
     /// The workloads and faults that cannot be used.
     pub(super) left_out: Vec<Omission>,
@@ -47,6 +47,8 @@ pub(super) struct StoreWorkload {
     pub(super) name: String,
     /// The guarantees that it exists to test.
     pub(super) guarantees: Vec<Guarantee>,
+    /// The number of clients that it needs on each node.
+    pub(super) clients_per_node: usize,
     /// Whether it can run beside others.
     pub(super) mixes: bool,
     /// Whether its writes add values, and never replace one.
@@ -55,14 +57,21 @@ pub(super) struct StoreWorkload {
 
 /// The workloads of a trial, and the options with which it uses the store.
 #[derive(Debug, Clone)]
-pub(super) struct Setup {
-    /// The name in the ledger.
+pub(super) struct Variant {
+    /// The name in the coverage.
     pub(super) name: String,
     pub(super) workloads: Vec<String>,
     pub(super) settings: BTreeMap<String, String>,
 }
 
 impl StoreWorkload {
+    /// Whether it has the store keep leases or locks.
+    pub(super) fn has_timers(&self) -> bool {
+        let is_timed =
+            |it: &Guarantee| matches!(it, Guarantee::MutualExclusion | Guarantee::LeaseExpiry);
+        self.guarantees.iter().any(is_timed)
+    }
+
     fn can_check(&self, assignment: &str) -> bool {
         Guarantees::unchecked(assignment, &self.guarantees).is_none()
     }
@@ -89,6 +98,7 @@ impl Store {
                 workloads.push(StoreWorkload {
                     name: name.into(),
                     guarantees,
+                    clients_per_node: workload.clients_per_node(),
                     mixes: workload.mixes(),
                     keeps_values: ADDING_OPS.iter().any(|&op| workload.requires().contains(op)),
                 });
@@ -98,17 +108,17 @@ impl Store {
         }
 
         let mut no_faults = BTreeMap::new();
-        let mut layouts = vec![Layout::new(test, &mut no_faults)];
+        let mut clusters = vec![SizedCluster::new(test, &mut no_faults)];
         // Only a cluster of equal nodes is sure to work at another of the usual sizes.
-        let is_uniform = layouts[0].replicas == nodes && USUAL_SIZES.contains(&nodes);
+        let is_uniform = clusters[0].replicas == nodes && USUAL_SIZES.contains(&nodes);
         let usual =
             USUAL_SIZES.into_iter().filter(|&size| is_uniform && (may_grow || size < nodes));
         // An attached store has the size and the configuration that its owner gave it.
         for size in usual.chain(info.min_nodes).filter(|_| !info.attached) {
-            if layouts.iter().all(|layout| layout.nodes != size)
+            if clusters.iter().all(|cluster| cluster.nodes != size)
                 && let Ok(test) = plan::validate(resized(base, size), registry, consent)
             {
-                layouts.push(Layout::new(&test, &mut BTreeMap::new()));
+                clusters.push(SizedCluster::new(&test, &mut BTreeMap::new()));
             }
         }
         let is_free = |name: &String| !plan.system.set.contains_key(name) && !info.attached;
@@ -122,12 +132,12 @@ impl Store {
         }
         let services = plan.cluster.nodes.iter().flat_map(|node| system.services(node));
         let spared = BTreeSet::from_iter(services.flat_map(|service| service.unverified));
-        let has_damage = layouts[0].faults.iter().any(|it| it.family == FaultFamily::Damage);
+        let has_damage = clusters[0].faults.iter().any(|it| it.family == FaultFamily::Damage);
         if has_damage && !spared.is_empty() {
             let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
             left_out.push(Omission { what, why: "the store does not verify these files".into() });
         }
-        if layouts[0].replicas > 1 && system.state_probe().is_none() {
+        if clusters[0].replicas > 1 && system.state_probe().is_none() {
             let why = "the description has no [state]".into();
             left_out.push(Omission { what: "the positions and digests of replicas".into(), why });
         }
@@ -138,14 +148,14 @@ impl Store {
         };
         let mut waived = BTreeSet::from(Guarantee::ALL);
         waived.retain(|&it| plan.system.guarantees.waives(it));
-        Self { workloads, waived, stress, alternatives, layouts, timers, left_out }
+        Self { workloads, waived, stress, alternatives, clusters, timers, left_out }
     }
 
     /// Returns the guarantees that the workloads exist to test.
     pub(super) fn guarantees(&self) -> BTreeSet<Guarantee> {
         let all = self.workloads.iter().flat_map(|workload| workload.guarantees.clone());
         // A guarantee that needs a failover cannot be tested where none can be seen.
-        all.filter(|&it| it != Guarantee::OneLeader || self.layouts[0].can_move_leader).collect()
+        all.filter(|&it| it != Guarantee::OneLeader || self.clusters[0].can_move_leader).collect()
     }
 
     /// Returns the names of the workloads that can run together, then of each that runs alone.
@@ -157,29 +167,29 @@ impl Store {
         groups
     }
 
-    /// Returns the setups of the floor: each group of workloads, and the first once more with the
+    /// Returns the variants of the baseline: each group of workloads, and the first once more with the
     /// first alternative of every option.
-    pub(super) fn setups(&self) -> Vec<Setup> {
-        let setup = |workloads: Vec<String>| Setup {
+    pub(super) fn variants(&self) -> Vec<Variant> {
+        let setup = |workloads: Vec<String>| Variant {
             name: workloads[0].clone(),
             workloads,
             settings: self.stress.clone(),
         };
-        let mut setups = Vec::from_iter(self.groups().into_iter().map(setup));
-        if let Some(main) = setups.first().filter(|_| !self.alternatives.is_empty()) {
-            let mut other = Setup { name: "alternatives".into(), ..main.clone() };
+        let mut variants = Vec::from_iter(self.groups().into_iter().map(setup));
+        if let Some(main) = variants.first().filter(|_| !self.alternatives.is_empty()) {
+            let mut other = Variant { name: "alternatives".into(), ..main.clone() };
             for (name, values) in &self.alternatives {
                 other.settings.extend(values.first().map(|value| (name.clone(), value.clone())));
             }
-            setups.push(other);
+            variants.push(other);
         }
-        setups
+        variants
     }
 
     /// Describes the faults, sizes and options that trials may have, for a dry run.
     pub(crate) fn search(&self) -> Search {
-        let faults = self.layouts.iter().flat_map(|layout| &layout.faults);
-        let sizes = BTreeSet::from_iter(self.layouts.iter().map(|layout| layout.nodes));
+        let faults = self.clusters.iter().flat_map(|cluster| &cluster.faults);
+        let sizes = BTreeSet::from_iter(self.clusters.iter().map(|cluster| cluster.nodes));
         let sizes = Vec::from_iter(sizes.iter().map(usize::to_string));
         let mut variations = vec![format!("use clusters of size {}", sizes.join(" or "))];
         let mut options = self.alternatives.clone();
@@ -194,7 +204,7 @@ impl Store {
 
     /// The number of nodes that the trials need.
     pub(crate) fn nodes_max(&self) -> usize {
-        self.layouts.iter().map(|layout| layout.nodes).max().unwrap_or(0)
+        self.clusters.iter().map(|cluster| cluster.nodes).max().unwrap_or(0)
     }
 
     /// Returns whether some workload checks what a `--guarantee NAME=VALUE` asks for.
@@ -202,24 +212,25 @@ impl Store {
         self.workloads.iter().any(|workload| workload.can_check(assignment))
     }
 
-    /// Applies a recipe to the plan that holds the user's choices. The result is not yet resolved.
-    pub(crate) fn plan(&self, recipe: &Recipe, base: &Plan, seed: u64) -> Plan {
-        let mut plan = Plan { seed, faults: recipe.faults.clone(), ..resized(base, recipe.nodes) };
+    /// Applies a configuration to the plan that holds the user's choices. The result is not yet resolved.
+    pub(crate) fn plan(&self, config: &TrialConfig, base: &Plan, seed: u64) -> Plan {
+        let mut plan = Plan { seed, faults: config.faults.clone(), ..resized(base, config.nodes) };
         if plan.faults.scenario.is_none() {
             plan.faults.faults = vec!["none".into()];
         } else {
             plan.limits.op_timeout = WALK_OP_TIMEOUT;
+            plan.limits.patience = Some(self.timers.long() * 2);
         }
         if !plan.has_upgrade() {
             plan.system.upgrade = None;
         }
-        plan.system.set.extend(recipe.settings.clone());
+        plan.system.set.extend(config.settings.clone());
         plan.workload =
-            WorkloadPlan { name: recipe.workloads.join(","), ..WorkloadPlan::default() };
-        let workloads = || self.workloads.iter().filter(|it| recipe.workloads.contains(&it.name));
+            WorkloadPlan { name: config.workloads.join(","), ..WorkloadPlan::default() };
+        let workloads = || self.workloads.iter().filter(|it| config.workloads.contains(&it.name));
         plan.system.guarantee_overrides.retain(|one| workloads().any(|it| it.can_check(one)));
-        (plan.load.concurrency, plan.load.rate) = (recipe.concurrency, recipe.rate);
-        (plan.limits.time, plan.fail_fast) = (recipe.time, true);
+        (plan.load.concurrency, plan.load.rate) = (config.concurrency, config.rate);
+        (plan.limits.time, plan.fail_fast) = (config.time, true);
         // Many trials have faults that cause no failover. The scorecard shows which ones did.
         plan.required.failovers = Some(0);
         plan
@@ -227,18 +238,18 @@ impl Store {
 
     /// Whether a size of cluster has one replica, although the user's has more.
     pub(super) fn is_unreplicated(&self, nodes: usize) -> bool {
-        let is_lone = self.layouts.iter().any(|it| it.nodes == nodes && it.replicas == 1);
-        is_lone && self.layouts[0].replicas > 1
+        let is_lone = self.clusters.iter().any(|it| it.nodes == nodes && it.replicas == 1);
+        is_lone && self.clusters[0].replicas > 1
     }
 
     /// Whether a fault is an operation that only adds load.
     pub(super) fn is_bulk_load(&self, fault: &str) -> bool {
-        let mut faults = self.layouts.iter().flat_map(|layout| &layout.faults);
+        let mut faults = self.clusters.iter().flat_map(|cluster| &cluster.faults);
         faults.any(|it| it.name == fault && it.operation == Some(deposed_core::Operation::Load))
     }
 
     pub(super) fn family_of(&self, fault: &str) -> FaultFamily {
-        let mut faults = self.layouts.iter().flat_map(|layout| &layout.faults);
+        let mut faults = self.clusters.iter().flat_map(|cluster| &cluster.faults);
         faults.find(|it| it.name == fault).map_or(FaultFamily::Other, |it| it.family)
     }
 }

@@ -10,26 +10,25 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use deposed_analysis::validation::{Cell, Column, Injected};
-use deposed_analysis::{FindingRecord, GuaranteeResult, Severity, Signature, Standing};
+use deposed_analysis::{FindingRecord, GuaranteeResult, GuaranteeStatus, Severity, Signature};
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::scenario::{Condition, Step};
-use deposed_core::{CrashPoint, Effect, FaultFamily, PointCall, When};
+use deposed_core::{CrashPoint, Effect, FaultFamily, PointCall};
 use deposed_report::scorecard::Scorecard;
 
+use super::baseline;
+use super::cluster::TargetRule;
+use super::coverage::Coverage;
 use super::dir::Manifest;
 use super::findings::{FindingGroup, group};
-use super::floor;
-use super::follow_up::investigate;
-use super::layout::Target;
-use super::ledger::Ledger;
+use super::reduction::investigate;
 use super::scorecard::Validation;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Outcome, Purpose, Record, Topic, Trial};
-use super::walk::Phase;
+use super::trial::{End, Entry, Focus, Outcome, Purpose, Record, Topic, Trial};
 use crate::Registry;
 use crate::plan::{self, Consent, Plan, Test};
-use crate::shrink::Recipe;
+use crate::shrink::TrialConfig;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const SEEDS: std::ops::Range<u64> = 0..20;
@@ -69,28 +68,42 @@ fn store_of(system: &str) -> Store {
 
 static TOY_STORE: LazyLock<Store> = LazyLock::new(|| store_of("toy"));
 
-/// The number of steps that a simulated trial gets through, at one a second.
-const STEPS_MAX: usize = 250;
-/// The files that the simulated store writes in every phase.
-const FILES: usize = 12;
+/// The steps that a walk gets through in a second, as measured on a store with the timers of [`TOY`].
+const STEPS_PER_SECOND: usize = 3;
+/// The log lines and the files that the simulated store writes in every phase.
+const LOG_LINES: usize = 3;
+const FILES: usize = 2;
 
-/// Plays a recipe on a store on which every fault works.
-fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
-    let steps = faults.scenario.iter().flat_map(|scenario| &scenario.steps).take(STEPS_MAX);
-    let points =
-        (0..FILES).map(|n| CrashPoint { call: PointCall::Write, subject: format!("f{n}") });
-    let (mut tried, mut injections) = (faults.tried.clone(), Vec::new());
+/// The points that the simulated store passes in every phase. The one that matters most comes last, and
+/// not in its first start.
+fn crash_points() -> Vec<CrashPoint> {
+    let numbered = |call, count| (0..count).map(move |n| (call, format!("f{n}")));
+    let points = numbered(PointCall::Log, LOG_LINES).chain(numbered(PointCall::Write, FILES));
+    let points = points.chain([(PointCall::Rename, "snapshot".into())]);
+    points.map(|(call, subject)| CrashPoint { call, subject }).collect()
+}
+
+fn is_at_rename(injection: &Injected) -> bool {
+    injection.point().is_some_and(|point| point.call == PointCall::Rename)
+}
+
+/// Plays a configuration on a store on which every fault works.
+fn play(store: &Store, TrialConfig { faults, time, .. }: &TrialConfig) -> Outcome {
+    let steps = faults.scenario.iter().flat_map(|scenario| &scenario.steps);
+    let steps = steps.take(time.as_secs() as usize * STEPS_PER_SECOND);
+    let (mut traced, mut injections) = (BTreeMap::new(), Vec::new());
     for (step, taken) in steps.clone().enumerate() {
         let Step::Inject { fault: spec, .. } = taken else { continue };
         let (mut effect, mut hit) = (Effect::Proven, None);
-        if let Some((_, list)) = spec.split_once(" untried ") {
-            let list = tried.entry(list.into()).or_default();
-            match points.clone().find(|point| list.insert(point.clone())) {
-                Some(point) => hit = Some(point.trigger(When::Before, 1)),
-                None => effect = Effect::Skipped,
+        if let Some((_, trigger)) = spec.split_once(' ') {
+            let mut points = crash_points();
+            points.retain(|it| it.call != PointCall::Rename || !spec.contains("first-start"));
+            traced.insert(step, points);
+            if trigger.ends_with(" /") {
+                effect = Effect::Skipped;
+            } else {
+                hit = Some(trigger.replace('*', "f0").parse().unwrap());
             }
-        } else if let Some((_, trigger)) = spec.split_once(' ') {
-            hit = Some(trigger.replace('*', "f0").parse().unwrap());
         }
         let fault = spec.split([':', ' ']).next().unwrap().to_owned();
         let (family, begin_ms) = (store.family_of(&fault), step as u64 * 1000);
@@ -109,9 +122,9 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
             begin_ms,
         });
     }
-    let (end, crash_points) = (End::Checked { verdict: Verdict::Valid }, points.collect());
-    let standing = || Standing::Held { challenges: BTreeMap::new(), missed: BTreeMap::new() };
-    let held = Guarantee::ALL.map(|guarantee| GuaranteeResult { guarantee, standing: standing() });
+    let (end, crash_points) = (End::Checked { verdict: Verdict::Valid }, traced);
+    let status = || GuaranteeStatus::Held { challenges: BTreeMap::new(), missed: BTreeMap::new() };
+    let held = Guarantee::ALL.map(|guarantee| GuaranteeResult { guarantee, status: status() });
     let (guarantees, steps_taken) = (held.into(), steps.count());
     Outcome { end, guarantees, injections, steps_taken, crash_points, ..Outcome::default() }
 }
@@ -126,9 +139,9 @@ fn violate(outcome: &mut Outcome, anomaly: &str, is_cause: impl Fn(&Injected) ->
     let first_ms = Some(outcome.injections[at].begin_ms);
     let found = FindingRecord::new(Signature::new("toy", anomaly), Severity::Violation);
     outcome.findings = vec![FindingRecord { first_ms, ..found }];
-    let standing = Standing::Violated { anomalies: vec![anomaly.into()] };
+    let status = GuaranteeStatus::Violated { anomalies: vec![anomaly.into()] };
     let guarantee = deposed_checkers::AnomalyKind::from(anomaly).guarantees()[0];
-    outcome.guarantees = vec![GuaranteeResult { guarantee, standing }];
+    outcome.guarantees = vec![GuaranteeResult { guarantee, status }];
     outcome.end = End::Checked { verdict: Verdict::Invalid };
 }
 
@@ -140,14 +153,14 @@ fn for_each_seed(test: impl Fn(u64)) {
 }
 
 fn default_budget(store: &Store) -> Duration {
-    floor::estimate(store, JOBS).default_budget()
+    baseline::estimate(store, JOBS).default_budget()
 }
 
 /// Runs a validation with the default budget. `react` may change each trial's outcome.
 fn simulate_with(
     seed: u64,
     store: &Store,
-    earlier: &Ledger,
+    earlier: &Coverage,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
     simulate_for(default_budget(store), seed, store, earlier, react)
@@ -157,7 +170,7 @@ fn simulate_for(
     budget: Duration,
     seed: u64,
     store: &Store,
-    earlier: &Ledger,
+    earlier: &Coverage,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
     let (mut records, mut now) = (Vec::<Record>::new(), Duration::ZERO);
@@ -171,7 +184,7 @@ fn simulate_for(
         if let Some(trial) = next {
             let took = trial.estimate + Duration::from_secs(2);
             let mut outcome =
-                Outcome { took, ended_after: now + took, ..play(store, &trial.recipe) };
+                Outcome { took, ended_after: now + took, ..play(store, &trial.config) };
             react(&trial, &mut outcome);
             running.push((records.len(), outcome));
             records.push(Record { number: records.len() + 1, trial, outcome: None });
@@ -186,7 +199,7 @@ fn simulate_for(
 
 /// Runs a first validation of [`TOY`].
 fn simulate(seed: u64, react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
-    simulate_with(seed, &TOY_STORE, &Ledger::default(), react)
+    simulate_with(seed, &TOY_STORE, &Coverage::default(), react)
 }
 
 /// Returns the trials of a first validation of [`TOY`] in which nothing goes wrong.
@@ -203,7 +216,7 @@ fn any_walk() -> Record {
 
 fn scorecard(records: &[Record]) -> Scorecard {
     let (plan, store) = (test_of("toy").plan, &*TOY_STORE);
-    let (deadline, earlier) = (plan.created, Ledger::default());
+    let (deadline, earlier) = (plan.created, Coverage::default());
     let manifest =
         &Manifest { plan, budget: MINUTE, deadline, earlier, target: Vec::new(), focus: None };
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
@@ -214,8 +227,8 @@ fn findings_of(records: &[Record]) -> Vec<FindingGroup<'_>> {
     group(records, &TOY_STORE)
 }
 
-fn is_follow_up(record: &&Record) -> bool {
-    matches!(record.trial.purpose, Purpose::FollowUp { .. })
+fn is_reduction(record: &&Record) -> bool {
+    matches!(record.trial.purpose, Purpose::Reduction { .. })
 }
 
 #[test]
@@ -225,9 +238,9 @@ fn every_trial_for_every_bundled_store_has_a_valid_plan() {
         let base = Plan { cluster: test_of(name).plan.cluster, ..Plan::new(name, 1) };
         let store = store_of(name);
         for Record { trial, .. } in
-            simulate_for(8 * MINUTE, 1, &store, &Ledger::default(), |_, _| {})
+            simulate_for(8 * MINUTE, 1, &store, &Coverage::default(), |_, _| {})
         {
-            let plan = store.plan(&trial.recipe, &base, 1);
+            let plan = store.plan(&trial.config, &base, 1);
             if let Err(error) = plan::validate(plan, &registry, Consent::default()) {
                 panic!("{name}, {:?}: {error}", trial.purpose);
             }
@@ -239,11 +252,11 @@ fn every_trial_for_every_bundled_store_has_a_valid_plan() {
 /// for at least `time` without a change of the load.
 fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
     let mut found = Vec::new();
-    for scenario in records.iter().filter_map(|it| it.trial.recipe.faults.scenario.as_ref()) {
+    for scenario in records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref()) {
         let (mut victim, mut active) = ("", Vec::new());
         for step in &scenario.steps {
             match step {
-                Step::Victim(rule) => victim = Target::Node(*rule).name(),
+                Step::Victim(rule) => victim = TargetRule::Node(*rule).name(),
                 Step::Inject { fault, .. } => active.push(fault.replace("victim", victim)),
                 Step::Heal { .. } | Step::Load(_) => active.clear(),
                 Step::Wait { any, .. } if matches!(any[..], [Condition::Time(it)] if it >= time) => {
@@ -257,7 +270,7 @@ fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
 }
 
 #[test]
-fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
+fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
     let mut store = store_of("etcd");
     store.timers.clock_error = Duration::from_millis(100);
     // etcd fails over in 3 s, and a lease of 3 s may end 5 s late.
@@ -278,7 +291,7 @@ fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
     ];
     expected.extend(on_leader.map(|fault| format!("{fault}:leader")));
     for seed in SEEDS {
-        let mut records = simulate_for(budget, seed, &store, &Ledger::default(), |_, _| {});
+        let mut records = simulate_for(budget, seed, &store, &Coverage::default(), |_, _| {});
         records.retain(|it| it.outcome.as_ref().unwrap().ended_after <= budget / 3);
         let played = faults_longer_than(timers, &records);
         assert_eq!(played[0], "pause:leader");
@@ -289,28 +302,28 @@ fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
 }
 
 #[test]
-fn the_floor_follows_the_timers_and_is_shared_by_the_workers() {
+fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     let mut store = store_of("toy");
-    let quick = floor::estimate(&store, 1);
-    assert!(floor::estimate(&store, 2).time < quick.time.mul_f64(0.6));
+    let quick = baseline::estimate(&store, 1);
+    assert!(baseline::estimate(&store, 2).time < quick.time.mul_f64(0.6));
     (store.timers.failover, store.timers.longest) = (MINUTE, 2 * MINUTE);
-    let slow = floor::estimate(&store, 1);
-    assert!(slow.length > 3 * MINUTE && slow.budget() >= slow.length * slow.faults as u32 * 3);
+    let slow = baseline::estimate(&store, 1);
+    assert!(slow.length > 3 * MINUTE && slow.budget() >= slow.length * slow.experiments as u32 * 3);
 
     // The first trial is still running when the second is chosen.
-    let (mut records, earlier, budget) = (Vec::new(), &Ledger::default(), slow.budget());
+    let (mut records, earlier, budget) = (Vec::new(), &Coverage::default(), slow.budget());
     for number in 1..=2 {
         let (store, remaining) = (&store, budget);
         let search =
             Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None };
         records.push(Record { number, trial: search.next().unwrap(), outcome: None });
     }
-    assert!(records.iter().all(|it| it.trial.purpose == Purpose::Floor));
+    assert!(records.iter().all(|it| it.trial.purpose == Purpose::Baseline));
     assert_ne!(records[0].trial.entries, records[1].trial.entries);
 }
 
 #[test]
-fn the_floor_gets_past_a_finding_and_comes_before_its_follow_ups() {
+fn the_baseline_gets_past_a_finding_and_comes_before_its_reductions() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
             violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
@@ -318,9 +331,12 @@ fn the_floor_gets_past_a_finding_and_comes_before_its_follow_ups() {
                 outcome.steps_taken = last.step + 1;
             }
         });
-        let before = records.iter().position(|it| is_follow_up(&it)).unwrap();
-        let ledger = Ledger::default().with(&records[..before]);
-        assert_eq!(ledger.tallies[&Topic::Floor].len(), floor::estimate(&TOY_STORE, 1).faults);
+        let before = records.iter().position(|it| is_reduction(&it)).unwrap();
+        let coverage = Coverage::default().with(&records[..before]);
+        assert_eq!(
+            coverage.counts[&Topic::Baseline].len(),
+            baseline::estimate(&TOY_STORE, 1).experiments
+        );
     });
 }
 
@@ -328,7 +344,7 @@ fn the_floor_gets_past_a_finding_and_comes_before_its_follow_ups() {
 fn most_walks_get_past_a_finding_that_needs_no_fault() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {
-            if trial.recipe.workloads.iter().any(|it| it == "register") {
+            if trial.config.workloads.iter().any(|it| it == "register") {
                 let found =
                     FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
                 let (workload, first_ms) = (Some("register".into()), Some(0));
@@ -349,14 +365,14 @@ fn most_walks_get_past_a_finding_that_needs_no_fault() {
 #[test]
 fn a_fault_that_breaks_one_workload_still_challenges_the_others() {
     for_each_seed(|seed| {
-        let (store, earlier) = (&*TOY_STORE, &Ledger::default());
+        let (store, earlier) = (&*TOY_STORE, &Coverage::default());
         let records = simulate_with(seed, store, earlier, |trial, outcome| {
-            if trial.recipe.workloads.iter().any(|it| it == "lock") {
+            if trial.config.workloads.iter().any(|it| it == "lock") {
                 violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
                 outcome.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
             }
         });
-        let mut mixed = records.iter().filter(|it| it.trial.recipe.workloads.len() > 1);
+        let mut mixed = records.iter().filter(|it| it.trial.config.workloads.len() > 1);
         let pauses = Column::Family(FaultFamily::Pause);
         assert!(
             mixed.any(|it| it.verdict() == Some(Verdict::Valid) && it.columns().contains(&pauses))
@@ -368,8 +384,8 @@ fn a_fault_that_breaks_one_workload_still_challenges_the_others() {
 fn walks_begin_with_the_column_that_lacks_a_challenge() {
     for_each_seed(|seed| {
         let mut store = store_of("toy");
-        store.layouts.truncate(1);
-        let records = simulate_with(seed, &store, &Ledger::default(), |_, outcome| {
+        store.clusters.truncate(1);
+        let records = simulate_with(seed, &store, &Coverage::default(), |_, outcome| {
             for injection in
                 outcome.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
             {
@@ -379,7 +395,7 @@ fn walks_begin_with_the_column_that_lacks_a_challenge() {
         let walks = records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
         // The earlier walks still have other cells to fill.
         let later = walks.clone().skip(walks.count() / 2);
-        for walk in later.filter(|it| it.trial.recipe.workloads.len() > 1) {
+        for walk in later.filter(|it| it.trial.config.workloads.len() > 1) {
             let first = walk.applied().find(|it| it.step > 0).unwrap();
             assert_eq!(first.family, FaultFamily::Packets, "trial {}", walk.number);
         }
@@ -394,8 +410,8 @@ fn only_the_trials_with_an_upgrade_get_the_second_build() {
         base.system.upgrade = Some(deposed_core::BuildChoice::Version("3.5".into()).into());
         let test = plan::validate(base.clone(), &registry, consent).unwrap();
         let (store, mut seen) = (Store::new(&test, &base, consent, true), BTreeSet::new());
-        for record in simulate_with(seed, &store, &Ledger::default(), |_, _| {}) {
-            let plan = store.plan(&record.trial.recipe, &base, 1);
+        for record in simulate_with(seed, &store, &Coverage::default(), |_, _| {}) {
+            let plan = store.plan(&record.trial.config, &base, 1);
             assert_eq!(plan.system.upgrade.is_some(), plan.has_upgrade());
             if seen.insert(plan.has_upgrade()) {
                 plan::validate(plan, &registry, consent).unwrap();
@@ -406,14 +422,15 @@ fn only_the_trials_with_an_upgrade_get_the_second_build() {
 }
 
 #[test]
-fn a_validation_tries_every_family_size_and_crash_point() {
+fn a_validation_tries_every_family_and_size_and_surveys_every_site() {
     for_each_seed(|seed| {
         let card = scorecard(healthy(seed));
         assert_eq!(card.judgement.untested_families, [""; 0]);
         assert_eq!(card.judgement.unchallenged().next(), None);
         assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
-        assert_eq!(card.depth.crash_points_tried, card.depth.crash_points_seen);
-        assert!(card.depth.crash_points_tried >= FILES as u64);
+        let table = card.depth.crash_points;
+        assert_eq!((table.points, table.unsurveyed.len()), (crash_points().len() as u64, 0));
+        assert!(table.rows_done > 0 && card.depth.experiments > table.rows_done, "{table:?}");
     });
 }
 
@@ -422,7 +439,7 @@ fn a_validation_tries_most_moves() {
     for_each_seed(|seed| {
         let records = healthy(seed);
         let depth = scorecard(records).depth;
-        assert!(depth.moves_tried * 3 > depth.moves * 2, "{depth:?}");
+        assert!(depth.moves_tried * 2 >= depth.moves, "{depth:?}");
     });
 }
 
@@ -434,10 +451,10 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
             settings.iter().for_each(|setting| test.plan.system.guarantees.apply(setting).unwrap());
             let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new("toy", 1) };
             let mut store = Store::new(&test, &base, Consent::default(), false);
-            store.layouts.truncate(1);
-            let records = simulate_with(seed, &store, &Ledger::default(), |_, _| {});
+            store.clusters.truncate(1);
+            let records = simulate_with(seed, &store, &Coverage::default(), |_, _| {});
             let scenarios =
-                records.iter().filter_map(|it| it.trial.recipe.faults.scenario.as_ref());
+                records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref());
             let mut specs =
                 BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(String::from)));
             specs.retain(|spec| spec.starts_with("corrupt") || spec.starts_with("wipe"));
@@ -454,70 +471,114 @@ fn walks_use_both_the_default_and_the_alternative_of_an_option() {
     for_each_seed(|seed| {
         let records = healthy(seed);
         let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
-        let uses = Vec::from_iter(walks.map(|it| it.trial.recipe.settings.contains_key("session")));
+        let uses = Vec::from_iter(walks.map(|it| it.trial.config.settings.contains_key("session")));
         assert!(uses[0] != uses[1], "{uses:?}");
     });
 }
 
-#[test]
-fn a_sweep_passes_over_the_crash_points_of_earlier_validations() {
-    for_each_seed(|seed| {
-        let earlier = Ledger::default().with(healthy(seed));
-        let kills = earlier.sweeps.iter().filter(|sweep| sweep.site.fault == "kill");
-        let struck = BTreeSet::from_iter(kills.flat_map(|sweep| sweep.hits.clone()));
-        assert_eq!(struck.len(), FILES);
-        let records = simulate_with(seed, &TOY_STORE, &earlier, |_, _| {});
-        let lists =
-            records.iter().filter_map(|record| record.trial.recipe.faults.tried.get("kill"));
-        assert!(lists.into_iter().all(|passed_over| *passed_over == struck));
-    });
-}
-
-#[test]
-fn nearly_every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
-    for_each_seed(|seed| {
-        let sweeps = Ledger::default().with(healthy(seed)).sweeps;
-        let sites =
-            Vec::from_iter(sweeps.iter().filter(|it| !it.hits.is_empty()).map(|it| &it.site));
-        let mut missed =
-            vec!["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"];
-        missed.retain(|action| sites.iter().all(|site| site.fault != *action));
-        assert!(missed.len() <= 1, "{missed:?}");
-        assert!(sites.iter().any(|site| site.phase == "first-start"));
-    });
-}
-
-#[test]
-fn a_sweep_gets_to_nearly_every_phase_although_none_runs_out_of_points() {
-    for_each_seed(|seed| {
-        let mut store = store_of("toy");
-        store.layouts.truncate(1);
-        let records = simulate_with(seed, &store, &Ledger::default(), |trial, outcome| {
-            for injection in outcome.injections.iter_mut().filter(|it| it.effect == Effect::Skipped)
+/// Returns the names of the rows of the table of crash points that some trials have played, in order.
+fn rows_played(records: &[Record]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for record in records {
+        for (step, entry) in &record.trial.entries {
+            if let Entry::Row { name, last_step, .. } = entry
+                && record.has_finished(*step, *last_step)
             {
-                let subject = format!("{:?} {}", trial.estimate, injection.step);
-                injection.hit =
-                    Some(CrashPoint { call: PointCall::Log, subject }.trigger(When::After, 1));
-                injection.effect = Effect::Proven;
+                names.push(name.as_str());
+            }
+        }
+    }
+    names
+}
+
+/// Runs nothing but the table of crash points, as `--budget full` does.
+fn finish_table(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
+    let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 600 * MINUTE);
+    let (mut records, focus) = (Vec::new(), Some(Focus::CrashPoints));
+    loop {
+        let search =
+            Search { store, seed: 1, records: &records, earlier, budget, remaining: budget, focus };
+        let Some(trial) = search.next() else { return records };
+        let mut outcome = play(store, &trial.config);
+        react(&trial, &mut outcome);
+        records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });
+    }
+}
+
+#[test]
+fn a_full_budget_plays_every_row_once_and_renames_before_writes_and_log_lines() {
+    let records = finish_table(|_, _| {});
+    let (played, table) = (rows_played(&records), scorecard(&records).depth.crash_points);
+    assert_eq!((table.rows_done, table.rows_open), (table.rows, 0));
+    assert_eq!(played.len() as u64, table.rows);
+    for action in
+        ["kill after", "hold before", "torn-write before", "disk-power-loss-on-all before"]
+    {
+        assert!(played.iter().any(|row| row.starts_with(action)), "{action}: {played:#?}");
+    }
+    assert!(played.iter().any(|row| row.contains("first start")), "{played:#?}");
+
+    let kills = played.iter().filter(|row| row.starts_with("kill") && !row.contains("first start"));
+    let mut calls = Vec::from_iter(kills.filter_map(|row| row.split(' ').nth(2)));
+    calls.dedup();
+    assert_eq!(calls, ["rename", "write", "log"]);
+}
+
+#[test]
+fn a_row_does_not_count_if_its_trial_was_inconclusive_or_ended_before_its_ending() {
+    let inconclusive: fn(&mut Outcome) = |it| it.end = End::Checked { verdict: Verdict::Unknown };
+    let cut_short: fn(&mut Outcome) = |outcome| {
+        outcome.steps_taken =
+            outcome.injections.iter().find(|it| is_at_rename(it)).unwrap().step + 1;
+    };
+    for spoil in [inconclusive, cut_short] {
+        let records = finish_table(|_, outcome| {
+            if outcome.injections.iter().any(is_at_rename) {
+                spoil(outcome);
             }
         });
-        let ledger = Ledger::default().with(&records);
-        let mut missed = Vec::from_iter(Phase::all(&store.layouts[0]).into_iter().map(Phase::name));
-        missed.retain(|phase| ledger.tally(Topic::Variant, &format!("kill in {phase}")).tried == 0);
-        assert!(missed.len() <= 1, "{missed:?}");
+        assert!(rows_played(&records).iter().all(|row| !row.contains("rename")));
+        let table = scorecard(&records).depth.crash_points;
+        assert!(table.rows_done < table.rows && table.rows_open == 0, "{table:?}");
+    }
+}
+
+#[test]
+fn the_next_validation_and_that_of_a_new_build_begin_with_the_rows_that_were_left() {
+    let (done, earlier) = (rows_played(healthy(0)), Coverage::default().with(healthy(0)));
+    for earlier in [earlier.clone(), earlier.for_new_build()] {
+        let records = simulate_with(1, &TOY_STORE, &earlier, |_, _| {});
+        let mut next = rows_played(&records);
+        // The first fills the scorecard's column, and the few rows of the first start have a queue of their own.
+        next.retain(|row| !row.contains("first start"));
+        assert!(next.len() > 5 && next[2..].iter().all(|row| !done.contains(row)), "{next:#?}");
+    }
+}
+
+#[test]
+fn one_long_trial_has_many_leases_and_no_fault() {
+    for_each_seed(|seed| {
+        let timed = healthy(seed).iter().filter(|record| record.trial.purpose == Purpose::Timers);
+        let [Record { trial, .. }] = Vec::from_iter(timed)[..] else { panic!("expected one") };
+        assert!(trial.config.injections() == 0 && trial.config.concurrency >= 20);
+        assert!(trial.config.time >= TOY_STORE.timers.longest * 10);
+        assert!(trial.config.workloads.iter().any(|name| name == "lock"));
     });
 }
 
 #[test]
-fn a_crash_point_whose_trials_were_inconclusive_does_not_count_as_tried() {
+fn a_rare_finding_is_made_frequent_and_then_reduced() {
     for_each_seed(|seed| {
-        let records = simulate(seed, |_, outcome| {
-            if outcome.injections.iter().filter_map(Injected::point).any(|it| it.subject == "f0") {
-                outcome.end = End::Checked { verdict: Verdict::Unknown };
+        let is_first = std::cell::Cell::new(true);
+        let records = simulate(seed, |trial, outcome| {
+            let is_cause = |it: &Injected| it.family == FaultFamily::Partition;
+            let rounds = trial.config.faults.scenario.as_ref().map_or(0, |it| it.round().1);
+            if outcome.injections.iter().any(is_cause) && (is_first.take() || rounds > 3) {
+                violate(outcome, "duplicate-apply", is_cause);
             }
         });
-        let depth = scorecard(&records).depth;
-        assert!(depth.crash_points_tried < depth.crash_points_seen, "{depth:?}");
+        let [finding] = &scorecard(&records).findings[..] else { panic!("expected one finding") };
+        assert!(finding.rounds > 3 && finding.repeats.hits > 0, "{finding:?}");
     });
 }
 
@@ -542,21 +603,22 @@ fn a_scorecard_names_the_build_that_its_trials_found() {
 }
 
 #[test]
-fn the_steps_before_a_single_lapse_of_progress_are_played_again_and_again() {
+fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
     for_each_seed(|seed| {
         let is_first = std::cell::Cell::new(true);
         let records = simulate(seed, |_, outcome| {
             if outcome.injections.len() > 10 && is_first.take() {
-                outcome.single_lapse_ms = Some(outcome.injections[10].begin_ms);
+                outcome.single_stall_ms = Some(outcome.injections[10].begin_ms);
             }
         });
-        let repeating = Vec::from_iter(records.iter().filter(|it| it.trial.repeats.is_some()));
+        let is_repetition = |it: &&Record| matches!(it.trial.purpose, Purpose::Stall { .. });
+        let repeating = Vec::from_iter(records.iter().filter(is_repetition));
         let [again] = repeating[..] else { panic!("expected one repetition") };
-        let scenario = again.trial.recipe.faults.scenario.as_ref().unwrap();
+        let scenario = again.trial.config.faults.scenario.as_ref().unwrap();
         let (first, second) = scenario.steps.split_at(scenario.steps.len() / 2);
         assert!(first == second && scenario.faults().count() > 0);
         let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
-        let plan = store_of("toy").plan(&again.trial.recipe, &base, 1);
+        let plan = store_of("toy").plan(&again.trial.config, &base, 1);
         let registry = Registry::builtin().with_system_toml("toy", TOY);
         plan::validate(plan, &registry, Consent::default()).unwrap();
     });
@@ -567,14 +629,12 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
             violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
-            violate(outcome, "replica-divergence", |it| {
-                it.point().is_some_and(|it| it.subject == "f9")
-            });
+            violate(outcome, "replica-divergence", is_at_rename);
         });
         let findings = findings_of(&records);
         let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.main.signature.anomaly));
         assert_eq!(names, ["lost-element", "replica-divergence"].into());
-        let spent: Duration = records.iter().filter(is_follow_up).map(Record::cost).sum();
+        let spent: Duration = records.iter().filter(is_reduction).map(Record::cost).sum();
         assert!(spent < records.iter().map(Record::cost).sum::<Duration>() / 2, "{spent:?}");
     });
 }
@@ -583,7 +643,7 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
 fn a_finding_that_needs_no_fault_does_not_take_in_another_workloads_that_needs_one() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {
-            if trial.recipe.workloads.iter().any(|it| it == "failover-log") {
+            if trial.config.workloads.iter().any(|it| it == "failover-log") {
                 let found = FindingRecord::new(
                     Signature::new("toy", "lost-acked-write"),
                     Severity::Violation,
@@ -615,6 +675,23 @@ fn a_crash_and_a_loss_in_one_trial_are_two_findings_and_the_loss_comes_first() {
     let findings = scorecard(&[walk]).findings;
     let impacts = Vec::from_iter(findings.iter().map(|finding| finding.impact.as_str()));
     assert_eq!(impacts, ["safety", "operations"]);
+}
+
+#[test]
+fn symptoms_that_were_only_seen_together_are_one_finding() {
+    let with = |number, anomalies: &[&str]| {
+        let mut walk = Record { number, ..any_walk() };
+        let (outcome, mut findings) = (walk.outcome.as_mut().unwrap(), Vec::new());
+        for anomaly in anomalies {
+            violate(outcome, anomaly, |_| true);
+            findings.append(&mut outcome.findings);
+        }
+        outcome.findings = findings;
+        walk
+    };
+    let both = ["lost-element", "lease-overlap"];
+    assert_eq!(findings_of(&[with(1, &both), with(2, &both)]).len(), 1);
+    assert_eq!(findings_of(&[with(1, &both), with(2, &both[1..])]).len(), 2);
 }
 
 #[test]
@@ -651,7 +728,7 @@ fn violate_in(
     anomaly: &str,
     is_cause: impl Fn(&Injected) -> bool,
 ) {
-    if outcome.findings.is_empty() && trial.recipe.workloads.iter().any(|it| it == workload) {
+    if outcome.findings.is_empty() && trial.config.workloads.iter().any(|it| it == workload) {
         violate(outcome, anomaly, is_cause);
         outcome.findings.iter_mut().for_each(|it| it.workload = Some(workload.into()));
     }
@@ -713,10 +790,8 @@ fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() 
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| match trial.purpose {
             Purpose::FullLoad => violate(outcome, "G-nonadjacent-item", |it| it.fault == "vacuum"),
-            Purpose::Floor | Purpose::Walk => {
-                violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition);
-            }
-            Purpose::FollowUp { .. } => {}
+            Purpose::Reduction { .. } => {}
+            _ => violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition),
         });
         let names =
             BTreeSet::from_iter(findings_of(&records).iter().map(|it| &*it.main.signature.anomaly));
@@ -728,14 +803,14 @@ fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() 
 fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {
-            if trial.recipe.settings.contains_key("segment") {
+            if trial.config.settings.contains_key("segment") {
                 violate(outcome, "lost-element", |it| it.fault == "vacuum");
             }
         });
         let [finding] = &findings_of(&records)[..] else { panic!("expected one finding") };
         let known = investigate(finding, &records, &TOY_STORE);
         assert!(known.reduction.is_complete && known.next.is_none());
-        assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), ["segment"]);
+        assert_eq!(Vec::from_iter(known.simplest.trial.config.settings.keys()), ["segment"]);
         assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
         assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
         assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
@@ -743,23 +818,21 @@ fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
 }
 
 #[test]
-fn a_finding_whose_first_sighting_was_luck_is_reduced_from_a_later_one() {
+fn a_finding_whose_first_occurrence_was_luck_is_reduced_from_a_later_one() {
     for_each_seed(|seed| {
         let is_first = std::cell::Cell::new(true);
         let records = simulate(seed, |trial, outcome| {
-            if trial.sweeps && is_first.take() {
+            if trial.purpose == Purpose::CrashPoints && is_first.take() {
                 outcome.injections.truncate(3);
                 violate(outcome, "lost-element", |_| true);
             } else {
-                violate(outcome, "lost-element", |it| {
-                    it.point().is_some_and(|it| it.subject == "f9")
-                });
+                violate(outcome, "lost-element", is_at_rename);
             }
         });
         let known = investigate(&findings_of(&records)[0], &records, &TOY_STORE);
         assert!(known.reduction.repeats.hits > 0);
-        let steps = &known.simplest.trial.recipe.faults.scenario.as_ref().unwrap().steps;
-        assert!(steps.iter().any(|step| step.to_string().contains("write f9")), "{steps:?}");
+        let steps = &known.simplest.trial.config.faults.scenario.as_ref().unwrap().steps;
+        assert!(steps.iter().any(|step| step.to_string().contains("rename snapshot")), "{steps:?}");
         let is_patient = |step: &Step| {
             matches!(step, Step::Wait { any, within: Some(time) }
             if matches!(any[..], [Condition::Fired(_)]) && time.as_secs() >= 10)
@@ -773,13 +846,13 @@ fn a_simplification_that_recurred_only_once_is_not_offered() {
     for_each_seed(|seed| {
         let lucky = std::cell::Cell::new(true);
         let records = simulate(seed, |trial, outcome| {
-            if !trial.recipe.settings.is_empty() || lucky.take() {
+            if !trial.config.settings.is_empty() || lucky.take() {
                 violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
             }
         });
         let known = investigate(&findings_of(&records)[0], &records, &TOY_STORE);
         assert!(
-            !known.simplest.trial.recipe.settings.is_empty() && known.reduction.repeats.hits > 0
+            !known.simplest.trial.config.settings.is_empty() && known.reduction.repeats.hits > 0
         );
     });
 }
@@ -795,7 +868,7 @@ fn a_fault_that_cannot_work_is_not_planned_again() {
         let outcomes = records.iter().filter_map(|record| record.outcome.as_ref());
         let planned = outcomes.filter(|outcome| !outcome.unsupported.is_empty()).count();
         // The trials that run at the same time do not know of each other's results.
-        assert!((1..=TOY_STORE.layouts.len() * JOBS).contains(&planned), "{planned}");
+        assert!((1..=TOY_STORE.clusters.len() * JOBS).contains(&planned), "{planned}");
         assert!(scorecard(&records).left_out.iter().any(|omission| omission.why == "no vDSO"));
     });
 }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The least length of a long fault. A shorter one would see too few operations.
 const LONG_MIN: Duration = Duration::from_secs(2);
+/// The time that the restarts in the ending of an experiment are expected to take.
+const RESTARTS: Duration = Duration::from_secs(3);
 /// The length of a large clock jump, in long faults. No margin of a timer is that wide.
 const LARGE_JUMP: u32 = 10;
 /// The least length of a small one, unless the store declares its own bound.
@@ -46,6 +48,11 @@ impl Timers {
     /// believed before, and the timers that the fault has started anew run out.
     pub(super) fn calm(self) -> Duration {
         (self.longest + LONG_MIN / 2).max(self.failover).max(LONG_MIN)
+    }
+
+    /// The time that the ending of an experiment is expected to take, with its elections and restarts.
+    pub(super) fn ending(self) -> Duration {
+        self.failover * 2 + RESTARTS
     }
 
     /// Returns the option of the `clock` fault for a skew, such as `jump=-100ms`.

@@ -6,67 +6,60 @@ use std::time::Duration;
 use deposed_analysis::validation::{Column, Injected};
 use deposed_analysis::{FindingRecord, Gap, GuaranteeResult, Unjudged};
 use deposed_checkers::Verdict;
-use deposed_core::scenario::{Condition, Step};
+use deposed_core::scenario::{Condition, Scenario, Step};
 use deposed_core::{CrashPoint, Effect};
 use deposed_report::scorecard::ScorecardFinding;
 use serde::{Deserialize, Serialize};
 
-use crate::shrink::{Played, Recipe};
+use crate::shrink::{Played, TrialConfig};
 
 /// A trial that the search has chosen.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Trial {
     pub(crate) purpose: Purpose,
-    pub(crate) recipe: Recipe,
+    #[serde(rename = "recipe")]
+    pub(crate) config: TrialConfig,
     /// The expected duration of its workload.
     #[serde(with = "humantime_serde")]
     pub(crate) estimate: Duration,
-    /// The ledger's entries for the steps of a walk, each with the step's position.
+    /// What its steps add to the coverage, each entry with the step's position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) entries: Vec<(usize, Entry)>,
-    /// Whether it is a walk that may sweep the crash points at which the store was never killed.
-    #[serde(default)]
-    pub(crate) sweeps: bool,
     /// Whether it goes on after a violation, which would probably be a known one.
     #[serde(default)]
     pub(crate) goes_on: bool,
-    /// The number of the walk whose lapse of progress it is meant to make recur.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) repeats: Option<usize>,
 }
 
 impl Trial {
-    pub(super) const fn new(purpose: Purpose, recipe: Recipe, estimate: Duration) -> Self {
-        let entries = Vec::new();
-        Self { purpose, recipe, estimate, entries, sweeps: false, goes_on: false, repeats: None }
+    pub(super) const fn new(purpose: Purpose, config: TrialConfig, estimate: Duration) -> Self {
+        Self { purpose, config, estimate, entries: Vec::new(), goes_on: false }
     }
 
     pub(super) fn runs_any_of(&self, workloads: &[String]) -> bool {
-        self.recipe.workloads.iter().any(|it| workloads.contains(it))
+        self.config.workloads.iter().any(|it| workloads.contains(it))
     }
 }
 
-/// The meaning of one step of a walk for the [ledger](super::ledger).
+/// The meaning of one step of a walk for the [coverage](super::coverage).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Entry {
     /// The step follows from this choice of the planner.
     Choice { topic: Topic, name: String },
-    /// The step arms a trigger for an untried crash point.
-    CrashPoint {
-        site: Site,
-        round: u32,
-        /// Whether the phase is sure to occur. A later link of a chain needs the one before.
-        is_first: bool,
-    },
+    /// The step injects the fault of an experiment, whose ending lasts until `last_step`.
+    Experiment { last_step: usize },
+    /// The step lists the crash points of the site with this name.
+    Survey { site: String },
+    /// The step arms the trigger of a row in the table of crash points, whose ending lasts until `last_step`.
+    Row { site: String, name: String, last_step: usize },
 }
 
-/// The kinds of choices that the ledger counts.
+/// The kinds of choices that the coverage counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Topic {
-    /// A long fault of the floor, in one setup.
-    Floor,
+    /// A long fault of the baseline, in one setup.
+    Baseline,
     /// A row of the table of situations.
     Situation,
     /// A family of faults in its relation to the move before, or to an operation.
@@ -74,14 +67,7 @@ pub(crate) enum Topic {
     /// A fault on a target.
     Move,
     /// The direction, size or length of a move, or the phase in which it strikes.
-    Variant,
-}
-
-/// One fault at the crash points of one phase in a node's life.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Site {
-    pub(super) fault: String,
-    pub(super) phase: String,
+    Parameter,
 }
 
 /// The question that a trial answers.
@@ -91,11 +77,17 @@ pub(crate) enum Purpose {
     /// Does the store keep its guarantees under a full load, and its own administrative operations?
     FullLoad,
     /// Does it keep them through each fault that outlasts its timers?
-    Floor,
+    Baseline,
+    /// Does it keep its leases and locks for a long time without any fault?
+    Timers,
+    /// Does it keep its guarantees through a fault at each of some crash points?
+    CrashPoints,
     /// Does it keep them through many faults?
     Walk,
-    /// Does a finding recur with this trial's recipe?
-    FollowUp { finding: FindingKey },
+    /// Does the single stall of another trial recur if the steps before it are played again and again?
+    Stall { trial: usize },
+    /// Does a finding recur with this trial's configuration?
+    Reduction { finding: FindingKey },
 }
 
 /// The violation that started a finding.
@@ -111,6 +103,16 @@ impl FindingKey {
     pub(crate) const fn of(finding: &ScorecardFinding) -> Self {
         Self { trial: finding.first_trial, position: finding.position_in_trial }
     }
+}
+
+/// The one thing that an execution of a validation is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Focus {
+    /// The reduction of a finding.
+    Finding(FindingKey),
+    /// The rows that are left in the table of crash points, and the reduction of what they find.
+    CrashPoints,
 }
 
 /// The file `trials/NUMBER.json`, which is written when a trial starts and again when it ends.
@@ -133,7 +135,7 @@ impl Record {
 
     /// The workload in which one of its violations showed, if it belongs to one.
     pub(super) fn workload_of<'a>(&'a self, violation: &'a FindingRecord) -> Option<&'a String> {
-        match &self.trial.recipe.workloads[..] {
+        match &self.trial.config.workloads[..] {
             [only] => Some(only),
             _ => violation.workload.as_ref(),
         }
@@ -174,6 +176,22 @@ impl Record {
         self.applied().map(Injected::column).collect()
     }
 
+    /// Whether the fault of a step took effect, and the trial was judged and got to `last_step`.
+    pub(super) fn has_finished(&self, step: usize, last_step: usize) -> bool {
+        self.verdict().is_some_and(|verdict| verdict != Verdict::Unknown)
+            && self.outcome.as_ref().is_some_and(|outcome| outcome.steps_taken > last_step)
+            && self.applied().any(|it| it.step == step && it.effect == Effect::Proven)
+    }
+
+    /// The number of its experiments that were played to their end.
+    pub(super) fn finished_experiments(&self) -> usize {
+        let is_finished = |(step, entry): &&(usize, Entry)| match entry {
+            Entry::Experiment { last_step } => self.has_finished(*step, *last_step),
+            _ => false,
+        };
+        self.trial.entries.iter().filter(is_finished).count()
+    }
+
     /// For each wait for a snapshot that the trial got past, whether enough writes were acknowledged.
     pub(super) fn snapshot_waits(&self) -> Vec<bool> {
         let (Some(played), Some(outcome)) = (self.played(), &self.outcome) else {
@@ -187,10 +205,16 @@ impl Record {
         waits.map(|(position, _)| !outcome.steps_skipped.contains(&position)).collect()
     }
 
+    /// The number of steps that its scenario repeats, and how often it does.
+    pub(super) fn round(&self) -> (usize, usize) {
+        let round = self.trial.config.faults.scenario.as_ref().map(Scenario::round);
+        round.map_or((0, 1), |(round, rounds)| (round.steps.len(), rounds))
+    }
+
     /// The course of the trial's scenario, if it has one and has ended.
     pub(super) fn played(&self) -> Option<Played<'_>> {
         let Outcome { injections, steps_taken, .. } = self.outcome.as_ref()?;
-        let scenario = self.trial.recipe.faults.scenario.as_ref()?;
+        let scenario = self.trial.config.faults.scenario.as_ref()?;
         Some(Played { scenario, injections, steps_taken: *steps_taken })
     }
 }
@@ -222,10 +246,10 @@ pub(crate) struct Outcome {
     pub(crate) unjudged: Vec<Unjudged>,
     /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
     pub(crate) undecided: BTreeMap<String, String>,
-    /// Its lapses of progress that are no violations, each as a clause.
-    pub(crate) lapses: Vec<String>,
-    /// The start of a lapse whose only excuse is that it did not recur, in milliseconds.
-    pub(crate) single_lapse_ms: Option<u64>,
+    /// Its stalls of progress that are no violations, each as a clause.
+    pub(crate) stalls: Vec<String>,
+    /// The start of a stall whose only excuse is that it did not recur, in milliseconds.
+    pub(crate) single_stall_ms: Option<u64>,
     /// For each failover, the time for which no write survived, in nanoseconds.
     pub(crate) failover_ns: Vec<u64>,
     /// The acknowledged writes that were lost, if the workloads can tell.
@@ -235,8 +259,8 @@ pub(crate) struct Outcome {
     pub(crate) steps_taken: usize,
     /// The positions of those that a walk skipped or gave up.
     pub(crate) steps_skipped: Vec<usize>,
-    /// The crash points that the store passed while it was traced.
-    pub(crate) crash_points: BTreeSet<CrashPoint>,
+    /// The crash points that the store passed while it was traced, by the position of the step.
+    pub(crate) crash_points: BTreeMap<usize, Vec<CrashPoint>>,
     /// The faults that cannot work on its nodes, with the reasons.
     pub(crate) unsupported: BTreeMap<String, String>,
 }

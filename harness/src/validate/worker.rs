@@ -95,7 +95,7 @@ impl Worker<'_> {
         nodes: &[NodeSpec],
     ) -> Result<End, Failure> {
         let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
-        let mut plan = self.store.plan(&trial.recipe, self.base, seed);
+        let mut plan = self.store.plan(&trial.config, self.base, seed);
         plan.fail_fast &= !trial.goes_on;
         let test: Test = match plan::validate(plan, self.registry, self.consent) {
             Ok(test) => Test { reports: Reports::UnlessValid, ..test },
@@ -104,13 +104,13 @@ impl Worker<'_> {
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir);
         let result = run(&test, nodes, &run_dir, self.events, self.interrupt).await;
-        let is_own_size = trial.recipe.nodes == self.store.layouts[0].nodes;
+        let is_own_size = trial.config.nodes == self.store.clusters[0].nodes;
         Ok(match result.ending {
             // The signal that ends a worker may reach its lab first.
             _ if self.interrupt.level() != InterruptLevel::None => End::CutOff,
             // A description may be written for one size of cluster without saying so.
             Ending::CrashedInSetup if !is_own_size => End::Unsupported {
-                reason: format!("the store did not start on {} nodes", trial.recipe.nodes),
+                reason: format!("the store did not start on {} nodes", trial.config.nodes),
             },
             Ending::Infrastructure { reason } if result.unsupported => End::Unsupported { reason },
             Ending::Infrastructure { reason }

@@ -72,6 +72,7 @@ async fn record(
         rate: None,
         timed_threads: Vec::new(),
         op_timeout: Duration::from_secs(5),
+        patience: None,
         start_limit: RunSpec::START_LIMIT,
         start_time: Duration::ZERO,
         time_limit: Duration::from_secs(120),

@@ -6,7 +6,7 @@
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::TriggerSpec;
+use deposed_core::Trigger;
 use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 
@@ -15,9 +15,9 @@ use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
-use crate::process::trace::{Triggered, Undone};
+use crate::process::trace::{Triggered, Undone, has_seen_data_file};
 
-pub(super) fn build(loss: Loss, trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Built {
+pub(super) fn build(loss: Loss, trigger: &Trigger, args: &FaultArgs<'_>) -> Built {
     adapt(TriggeredPowerLoss { kill: Triggered::kill(trigger, args), loss }, args, args.argument)
 }
 
@@ -73,7 +73,7 @@ impl NodeFault for TriggeredPowerLoss {
         self.has_fired(node, state).await?;
         ensure!(state.is_cut, "{}, but too late to cut the power", observation.summary);
         ensure!(
-            !node.processes().is_empty() || self.kill.has_seen_data_file(),
+            !node.processes().is_empty() || has_seen_data_file(node, &mut state.kill).await?,
             "the store was not seen to use {}",
             node.data
         );

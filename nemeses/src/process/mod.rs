@@ -51,7 +51,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .taking_trigger()
             .excluding(Exclusion::Tracer),
         Kind::new("trace", "list the store's crash points, for use in triggers", |args| {
-            adapt(trace::List(args.shared.tried.clone()), args, args.argument)
+            adapt(trace::List, args, args.argument)
         })
         .used_as(Usage::NoFault)
         .excluding(Exclusion::Tracer),

@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::image::Mount;
-use deposed_agent::trace::{
-    self, Action, CallFailure, Report, Restarts, Selector, Trace, TracedService, Untried,
-};
+use deposed_agent::trace::{self, Action, CallFailure, Report, Restarts, Trace, TracedService};
 use deposed_agent::{Observation, Spec};
 use deposed_core::scenario::Role;
 use deposed_core::{FaultError, Service};
-use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, TriggerSpec, When};
+use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, When};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
@@ -25,7 +23,6 @@ use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode, TargetService, adapt};
-use crate::shared::TriedPoints;
 use crate::syntax::{Keyword, option_index};
 
 pub(crate) const FAILURES: [Keyword; 3] = [
@@ -43,7 +40,7 @@ pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
 /// Builds the `torn-write` fault. Without a trigger it tears the next write that can be torn.
 pub(crate) fn torn_write(args: &FaultArgs<'_>) -> Built {
     let trigger = trigger_or_next(PointCall::Write, args);
-    if matches!(&trigger, TriggerSpec::Fixed(fixed) if fixed.call != PointCall::Write) {
+    if trigger.call != PointCall::Write {
         return Err("only a write can be torn, as in `before write *`".into());
     }
     adapt(Triggered::new(Strike::Tear, &trigger, args), args, args.argument)
@@ -57,20 +54,18 @@ pub(crate) fn failed_call(args: &FaultArgs<'_>) -> Built {
         failures = vec![failures[option_index(option, &FAILURES)?]];
     }
     let trigger = trigger_or_next(PointCall::Write, args);
-    if let TriggerSpec::Fixed(fixed) = &trigger {
-        let call = convert(fixed.call).map_err(|error| error.to_string())?;
-        if !failures.iter().any(|failure| failure.applies_to(call)) {
-            return Err(
-                format!("`{}` cannot be made to fail in that way", fixed.call.as_str()).into()
-            );
-        }
+    let call = convert(trigger.call).map_err(|error| error.to_string())?;
+    if !failures.iter().any(|failure| failure.applies_to(call)) {
+        return Err(
+            format!("`{}` cannot be made to fail in that way", trigger.call.as_str()).into()
+        );
     }
     adapt(Triggered::new(Strike::Fail(failures), &trigger, args), args, target)
 }
 
-fn trigger_or_next(call: PointCall, args: &FaultArgs<'_>) -> TriggerSpec {
+fn trigger_or_next(call: PointCall, args: &FaultArgs<'_>) -> Trigger {
     let next = CrashPoint { call, subject: "*".into() }.trigger(When::Before, 1);
-    args.trigger.cloned().unwrap_or(TriggerSpec::Fixed(next))
+    args.trigger.cloned().unwrap_or(next)
 }
 
 /// Holds every thread that syncs a file, as part of another fault, until the agent undoes `name`.
@@ -83,8 +78,8 @@ pub(crate) async fn hold_syncs(
     if !node.grep_processes("task/*/status", "^TracerPid:\\s[1-9]").await?.is_empty() {
         return Ok(None);
     }
-    let selector = Selector::Matching { call: trace::Call::Sync, pattern: "*".into() };
-    let action = Action::HoldAll(trace::Trigger { when: trace::When::Before, nth: 1, selector });
+    let (when, call) = (trace::When::Before, trace::Call::Sync);
+    let action = Action::HoldAll(trace::Trigger { when, nth: 1, call, pattern: "*".into() });
     node.agent
         .apply(name, Spec::Trace(Trace { name: name.into(), ..trace_of(node, action) }))
         .await?;
@@ -101,10 +96,9 @@ pub(crate) async fn hold_syncs(
 /// Strikes at a trigger. Proven if the tracer names the call and, unless that merely fails, the
 /// services are down or the thread is stopped.
 pub(crate) struct Triggered {
-    trigger: TriggerSpec,
+    trigger: Trigger,
     strike: Strike,
     is_at_first_start: bool,
-    tried: TriedPoints,
 }
 
 /// What a [`Triggered`] fault does at its call.
@@ -119,18 +113,13 @@ enum Strike {
 }
 
 impl Triggered {
-    fn new(strike: Strike, trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Self {
+    fn new(strike: Strike, trigger: &Trigger, args: &FaultArgs<'_>) -> Self {
         let target = args.argument.and_then(|argument| argument.rsplit(':').next());
         let is_at_first_start = target == Some(Role::FirstStart.keyword());
-        Self {
-            trigger: trigger.clone(),
-            strike,
-            is_at_first_start,
-            tried: args.shared.tried.clone(),
-        }
+        Self { trigger: trigger.clone(), strike, is_at_first_start }
     }
 
-    pub(crate) fn kill(trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Self {
+    pub(crate) fn kill(trigger: &Trigger, args: &FaultArgs<'_>) -> Self {
         Self::new(Strike::Kill, trigger, args)
     }
 
@@ -138,27 +127,16 @@ impl Triggered {
         matches!(self.strike, Strike::Kill | Strike::Tear)
     }
 
-    /// Returns whether the store has been seen to change a file in its data directory.
-    pub(crate) fn has_seen_data_file(&self) -> bool {
-        let known = self.tried.known();
-        known.iter().any(|point| point.call != PointCall::Log && !point.subject.starts_with('/'))
-    }
-
-    /// Returns the trigger for the tracer, with the lists as they are now.
     fn agent_trigger(&self) -> Result<trace::Trigger> {
-        let (when, nth, selector) = match &self.trigger {
-            TriggerSpec::Fixed(trigger) => {
-                let (call, pattern) = (convert(trigger.call)?, trigger.pattern.clone());
-                (trigger.when, trigger.nth.get(), Selector::Matching { call, pattern })
-            }
-            TriggerSpec::Untried { when, list } => {
-                let (tried, known) =
-                    (convert(self.tried.list(list))?, convert(self.tried.known())?);
-                (*when, 1, Selector::Untried(Untried { tried, known }))
-            }
-        };
-        Ok(trace::Trigger { when: convert(when)?, nth, selector })
+        let Trigger { when, nth, call, pattern } = self.trigger.clone();
+        Ok(trace::Trigger { when: convert(when)?, nth: nth.get(), call: convert(call)?, pattern })
     }
+}
+
+/// Returns whether a tracer has seen the store change a file in its data directory.
+pub(crate) async fn has_seen_data_file(node: &TargetNode, undone: &mut Undone) -> Result<bool> {
+    let is_data = |it: &CrashPoint| it.call != PointCall::Log && !it.subject.starts_with('/');
+    Ok(points_of(&report(node, undone).await?)?.iter().any(|seen| is_data(&seen.point)))
 }
 
 /// The tracer's last report, once the fault has been undone.
@@ -225,7 +203,7 @@ impl NodeFault for Triggered {
             // The trigger could still fire at any moment. Only the report of its undo is final.
             report = undo(node, undone).await?;
         }
-        let crash_points = Some(remember_points(&report, &self.tried)?);
+        let crash_points = Some(points_of(&report)?);
         let Some(hit) = convert::<Option<Hit>>(&report.hit)? else {
             ensure!(report.finished, "the tracer ended early");
             return Err(FaultError::NoTarget(format!("`{}` was never reached", self.trigger)));
@@ -233,9 +211,6 @@ impl NodeFault for Triggered {
         if self.strike == Strike::Hold && undone.is_some() {
             let reason = format!("`{}` was reached too late to hold it", self.trigger);
             return Err(FaultError::NoTarget(reason));
-        }
-        if let TriggerSpec::Untried { list, .. } = &self.trigger {
-            self.tried.add_tried(list, hit.point.clone());
         }
         if self.strike == Strike::Hold {
             ensure_held(node, &report, true).await?;
@@ -254,7 +229,7 @@ impl NodeFault for Triggered {
     }
 
     fn figures_if_skipped(&self, undone: &Undone) -> Option<Value> {
-        let crash_points = remember_points(undone.as_ref()?, &self.tried).ok();
+        let crash_points = points_of(undone.as_ref()?).ok();
         Some(json!(TraceFigures { hit: None, crash_points }))
     }
 
@@ -274,7 +249,7 @@ impl NodeFault for Triggered {
 }
 
 /// Lists crash points, in the evidence of its healing. Proven if every process has a tracer.
-pub(super) struct List(pub(super) TriedPoints);
+pub(super) struct List;
 
 #[async_trait]
 impl NodeFault for List {
@@ -303,7 +278,7 @@ impl NodeFault for List {
                 json!({}),
             ));
         }
-        let points = remember_points(&report, &self.0)?;
+        let points = points_of(&report)?;
         let lines = points.iter().filter(|seen| seen.point.call == PointCall::Log).count();
         let mut summary =
             format!("crash points: {} in files, {lines} in the log", points.len() - lines);
@@ -338,17 +313,8 @@ pub(crate) async fn ensure_traced(node: &TargetNode) -> Result<()> {
     .await
 }
 
-/// Returns the points of a report, and makes them known to the run's later triggers.
-fn remember_points(report: &Report, tried: &TriedPoints) -> Result<Vec<SeenPoint>> {
-    let mut points: Vec<SeenPoint> = convert(&report.crash_points)?;
-    // A tracer that saw no file operation lists every log line. If the store is known to have such
-    // operations, the trace merely ended before the first, and the lines border none.
-    let (known, is_log) = (tried.known(), |point: &CrashPoint| point.call == PointCall::Log);
-    if points.iter().all(|seen| is_log(&seen.point)) && !known.iter().all(is_log) {
-        points.retain(|seen| known.contains(&seen.point));
-    }
-    tried.add_seen(points.iter().map(|seen| seen.point.clone()).collect());
-    Ok(points)
+fn points_of(report: &Report) -> Result<Vec<SeenPoint>> {
+    convert(&report.crash_points)
 }
 
 pub(crate) fn trace_of(node: &TargetNode, action: Action) -> Trace {

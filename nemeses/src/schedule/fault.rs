@@ -16,8 +16,6 @@ pub(crate) struct Fault {
     pub(crate) names_primaries: bool,
     /// Whether the specification limits the fault to some services, or to a port.
     pub(crate) is_partial: bool,
-    /// Whether the fault waits for an untried crash point, of which there may be none left.
-    pub(crate) is_exploring: bool,
     /// The roles of a scenario that the specification names.
     pub(crate) roles: Vec<Role>,
 }

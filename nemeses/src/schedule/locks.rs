@@ -105,7 +105,7 @@ impl TargetLocks {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
         // A clock fault is proven and healed by running code in the store. A frozen process runs none,
-        // and one that is paused must not run. So a plain pause may only come second, and the director
+        // and one that is paused must not run. So a plain pause may only come second, and the sequencer
         // ends it first. Nor can a process have two wrong clocks.
         let disturbs_clock = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
@@ -186,6 +186,14 @@ impl TargetLocks {
             lock.restarts && !lock.recovering && lock.nodes.iter().any(|name| name == node)
         };
         self.state().by_lane.iter().any(|(other, lock)| *other != lane && stops(lock))
+    }
+
+    /// Returns whether a fault that has been healed is still waiting for `node` to start.
+    pub(super) fn is_restarting(&self, node: &str) -> bool {
+        let restarts = |lock: &Lock| {
+            lock.restarts && lock.recovering && lock.nodes.iter().any(|name| name == node)
+        };
+        self.state().by_lane.values().any(restarts)
     }
 
     pub(super) fn count_stop(&self, nodes: &[String]) {

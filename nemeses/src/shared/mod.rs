@@ -2,7 +2,6 @@
 
 mod damage_log;
 mod removed;
-mod tried_points;
 
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +10,6 @@ use deposed_history::Build;
 use crate::agents::Agents;
 pub use damage_log::DamageLog;
 pub use removed::Removed;
-pub use tried_points::TriedPoints;
 
 /// State that all nemeses of a run share.
 #[derive(Clone, Default)]
@@ -24,8 +22,6 @@ pub struct SharedState {
     pub damage: DamageLog,
     /// The steps of the run's upgrade so far: each node, and the build that it moved to.
     pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
-    /// The crash points that have been tried and seen.
-    pub tried: TriedPoints,
     /// Whether the faults are those of a walk.
     pub is_walk: bool,
 }

@@ -53,29 +53,6 @@ async fn a_point_of_a_restart_is_listed_and_then_hit() {
 }
 
 #[tokio::test]
-async fn untried_points_are_chained_through_a_start() {
-    let (net, cx) = cluster(1).await;
-    // A node serves one connection at a time, so concurrent faults must share it, as in a run.
-    let (shared, mut hits) = (lease(300), Vec::new());
-    let mut previous = Fault::prepare("kill", &cx, &shared).await.unwrap();
-    previous.inject().await.unwrap();
-    previous.until_proven().await;
-    net.node(1).sh(&format!("touch {DATA}/other; rm {DATA}/beats"));
-    for _ in 0..2 {
-        let mut armed = Fault::prepare("kill after untried all", &cx, &shared).await.unwrap();
-        armed.inject().await.unwrap();
-        previous.heal().await.unwrap();
-        let TraceFigures { hit, crash_points } = figures(&fired(&mut armed).await);
-        assert_eq!(crash_points.unwrap().last().unwrap().point, hit.as_ref().unwrap().point);
-        hits.push(hit.unwrap().trigger().to_string());
-        previous = armed;
-    }
-    assert_eq!(hits, ["after create beats", "after write beats"]);
-    previous.heal().await.unwrap();
-    until_clean(&net).await;
-}
-
-#[tokio::test]
 async fn a_point_that_is_never_reached_is_skipped_and_disarmed() {
     let (net, cx) = cluster(1).await;
     let pid = net.node(1).sh(PID);

@@ -201,7 +201,8 @@ struct DriverClient {
 #[async_trait]
 impl Client for DriverClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        let (driver, mut attempt) = (&self.endpoint.driver, Attempt::new(self.endpoint.timeout));
+        let timeout = op.patience.unwrap_or(self.endpoint.timeout);
+        let (driver, mut attempt) = (&self.endpoint.driver, Attempt::new(timeout));
         let on_replica = matches!(ClientOperation::parse(op), Ok(ClientOperation::ReplicaTxn(_)));
         let slot = if on_replica { &mut self.replica } else { &mut self.connection };
         let perform = async {

@@ -48,7 +48,8 @@ fn generators(options: &WorkloadOptions) -> Generators {
         [put] => Some(read(key_and_payload(put).0)),
         _ => None,
     };
-    let leases = |prefix| PerThread::new(Leases { prefix, lease_ms, last_key: 0 });
+    let leases =
+        |prefix| PerThread::new(Leases { prefix, lease_ms, last_key: 0, has_seen_expiry: false });
     let Generators { main, final_phase, .. } =
         with_final_phase(options, leases("leased-"), script, None);
     let patience_ns = u64::from(lease_ms) * MS + 2 * MAX_LATE_NS;
@@ -67,16 +68,14 @@ struct UntilOneExpires {
 
 impl Generator for UntilOneExpires {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        match cx.time < *self.end.get_or_insert(cx.time + self.patience_ns) {
-            true => self.leases.next(cx, rng),
-            false => Next::Done,
+        let end = *self.end.get_or_insert(cx.time + self.patience_ns);
+        if cx.time >= end || self.leases.script.has_seen_expiry {
+            return Next::Done;
         }
+        self.leases.next(cx, rng)
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        if event.kind == OpType::Ok && &*event.f == "read" && key_and_payload(event).1.is_nil() {
-            self.end = self.end.map(|_| cx.time);
-        }
         self.leases.update(cx, thread, event);
     }
 }
@@ -89,15 +88,25 @@ struct Leases {
     prefix: &'static str,
     lease_ms: u32,
     last_key: u64,
+    has_seen_expiry: bool,
+}
+
+/// A key that a thread is polling.
+struct Polled {
+    key: Value,
+    /// The latest end of its lease.
+    end: u64,
+    /// The invocation of the last read. One that began before the end does not show that keys expire in time.
+    read_at: u64,
 }
 
 impl Script for Leases {
-    /// The key that the thread is polling, and the end of its lease.
-    type State = Option<(Value, u64)>;
+    type State = Option<Polled>;
 
-    fn invoke(&mut self, state: &mut Self::State, _: u64, _: &mut ChaCha8Rng) -> Invocation {
-        if let Some((key, _)) = state {
-            return read(key);
+    fn invoke(&mut self, state: &mut Self::State, time: u64, _: &mut ChaCha8Rng) -> Invocation {
+        if let Some(polled) = state {
+            polled.read_at = time;
+            return read(&polled.key);
         }
         self.last_key += 1;
         put(format!("{}{}", self.prefix, self.last_key).into(), self.lease_ms)
@@ -110,10 +119,14 @@ impl Script for Leases {
             None => {
                 let granted = int_field(event, "lease_ms").and_then(|ms| u32::try_from(ms).ok());
                 let lease_ns = u64::from(granted.unwrap_or(self.lease_ms)) * MS;
-                *state = Some((key.clone(), time + lease_ns));
+                *state = Some(Polled { key: key.clone(), end: time + lease_ns, read_at: 0 });
                 lease_ns / 2
             }
-            Some((_, end)) if result.is_nil() || time > end + CHECKER.patience_ns() => {
+            Some(Polled { end, read_at, .. }) if result.is_nil() && read_at > end => {
+                (*state, self.has_seen_expiry) = (None, true);
+                RETRY_NS
+            }
+            Some(Polled { end, .. }) if time > end + CHECKER.patience_ns() => {
                 *state = None;
                 RETRY_NS
             }

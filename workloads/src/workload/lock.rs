@@ -1,11 +1,12 @@
 //! The `lock` workload: clients acquire a lock, write to the resource it guards, and release it.
 //!
-//! A resource has the same key as its lock. Locks are used in two ways:
+//! A resource has the same key as its lock. Locks are used in three ways:
 //!
 //! - [`Contenders`] pass one around. Some holders are suspended, heartbeats included, and then carry
 //!   on writing like a process after a long GC pause. See [`Suspension`].
 //! - [`Keepers`] hold one for as long as they can, like an elected leader. A fault comes without
 //!   warning, and only such a lock is sure to be held when it begins and contended when it ends.
+//! - [`FormerHolder`]s use their grants again in every possible way, if there are clients to spare.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,6 +29,7 @@ use super::definition::{
     Definition, MS, Sequence, int_field, numbered_keys, ops_per_key, option, script_key,
 };
 use super::final_phase::with_final_phase;
+use super::former_holders::FormerHolder;
 use super::per_thread::{PerThread, Script};
 
 const CLIENTS: WorkloadOption = option("clients-per-key", 5, 2, "Clients that contend for a lock");
@@ -45,9 +47,9 @@ const RETRY_NS: u64 = 100 * MS;
 /// The lengths of timed suspensions, in leases: from well within a lease to far beyond it.
 const TIMED_LEASES: Range<f64> = 0.1..16.0;
 /// The number of leases after which a holder stops waiting for a successor. Some locks never expire.
-const SUCCESSOR_LEASES: u64 = 32;
+pub(super) const SUCCESSOR_LEASES: u64 = 32;
 /// The time between two requests for a lock that another client keeps.
-const RIVAL_NS: u64 = 250 * MS;
+pub(super) const RIVAL_NS: u64 = 250 * MS;
 /// The failed requests after which a lock that nobody renews is left. Some locks never expire.
 const ORPHAN_REQUESTS: usize = 100;
 
@@ -75,7 +77,15 @@ fn generators(options: &WorkloadOptions) -> Generators {
     // Consecutive threads are on different nodes. With a pair for each node, whichever node a fault
     // hits, some pairs have a client on it and the others go on. At least two clients pass a lock.
     let keeping = 2 * options.nodes.min(options.concurrency.saturating_sub(2) / 2);
-    let main = reserve(vec![(keeping, kept.boxed())], passed.boxed());
+    let (mut cases, former_ids) = (0.., ids.clone());
+    let former = independent(2, numbered_keys("lock-former-"), move |_| {
+        FormerHolder::new(cases.next().unwrap_or(0), former_ids.clone()).boxed()
+    });
+    // Two thirds of the clients beyond two groups of contenders. Half of the cases suspend a holder.
+    let spare = options.concurrency.saturating_sub(keeping + 2 * options.get(CLIENTS));
+    let pairs = if options.get(SUSPEND_ONE_IN) == 0 { 0 } else { spare / 3 };
+    let parts = vec![(keeping, kept.boxed()), (2 * pairs, former.boxed())];
+    let main = reserve(parts, passed.boxed());
     // The locks of the main phase may still be held.
     let mut locks = numbered_keys("lock-final-");
     let script = move |done: &[Op]| {
@@ -93,12 +103,12 @@ fn generators(options: &WorkloadOptions) -> Generators {
     Generators { timed_threads, ..with_final_phase(options, main, script, None) }
 }
 
-fn guarded_write(token: i64, n: i64) -> serde_json::Value {
+pub(super) fn guarded_write(token: i64, n: i64) -> serde_json::Value {
     json!({ "token": token, "id": format!("g{n}"), "value": n })
 }
 
 /// Returns the length of the lease that an `acquire` or a `renew` was granted.
-fn lease_ns(grant: &Op) -> u64 {
+pub(super) fn lease_ns(grant: &Op) -> u64 {
     let lease = int_field(grant, "lease_ms").and_then(|ms| u32::try_from(ms).ok());
     lease.map_or(DEFAULT_LEASE_MS, u64::from) * MS
 }

@@ -6,6 +6,7 @@ mod definition;
 mod failover_log;
 mod fenced_register;
 mod final_phase;
+mod former_holders;
 mod lease_expiry;
 mod lock;
 mod overwrite;

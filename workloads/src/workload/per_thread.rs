@@ -28,7 +28,7 @@ pub(super) trait Script: Send {
 
 /// Runs a script on every thread.
 pub(super) struct PerThread<S: Script> {
-    script: S,
+    pub(super) script: S,
     /// Each thread's state, and the time until which it is idle.
     threads: BTreeMap<Thread, (S::State, u64)>,
 }

@@ -137,7 +137,7 @@ pub struct Trigger {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0}; a trigger is `before|after [NTH] CALL PATTERN`, such as `after 2nd rename */state`, and \
-     CALL is one of {calls}; or it is `before|after untried LIST`",
+     CALL is one of {calls}",
     calls = PointCall::ALL.map(PointCall::as_str).join(", ")
 )]
 pub struct TriggerError(String);
@@ -203,48 +203,6 @@ impl TryFrom<String> for Trigger {
 
     fn try_from(text: String) -> Result<Self, TriggerError> {
         text.parse()
-    }
-}
-
-/// A trigger as a fault specification gives it: a particular call, or whichever is new.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TriggerSpec {
-    /// Fires at the call that the trigger names.
-    Fixed(Trigger),
-    /// Fires at the first crash point that a list lacks. It is written `before|after untried LIST`.
-    Untried {
-        /// The side of the call.
-        when: When,
-        /// The name of the list in the run's fault plan: letters, digits, `-` and `_`.
-        list: String,
-    },
-}
-
-impl FromStr for TriggerSpec {
-    type Err = TriggerError;
-
-    fn from_str(text: &str) -> Result<Self, TriggerError> {
-        let words = Vec::from_iter(text.split_whitespace());
-        let (when, list) = match words[..] {
-            ["before", "untried", ref list @ ..] => (When::Before, list),
-            ["after", "untried", ref list @ ..] => (When::After, list),
-            _ => return text.parse().map(Self::Fixed),
-        };
-        match list {
-            [name] if name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) => {
-                Ok(Self::Untried { when, list: (*name).to_owned() })
-            }
-            _ => Err(TriggerError("`untried` needs the name of one list, such as `all`".into())),
-        }
-    }
-}
-
-impl fmt::Display for TriggerSpec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fixed(trigger) => trigger.fmt(f),
-            Self::Untried { when, list } => write!(f, "{} untried {list}", when.as_str()),
-        }
     }
 }
 
@@ -351,9 +309,6 @@ mod tests {
         }
         let loose: Trigger = " after  3 unlink  a b ".parse().unwrap();
         assert_eq!(loose.to_string(), "after 3rd unlink a b");
-        for text in ["before untried catch-up", "after untried all", "after log untried all"] {
-            assert_eq!(text.parse::<TriggerSpec>().unwrap().to_string(), text);
-        }
     }
 
     #[test]
@@ -364,9 +319,8 @@ mod tests {
             ("after fsync x", "expected a call, found `fsync`"),
             ("after sync", "missing a pattern"),
             ("after log a, b", "comma"),
-            ("after untried", "the name of one list"),
         ] {
-            let message = text.parse::<TriggerSpec>().unwrap_err().to_string();
+            let message = text.parse::<Trigger>().unwrap_err().to_string();
             assert!(message.contains(error), "{message}");
         }
     }

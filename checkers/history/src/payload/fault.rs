@@ -308,7 +308,7 @@ pub fn injections(history: &History) -> Vec<Injection> {
 
 /// Injection counts of one fault.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Coverage {
+pub struct InjectionCounts {
     /// Injections started: the sum of `proven`, `skipped` and `indeterminate`.
     pub injected: u64,
     /// Injections observed to take effect.
@@ -321,7 +321,7 @@ pub struct Coverage {
     pub healed: u64,
 }
 
-impl Coverage {
+impl InjectionCounts {
     /// Returns the number of injections that may still be active.
     pub const fn unhealed(&self) -> u64 {
         self.injected - self.skipped - self.healed
@@ -329,8 +329,8 @@ impl Coverage {
 }
 
 /// Counts injections by fault. A fault that was planned but never injected has zero counts.
-pub fn coverage(history: &History) -> BTreeMap<String, Coverage> {
-    let mut faults: BTreeMap<String, Coverage> = BTreeMap::new();
+pub fn coverage(history: &History) -> BTreeMap<String, InjectionCounts> {
+    let mut faults: BTreeMap<String, InjectionCounts> = BTreeMap::new();
     for (_, event) in fault_events(history) {
         faults.entry(event.fault).or_default();
     }
@@ -437,11 +437,11 @@ mod tests {
             event(3, FaultAction::Inject, None),
         ]);
         let coverage = coverage(&history);
-        assert_eq!(coverage["pause"], Coverage::default());
+        assert_eq!(coverage["pause"], InjectionCounts::default());
         let partition = coverage["partition"];
         assert_eq!(
             partition,
-            Coverage { injected: 3, proven: 1, skipped: 1, indeterminate: 1, healed: 1 }
+            InjectionCounts { injected: 3, proven: 1, skipped: 1, indeterminate: 1, healed: 1 }
         );
         assert_eq!(partition.unhealed(), 1);
     }

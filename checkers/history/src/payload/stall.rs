@@ -32,7 +32,7 @@ struct Payload {
 
 /// A period that says nothing about the store. Times are nanoseconds since the start of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stall {
+pub struct HarnessStall {
     /// The reason.
     pub cause: StallCause,
     /// The start.
@@ -41,7 +41,7 @@ pub struct Stall {
     pub to: u64,
 }
 
-impl Stall {
+impl HarnessStall {
     /// Creates the event that records this stall.
     pub fn to_op(self) -> Op {
         let value = Payload { cause: self.cause, duration_ns: self.to - self.from };
@@ -55,8 +55,8 @@ impl Stall {
 }
 
 /// Returns the stalls in order. Where two overlap, the later one is shortened.
-pub fn stalls(history: &History) -> Vec<Stall> {
-    let mut all = Vec::from_iter(history.ops().filter_map(Stall::parse));
+pub fn stalls(history: &History) -> Vec<HarnessStall> {
+    let mut all = Vec::from_iter(history.ops().filter_map(HarnessStall::parse));
     if all.iter().any(|stall| stall.cause == StallCause::Unreachable) {
         // A machine that a fault has powered off is meant not to answer.
         let mut outages = injections(history);
@@ -69,9 +69,9 @@ pub fn stalls(history: &History) -> Vec<Stall> {
         });
     }
     let mut end = 0;
-    let disjoint = |stall: Stall| {
+    let disjoint = |stall: HarnessStall| {
         let from = stall.from.max(std::mem::replace(&mut end, stall.to)).min(stall.to);
-        Stall { from, ..stall }
+        HarnessStall { from, ..stall }
     };
     all.into_iter().map(disjoint).collect()
 }

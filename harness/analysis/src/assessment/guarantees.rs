@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
 
 use super::challenges::Scene;
-use super::standing::{GuaranteeResult, Standing};
+use super::status::{GuaranteeResult, GuaranteeStatus};
 use crate::{Assessment, Finding, Gap, GapCause, Status};
 
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
@@ -28,14 +28,14 @@ pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
         .collect();
     let scene = Scene::new(assessment);
     let row =
-        |guarantee| GuaranteeResult { guarantee, standing: decide(assessment, &scene, guarantee) };
+        |guarantee| GuaranteeResult { guarantee, status: decide(assessment, &scene, guarantee) };
     rows.into_iter().map(row).collect()
 }
 
 /// Returns a gap for each guarantee of the workload that no operation put to the test.
 pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let gap = |GuaranteeResult { guarantee, standing }: &GuaranteeResult| match standing {
-        Standing::NotTested { reason, advice, required: true }
+    let gap = |GuaranteeResult { guarantee, status }: &GuaranteeResult| match status {
+        GuaranteeStatus::NotTested { reason, advice, required: true }
             if obstacle(assessment, *guarantee).is_none() =>
         {
             Some(Gap {
@@ -49,7 +49,7 @@ pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     assessment.guarantees.iter().filter_map(gap).collect()
 }
 
-fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) -> Standing {
+fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) -> GuaranteeStatus {
     let kinds = |select: &dyn Fn(&Finding<'_>) -> bool| -> Vec<AnomalyKind> {
         let mut seen = BTreeSet::new();
         let selected = assessment.findings.iter().filter(|f| select(f) && seen.insert(f.kind));
@@ -57,7 +57,7 @@ fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) 
     };
     let anomalies = kinds(&|f| f.status == Status::Violation && f.guarantees.contains(&guarantee));
     if !anomalies.is_empty() {
-        return Standing::Violated { anomalies };
+        return GuaranteeStatus::Violated { anomalies };
     }
     let is_waived = assessment.run.plan.system.guarantees.waives(guarantee);
     let anomalies = kinds(&|f| match f.status {
@@ -66,10 +66,10 @@ fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) 
         Status::Permitted => false,
     });
     if is_waived || !anomalies.is_empty() {
-        return Standing::Waived { anomalies };
+        return GuaranteeStatus::Waived { anomalies };
     }
     match obstacle(assessment, guarantee) {
-        Some(gap) => Standing::not_tested(gap, true),
+        Some(gap) => GuaranteeStatus::not_tested(gap, true),
         None => scene.weigh(guarantee),
     }
 }
@@ -137,7 +137,7 @@ mod tests {
             .guarantees
             .iter()
             .filter(|row| plan.workload.guarantees.contains(&row.guarantee));
-        (assessment.verdict(), rows.map(|row| row.standing.as_str()).collect())
+        (assessment.verdict(), rows.map(|row| row.status.as_str()).collect())
     }
 
     fn silent() -> Analysis {

@@ -5,13 +5,13 @@ mod challenges;
 mod exposure;
 mod gaps;
 mod guarantees;
-mod standing;
+mod status;
 
 use std::collections::BTreeMap;
 
 use deposed_checkers::{Analysis, Guarantee, Verdict};
 use deposed_core::Span;
-use deposed_history::{Coverage, Effect, Injection, coverage, injections};
+use deposed_history::{Effect, Injection, InjectionCounts, coverage, injections};
 
 use crate::counts::Counts;
 use crate::excuses::Excuses;
@@ -26,8 +26,8 @@ use crate::service::Service;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
 pub use exposure::FailedInjections;
-pub(crate) use standing::NOT_PROMISED;
-pub use standing::{GuaranteeResult, Standing};
+pub(crate) use status::NOT_PROMISED;
+pub use status::{GuaranteeResult, GuaranteeStatus};
 
 /// The time before and after a finding from which logs are shown.
 const MARGIN_NS: i64 = 1_500_000_000;
@@ -54,7 +54,7 @@ pub struct Assessment<'a> {
     /// The injections that were skipped, in order.
     pub skipped_faults: Vec<Injection>,
     /// The injection counts by fault.
-    pub coverage: BTreeMap<String, Coverage>,
+    pub coverage: BTreeMap<String, InjectionCounts>,
     /// The length of the load phase in nanoseconds, up to its time limit.
     pub load_ns: u64,
     /// The rolling upgrade, if one was begun.
@@ -122,7 +122,7 @@ impl<'a> Assessment<'a> {
         if gaps::full_disk(self.run, &self.faults).is_some() {
             return Verdict::Unknown;
         }
-        let guarantees = self.guarantees.iter().map(|result| result.standing.verdict());
+        let guarantees = self.guarantees.iter().map(|result| result.status.verdict());
         let checks = self.analyses().map(|analysis| self.verdict_of(analysis));
         let gaps = self.gaps.iter().map(|_| Verdict::Unknown);
         guarantees.chain(checks).chain(gaps).max().unwrap_or(Verdict::Unknown)
@@ -143,7 +143,7 @@ impl<'a> Assessment<'a> {
     /// Returns the guarantees that nothing broke, and that no fault challenged.
     pub fn unchallenged(&self) -> impl Iterator<Item = Guarantee> {
         let rows = self.guarantees.iter();
-        rows.filter(|it| matches!(it.standing, Standing::NotChallenged { .. }))
+        rows.filter(|it| matches!(it.status, GuaranteeStatus::NotChallenged { .. }))
             .map(|it| it.guarantee)
     }
 

@@ -41,7 +41,7 @@ pub fn checkers<'a>(
         checkers = vec![Box::new(crashes)];
     }
     let recovery = Recovery::new(plan, record, history, crashes);
-    if recovery.lapses().any(|(_, lapse)| lapse.excuse.is_none()) {
+    if recovery.stalls().any(|(_, stall)| stall.excuse.is_none()) {
         let (recovery, bound) = (recovery.clone(), plan.progress_bound().unwrap_or_default());
         checkers.push(Box::new(progress::Violations { recovery, bound, guarantees }));
     }

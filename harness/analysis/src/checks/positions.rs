@@ -9,7 +9,8 @@
 //! - after recovery, every node stays below a position that one had, for the convergence time.
 //!
 //! A node that stays below another's position for that time is stuck, even if it once was further.
-//! Two nodes that end with different digests at one position have diverged.
+//! Two nodes that end with different digests at one position have diverged. So have two that keep giving
+//! such answers during the run, even if a restart repairs that later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -54,7 +55,7 @@ impl Checker for Positions<'_> {
                 _ => {}
             }
         }
-        anomalies.extend(samples.digest_mismatch());
+        anomalies.extend(samples.lasting_mismatch().or_else(|| samples.digest_mismatch()));
         if self.record.ending == Ending::Normal {
             undecided.extend(samples.missing(self.record));
         }
@@ -215,16 +216,43 @@ impl<'a> Samples<'a> {
     fn digest_mismatch(&self) -> Option<Anomaly> {
         let mut first_at = BTreeMap::new();
         last_digests(self.all).into_iter().find_map(|other| {
-            let ReplicaState { node, position, digest, .. } = &other.state;
-            let one: &StateSample = first_at.entry(position).or_insert(other);
-            (one.state.digest != *digest).then(|| {
-                let first = &one.state.node;
-                let summary =
-                    format!("{first} and {node} have different data at position {position}");
-                let why = "Replicas that have applied the same changes must hold the same data.";
-                self.anomaly(AnomalyKind::DigestMismatch, summary, [one, other], why)
-            })
+            let one: &StateSample = first_at.entry(other.state.position).or_insert(other);
+            (one.state.digest != other.state.digest).then(|| self.mismatch(one, other))
         })
+    }
+
+    /// Finds the first two nodes that differed at a position in [`STABLE_READS`] queries, and never
+    /// agreed there afterwards.
+    fn lasting_mismatch(&self) -> Option<Anomaly> {
+        let digests = Vec::from_iter(self.all.iter().filter(|it| it.state.digest.is_some()));
+        let mut by_query_and_position = BTreeMap::<_, Vec<&StateSample>>::new();
+        for sample in digests {
+            let key = (sample.asked, sample.state.position);
+            by_query_and_position.entry(key).or_default().push(sample);
+        }
+        let mut differences = BTreeMap::<_, Vec<[&StateSample; 2]>>::new();
+        for ((_, position), answers) in &by_query_and_position {
+            for (&one, &other) in answers.iter().flat_map(|a| answers.iter().map(move |b| (a, b))) {
+                if one.state.node < other.state.node {
+                    let key = (position, &one.state.node, &other.state.node);
+                    if one.state.digest == other.state.digest {
+                        differences.remove(&key);
+                    } else {
+                        differences.entry(key).or_default().push([one, other]);
+                    }
+                }
+            }
+        }
+        let lasting = differences.values().filter_map(|pairs| pairs.get(STABLE_READS - 1));
+        lasting.min_by_key(|[one, _]| one.asked).map(|[one, other]| self.mismatch(one, other))
+    }
+
+    fn mismatch(&self, one: &StateSample, other: &StateSample) -> Anomaly {
+        let ReplicaState { node, position, .. } = &other.state;
+        let summary =
+            format!("{} and {node} have different data at position {position}", one.state.node);
+        let why = "Replicas that have applied the same changes must hold the same data.";
+        self.anomaly(AnomalyKind::DigestMismatch, summary, [one, other], why)
     }
 
     fn went_back(&self, high: &StateSample, low: &StateSample, why: &str) -> Anomaly {
@@ -366,6 +394,9 @@ mod tests {
             ("5a,5a,6b", "valid"),
             ("5a,5b 5a,5a", "valid"),
             ("5a,5a,5b", "digest-mismatch"),
+            ("5a,5b 5a,5b 5a,5b 6c,6c", "digest-mismatch"),
+            ("5a,5b 5a,5b 5a,5b 5a,5a 6c,6c", "valid"),
+            ("5a,5b 6a,6b 7a,7b 8c,8c", "valid"),
         ] {
             assert_eq!(outcome(script, false), expected, "{script}");
         }

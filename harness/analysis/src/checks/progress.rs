@@ -1,4 +1,4 @@
-//! Presents the lapses of progress for which the store is to blame as the anomalies of a checker.
+//! Presents the stalls of progress for which the store is to blame as the anomalies of a checker.
 
 use std::time::Duration;
 
@@ -20,22 +20,22 @@ impl Checker for Violations<'_> {
     }
 
     fn check(&self, _: &History, _: &Budget) -> Analysis {
-        let violations = || self.recovery.lapses().filter(|(_, lapse)| lapse.excuse.is_none());
+        let violations = || self.recovery.stalls().filter(|(_, stall)| stall.excuse.is_none());
         let mut anomalies = Vec::new();
-        for (subject, lapse) in violations() {
+        for (subject, stall) in violations() {
             let times = violations().filter(|(other, _)| *other == subject).count();
-            let mut sentences = lapse.sentences.clone();
+            let mut sentences = stall.sentences.clone();
             sentences.push(format!(
                 "No fault began or ended meanwhile, the machines were not starved, and the store is \
                  allowed {} s. This happened {times} times in the run.",
                 self.bound.as_secs()
             ));
             anomalies.push(Anomaly {
-                kind: subject.lapse_kind(),
+                kind: subject.stall_kind(),
                 key: None,
-                summary: lapse.summary.clone(),
+                summary: stall.summary.clone(),
                 sentences,
-                witness: lapse.witness.clone(),
+                witness: stall.witness.clone(),
                 edges: Vec::new(),
             });
         }

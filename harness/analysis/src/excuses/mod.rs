@@ -17,7 +17,7 @@ use deposed_history::{Effect, History, Injection, injections};
 
 use crate::checker_result::Check;
 use crate::record::RunRecord;
-use rules::{Excuse, Rules};
+use rules::{ExcusedSpan, Rules};
 pub(crate) use rules::{active, failed_on, time};
 pub use symptom::Symptom;
 
@@ -30,7 +30,7 @@ pub struct Excuses {
     /// The injections that were not skipped, in order.
     faults: Vec<Injection>,
     /// The excuses of each of them.
-    excuses: Vec<Vec<Excuse>>,
+    excuses: Vec<Vec<ExcusedSpan>>,
     guarantees: Guarantees,
 }
 
@@ -54,7 +54,7 @@ impl Excuses {
         during: impl Into<Span>,
     ) -> impl DoubleEndedIterator<Item = &Injection> {
         let during = during.into();
-        let applies = move |excuse: &Excuse| excuse.covers(symptom, node, during);
+        let applies = move |excuse: &ExcusedSpan| excuse.covers(symptom, node, during);
         let all = self.faults.iter().zip(&self.excuses);
         all.filter(move |(_, excuses)| excuses.iter().any(applies)).map(|(fault, _)| fault)
     }

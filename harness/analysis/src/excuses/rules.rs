@@ -35,7 +35,7 @@ use deposed_core::{DamageOutcome, Death, FaultFamily, Span, wrong_times};
 use deposed_history::disturbance::{Clock, Disk, Processes};
 use deposed_history::{
     Disturbance, Effect, History, Injection, Leadership, Moment, Outcome, failovers, leadership,
-    polls_during,
+    polls_during, state_samples,
 };
 
 use super::symptom::Symptom;
@@ -50,14 +50,14 @@ const THE_END: i64 = i64::MAX;
 
 /// One symptom that a fault explains.
 #[derive(Debug)]
-pub(super) struct Excuse {
+pub(super) struct ExcusedSpan {
     symptom: Symptom,
     /// `None` stands for all nodes.
     node: Option<String>,
     time: Span,
 }
 
-impl Excuse {
+impl ExcusedSpan {
     pub(super) fn covers(&self, symptom: Symptom, node: Option<&str>, during: Span) -> bool {
         let is_on_node = self.node.as_deref().zip(node).is_none_or(|(own, asked)| own == asked);
         self.symptom == symptom && is_on_node && self.time.overlaps(during)
@@ -93,16 +93,16 @@ impl<'a> Rules<'a> {
         Self { plan, deaths: &record.deaths, history, faults, polls, failovers, losses }
     }
 
-    pub(super) fn excuses_of(&self, fault: &Injection) -> Vec<Excuse> {
+    pub(super) fn excuses_of(&self, fault: &Injection) -> Vec<ExcusedSpan> {
         let from_ns = fault.begin.time as i64;
         let mut excuses = Vec::new();
         for (symptom, to_ns) in self.on_all_nodes(fault) {
-            excuses.push(Excuse { symptom, node: None, time: Span { from_ns, to_ns } });
+            excuses.push(ExcusedSpan { symptom, node: None, time: Span { from_ns, to_ns } });
         }
         for node in &fault.nodes {
             for (symptom, to_ns) in self.on_own_node(fault, node) {
                 let node = Some(node.clone());
-                excuses.push(Excuse { symptom, node, time: Span { from_ns, to_ns } });
+                excuses.push(ExcusedSpan { symptom, node, time: Span { from_ns, to_ns } });
             }
         }
         excuses
@@ -166,7 +166,9 @@ impl<'a> Rules<'a> {
             until.push((Symptom::Damage, if is_left { THE_END } else { healed }));
             // Wrong contents stay until someone looks at them.
             until.push((Symptom::WrongContents, THE_END));
-            if fault.has(|disturbance| disturbance.disk == Disk::WipedAtOnce) {
+            if fault.has(|disturbance| disturbance.disk == Disk::WipedAtOnce)
+                || self.peer_may_lag(fault)
+            {
                 until.push((Symptom::Amnesia, THE_END));
             }
         }
@@ -176,6 +178,18 @@ impl<'a> Rules<'a> {
             until.push((Symptom::WrongClock, recovered.saturating_add(offset_ns)));
         }
         until
+    }
+
+    /// Returns whether a peer of a damaged node may have lacked some of that node's data. A peer that
+    /// was away is known to have caught up only by its position, or by following a leader's new writes.
+    fn peer_may_lag(&self, damage: &Injection) -> bool {
+        let took_peer_away = |other: &Injection| {
+            let is_peer = |node: &&str| damage.nodes.iter().all(|damaged| damaged != node);
+            other.begin.time < time(damage.heal) as u64 && other.absent_nodes().iter().any(is_peer)
+        };
+        self.polls.is_empty()
+            && self.faults.iter().any(took_peer_away)
+            && state_samples(self.history).unwrap_or_default().is_empty()
     }
 
     fn recovery_ns(&self) -> i64 {

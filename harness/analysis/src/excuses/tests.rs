@@ -74,11 +74,11 @@ fn only_what_can_follow_from_damage_counts_against_it_and_is_waived_with_it() {
         ("corrupt:n1 caught-up:n1 ok:n2", StaleRead, false),
         ("ok:n2 corrupt:n1 kept:n1 ok:n1", UnexpectedElement, false),
     ] {
-        let standing = assess(script, kind.clone(), "damage=true", |run| {
+        let status = assess(script, kind.clone(), "damage=true", |run| {
             let row = run.guarantees.iter().find(|row| row.guarantee == Guarantee::Damage);
-            row.unwrap().standing.as_str()
+            row.unwrap().status.as_str()
         });
-        assert_eq!(standing == "violated", follows, "{script}");
+        assert_eq!(status == "violated", follows, "{script}");
         assert!(!is_waived(script, kind.clone(), "damage=true"), "{script}");
         assert_eq!(is_waived(script, kind, "damage=false"), follows, "{script}");
     }

@@ -89,7 +89,7 @@ impl Excuses {
     }
 
     /// Returns the damage that explains each of some occurrences of an anomaly, if any does. One run
-    /// cannot prove that it is the cause; a validation's follow-ups show whether it is needed.
+    /// cannot prove that it is the cause; a validation's reduction trials show whether it is needed.
     pub(crate) fn damage_behind(
         &self,
         kind: &AnomalyKind,

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Crashes, Ending, RunRecord};
 use calls::Calls;
-pub use progress::{Excuse, Lapse};
+pub use progress::{Excuse, Stall};
 
 /// The most keys that a description names.
 const NAMED_KEYS_MAX: usize = 3;
@@ -103,12 +103,12 @@ pub enum RecoveryState {
     NotAsked,
     /// It did not serve.
     Failing(Failure),
-    /// It had no lapse during the run.
+    /// It had no stall during the run.
     Progressed,
     /// It made no progress at times during the run.
-    Lapsed {
+    Stalled {
         /// Those times, in order. Never empty.
-        lapses: Vec<Lapse>,
+        stalls: Vec<Stall>,
     },
 }
 
@@ -158,20 +158,20 @@ impl Recovery {
         Self { results: results.unwrap_or_default() }
     }
 
-    /// Returns every lapse of progress with its subject, whether or not it is a violation.
-    pub(crate) fn lapses(&self) -> impl Iterator<Item = (&Subject, &Lapse)> {
+    /// Returns every stall of progress with its subject, whether or not it is a violation.
+    pub(crate) fn stalls(&self) -> impl Iterator<Item = (&Subject, &Stall)> {
         self.results.iter().flat_map(|result| {
-            let lapses = match &result.state {
-                RecoveryState::Lapsed { lapses } => &lapses[..],
+            let stalls = match &result.state {
+                RecoveryState::Stalled { stalls } => &stalls[..],
                 _ => &[],
             };
-            lapses.iter().map(|lapse| (&result.subject, lapse))
+            stalls.iter().map(|stall| (&result.subject, stall))
         })
     }
 
-    /// Returns the lapses that are no violations.
-    pub fn excused_lapses(&self) -> impl Iterator<Item = &Lapse> {
-        self.lapses().map(|(_, lapse)| lapse).filter(|lapse| lapse.excuse.is_some())
+    /// Returns the stalls that are no violations.
+    pub fn excused_stalls(&self) -> impl Iterator<Item = &Stall> {
+        self.stalls().map(|(_, stall)| stall).filter(|stall| stall.excuse.is_some())
     }
 
     /// Returns whether the store as a whole, or some kind of operation, ended the run out of service.
@@ -227,8 +227,8 @@ impl fmt::Display for RecoveryResult {
             RecoveryState::Undecided => return write!(out, "{subject} had too few attempts"),
             RecoveryState::NotAsked => return write!(out, "the final phase did not try {subject}"),
             RecoveryState::Progressed => return write!(out, "{subject} made progress"),
-            RecoveryState::Lapsed { .. } => {
-                return write!(out, "{subject} had a lapse of progress");
+            RecoveryState::Stalled { .. } => {
+                return write!(out, "{subject} had a stall of progress");
             }
             RecoveryState::Failing(failure) => failure,
         };

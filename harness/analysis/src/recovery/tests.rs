@@ -1,6 +1,6 @@
 use deposed_checkers::{Budget, Verdict};
 use deposed_core::{Death, Node, Span};
-use deposed_history::{Header, Op, OpType, Stall, StallCause, Value};
+use deposed_history::{HarnessStall, Header, Op, OpType, StallCause, Value};
 
 use super::*;
 use crate::script::{NO_CRASHES, assert_gap, history, plan};
@@ -197,7 +197,9 @@ fn failures_under_a_fault_or_in_a_stall_do_not_count() {
     assert_eq!(problem(&record(0.5), &history(&hung(&under_fault, 2))).1, Some(Doubt::Brief));
     let stalled = edited(&hung("", 16), Header::default(), |ops| {
         let to = ops[ops.len() - 1].time;
-        ops.push(Stall { cause: StallCause::Controller, from: to - 20 * SECOND, to }.to_op());
+        ops.push(
+            HarnessStall { cause: StallCause::Controller, from: to - 20 * SECOND, to }.to_op(),
+        );
     });
     assert_eq!(problem(&record(0.5), &stalled).1, Some(Doubt::Brief));
 }

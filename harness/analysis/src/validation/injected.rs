@@ -51,7 +51,7 @@ impl Injected {
         let summarize = |injection: &Injection| {
             let (effect, (from, to)) = (injection.effect(), span(injection));
             let overlaps = |&(id, (start, end))| id != injection.id && start < to && from < end;
-            let withstood = results.iter().filter(|it| it.standing.withstood(injection));
+            let withstood = results.iter().filter(|it| it.status.withstood(injection));
             Some(Self {
                 step: injection.step()?,
                 fault: injection.fault.clone(),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cell, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
-use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, Impact, Standing, Unjudged};
+use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, Unjudged};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
 #[derive(Debug, Clone, Default)]
@@ -81,8 +81,8 @@ pub struct TrialResult<'a> {
     pub gaps: &'a [Gap],
     /// The guarantees that it could not judge.
     pub unjudged: &'a [Unjudged],
-    /// Its lapses of progress that are no violations, each as a clause.
-    pub lapses: &'a [String],
+    /// Its stalls of progress that are no violations, each as a clause.
+    pub stalls: &'a [String],
     /// Its faults.
     pub injections: &'a [Injected],
 }
@@ -106,9 +106,9 @@ pub struct Judgement {
     pub guarantees: GuaranteeTable,
     /// The worst thing that each trial could not judge, the worst first.
     pub doubts: Vec<Suspicion>,
-    /// The lapses of progress that were no violations. They do not affect the verdict.
+    /// The stalls of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lapses: Vec<Suspicion>,
+    pub stalls: Vec<Suspicion>,
     /// The headings of the columns in the scope whose faults took effect in no trial that is evidence.
     pub untested_families: Vec<String>,
     /// The number of trials with a violation.
@@ -132,7 +132,7 @@ fn is_local(gap: &Gap) -> bool {
 }
 
 impl Judgement {
-    /// Judges a validation by its trials, follow-ups included, in whatever order they ended.
+    /// Judges a validation by its trials, reduction trials included, in whatever order they ended.
     pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {
         let mut table = GuaranteeTable::new(scope.columns.iter().copied());
         for &guarantee in &scope.guarantees {
@@ -157,7 +157,7 @@ impl Judgement {
         Self {
             guarantees: table,
             doubts,
-            lapses: trials.iter().flat_map(TrialResult::lapses).collect(),
+            stalls: trials.iter().flat_map(TrialResult::stalls).collect(),
             untested_families: untested.iter().map(|it| it.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
             interrupted,
@@ -209,13 +209,13 @@ impl TrialResult<'_> {
     /// Records the guarantees that the trial broke.
     fn record_bad_news(&self, table: &mut GuaranteeTable) {
         let column = self.blamed_column();
-        for GuaranteeResult { guarantee, standing } in self.guarantees {
-            let outcome = match standing {
-                Standing::Violated { anomalies } => {
+        for GuaranteeResult { guarantee, status } in self.guarantees {
+            let outcome = match status {
+                GuaranteeStatus::Violated { anomalies } => {
                     let violations = self.among(anomalies).filter(|(it, _)| it.is_violation());
                     Cell::Violated { findings: violations.map(|(_, id)| id.clone()).collect() }
                 }
-                Standing::Waived { anomalies } if !anomalies.is_empty() => {
+                GuaranteeStatus::Waived { anomalies } if !anomalies.is_empty() => {
                     let count: u64 = self.among(anomalies).map(|(found, _)| found.count).sum();
                     Cell::Waived { anomalies: count.max(1) }
                 }
@@ -249,30 +249,33 @@ impl TrialResult<'_> {
         column: Column,
         injections: &[&Injected],
     ) {
-        for GuaranteeResult { guarantee, standing } in self.guarantees {
+        for GuaranteeResult { guarantee, status } in self.guarantees {
             let mut challenges = BTreeMap::new();
             for injection in injections.iter().filter(|it| it.challenged.contains(guarantee)) {
                 *challenges.entry(injection.fault.clone()).or_default() += 1;
             }
-            let outcome = match standing {
+            let outcome = match status {
                 _ if !scope.applies(*guarantee, column) => Cell::NotApplicable { why: None },
-                Standing::Held { .. } if !challenges.is_empty() || column == Column::NoFaults => {
+                GuaranteeStatus::Held { .. }
+                    if !challenges.is_empty() || column == Column::NoFaults =>
+                {
                     Cell::Held { trials: 1, challenges }
                 }
-                Standing::Held { missed, .. } | Standing::NotChallenged { missed, .. } => {
+                GuaranteeStatus::Held { missed, .. }
+                | GuaranteeStatus::NotChallenged { missed, .. } => {
                     let why = injections.iter().find_map(|it| missed.get(&it.fault));
                     match why.cloned() {
                         why if why.as_deref() == Some(NOT_PROMISED) => Cell::NotApplicable { why },
                         why => Cell::NotChallenged { why },
                     }
                 }
-                Standing::NotTested { reason, .. } => {
+                GuaranteeStatus::NotTested { reason, .. } => {
                     Cell::NotChallenged { why: Some(reason.clone()) }
                 }
-                Standing::Waived { .. } => Cell::NotChallenged {
+                GuaranteeStatus::Waived { .. } => Cell::NotChallenged {
                     why: Some("a fault or a setting excused the store".into()),
                 },
-                Standing::Violated { .. } => continue,
+                GuaranteeStatus::Violated { .. } => continue,
             };
             table.record(*guarantee, column, outcome);
         }
@@ -293,7 +296,7 @@ impl TrialResult<'_> {
     }
 
     /// Returns the column in which the trial's bad news goes. A trial with several families of faults
-    /// does not show which of them is to blame; the follow-ups that leave some out do.
+    /// does not show which of them is to blame; the reduction trials that leave some out do.
     fn blamed_column(&self) -> Column {
         let applied = self.injections.iter().filter(|it| it.effect != Effect::Skipped);
         let mut columns = BTreeSet::from_iter(applied.map(Injected::column));
@@ -309,9 +312,9 @@ impl TrialResult<'_> {
         self.findings.iter().filter(move |(found, _)| names.contains(&found.signature.anomaly))
     }
 
-    fn lapses(&self) -> impl Iterator<Item = Suspicion> {
+    fn stalls(&self) -> impl Iterator<Item = Suspicion> {
         let (trial, impact) = (self.number, Impact::Availability);
-        self.lapses.iter().map(move |lapse| Suspicion { trial, reason: lapse.clone(), impact })
+        self.stalls.iter().map(move |stall| Suspicion { trial, reason: stall.clone(), impact })
     }
 
     fn doubt(&self) -> Option<Suspicion> {

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    FailOn, FindingRecord, Gap, GapCause, GuaranteeResult, Impact, Severity, Signature, Standing,
-    Unjudged,
+    FailOn, FindingRecord, Gap, GapCause, GuaranteeResult, GuaranteeStatus, Impact, Severity,
+    Signature, Unjudged,
 };
 
 /// The result of a trial for its one guarantee.
@@ -37,16 +37,20 @@ struct Trial {
 
 fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
     let anomalies = vec!["lost-element".into()];
-    let held = Standing::Held {
+    let held = GuaranteeStatus::Held {
         challenges: Default::default(),
         missed: [("partition".into(), "too short".into())].into(),
     };
-    let (verdict, standing) = match news {
+    let (verdict, status) = match news {
         News::Held => (Verdict::Valid, held.clone()),
-        News::NotTested => (Verdict::Valid, Standing::not_tested(Gap::new("no need"), false)),
-        News::WaivedAndBroken => (Verdict::Valid, Standing::Waived { anomalies }),
-        News::Unknown(_) => (Verdict::Unknown, Standing::not_tested(Gap::new("unknown"), true)),
-        News::Violated => (Verdict::Invalid, Standing::Violated { anomalies }),
+        News::NotTested => {
+            (Verdict::Valid, GuaranteeStatus::not_tested(Gap::new("no need"), false))
+        }
+        News::WaivedAndBroken => (Verdict::Valid, GuaranteeStatus::Waived { anomalies }),
+        News::Unknown(_) => {
+            (Verdict::Unknown, GuaranteeStatus::not_tested(Gap::new("unknown"), true))
+        }
+        News::Violated => (Verdict::Invalid, GuaranteeStatus::Violated { anomalies }),
     };
     let (mut gaps, mut unjudged) = (Vec::new(), Vec::new());
     if let News::Unknown(cause) = news {
@@ -77,8 +81,8 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         verdict,
         is_unreplicated: false,
         guarantees: vec![
-            GuaranteeResult { guarantee, standing },
-            GuaranteeResult { guarantee: Guarantee::NoCrash, standing: held },
+            GuaranteeResult { guarantee, status },
+            GuaranteeResult { guarantee: Guarantee::NoCrash, status: held },
         ],
         finding: FindingRecord::new(signature, severity),
         gaps,
@@ -99,7 +103,7 @@ fn judge(trials: &[Trial]) -> Judgement {
         findings: vec![(&trial.finding, "id".into())],
         gaps: &trial.gaps,
         unjudged: &trial.unjudged,
-        lapses: &[],
+        stalls: &[],
         injections: &trial.injections,
     });
     Judgement::new(&scope, &Vec::from_iter(results), None)
@@ -294,7 +298,7 @@ fn data_that_was_not_read_back_is_in_doubt_whatever_else_the_trial_found() {
         crashed.finding.impact = Impact::Operations;
         crashed.guarantees.push(GuaranteeResult {
             guarantee: Durability,
-            standing: Standing::not_tested(Gap::new("no node was ready"), true),
+            status: GuaranteeStatus::not_tested(Gap::new("no node was ready"), true),
         });
         crashed.unjudged = vec![Unjudged { reason: "no node was ready".into(), guarantee, impact }];
         let judgement = judge(&[complete(), vec![crashed]].concat());

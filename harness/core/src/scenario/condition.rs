@@ -32,6 +32,9 @@ pub enum Condition {
     /// `caught-up:ROLE`: the nodes of a role have reached the position that any node had when the
     /// step began.
     CaughtUp(Role),
+    /// `compared`: all replicas that no fault holds have given the same digest at the same position. The
+    /// clients pause meanwhile. It is met at once if the store has no digests.
+    Compared,
     /// `quiet`: for two seconds, the logs grew about as little as at an earlier such wait.
     Quiet,
     /// `fired:NAME`: the trigger of the named injection has fired.
@@ -71,6 +74,7 @@ impl FromStr for Condition {
             None if text == "failover" => Some(Self::Failover),
             None if text == "snapshot" => Some(Self::Snapshot),
             None if text == "progress" => Some(Self::Progress),
+            None if text == "compared" => Some(Self::Compared),
             None if text == "quiet" => Some(Self::Quiet),
             None if text == "drained" => Some(Self::Drained),
             _ => parse_duration(text).ok().map(Self::Time),
@@ -78,7 +82,7 @@ impl FromStr for Condition {
         parsed.ok_or_else(|| {
             format!(
                 "unknown condition `{text}`; expected failover, writes:N, snapshot, drained, \
-                 progress, quiet, ready:ROLE, caught-up:ROLE, fired:NAME, done:NAME or a duration \
+                 progress, compared, quiet, ready:ROLE, caught-up:ROLE, fired:NAME, done:NAME or a duration \
                  such as 2s"
             )
             .into()
@@ -97,6 +101,7 @@ impl fmt::Display for Condition {
             Self::Ready(role) => write!(f, "ready:{role}"),
             Self::Progress => f.write_str("progress"),
             Self::CaughtUp(role) => write!(f, "caught-up:{role}"),
+            Self::Compared => f.write_str("compared"),
             Self::Quiet => f.write_str("quiet"),
             Self::Fired(name) => write!(f, "fired:{name}"),
             Self::Done(name) => write!(f, "done:{name}"),

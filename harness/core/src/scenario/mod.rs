@@ -5,6 +5,7 @@ mod condition;
 mod load;
 mod parts;
 mod role;
+mod rounds;
 mod simplify;
 mod step;
 
@@ -129,7 +130,7 @@ mod tests {
             { "lead": "victim", "within": "5s" },
             { "load": "burst:former-leader" },
             { "wait": "snapshot" },
-            { "wait": ["progress", "caught-up:returned", "quiet"] },
+            { "wait": ["progress", "caught-up:returned", "compared", "quiet"] },
         ]);
         let scenario = scenario(steps.clone());
         assert_eq!(scenario.errors(), [""; 0]);

@@ -12,9 +12,15 @@ const MIN_WRITES: usize = 20;
 impl Scenario {
     /// Returns the scenarios that are one simplification away, the largest simplifications first:
     /// without the earlier or the later half of its [stretches](Self::stretches), without one
-    /// stretch, without one fault, without one trigger, under an even load, and with one wait
-    /// halved. None has [errors](Self::errors), and repeating it ends.
+    /// stretch, without one fault, without one trigger, under an even load, with all waits at their
+    /// shortest, and with one wait halved. None has [errors](Self::errors), and repeating it ends. All
+    /// [rounds](Self::round) are simplified alike.
     pub fn simpler(&self) -> Vec<Self> {
+        let (round, rounds) = self.round();
+        round.simpler_round().iter().map(|simpler| simpler.times(rounds)).collect()
+    }
+
+    fn simpler_round(&self) -> Vec<Self> {
         let (positions, stretches) = (|| 0..self.steps.len(), self.stretches());
         let middle = stretches[stretches.len() / 2].start;
         let halves = [0..middle, middle..self.steps.len()].into_iter();
@@ -32,6 +38,7 @@ impl Scenario {
             step => matches!(step, Step::Load(_)),
         };
         variants.push(self.keeping(|at| !changes_load(&self.steps[at])).steps);
+        variants.push(self.steps.iter().map(shortest).collect());
         variants.extend(positions().filter_map(|at| self.replacing(at, halved)));
         let mut distinct: Vec<Self> = Vec::new();
         for variant in variants.into_iter().map(|steps| Self { steps, ..self.clone() }) {
@@ -57,6 +64,13 @@ fn untriggered(step: &Step) -> Option<Step> {
     });
     let fault = without_trigger(fault).to_owned();
     (!needs_trigger).then(|| Step::Inject { fault, name: name.clone() })
+}
+
+fn shortest(step: &Step) -> Step {
+    match halved(step) {
+        Some(shorter) if shorter != *step => shortest(&shorter),
+        _ => step.clone(),
+    }
 }
 
 fn halved(step: &Step) -> Option<Step> {

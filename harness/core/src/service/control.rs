@@ -14,7 +14,7 @@ use crate::{Command, Node, ProbeError, Remote, quote};
 
 /// The least and the greatest pause between two readiness checks.
 const READY_POLL_INTERVAL: (Duration, Duration) =
-    (Duration::from_millis(25), Duration::from_millis(200));
+    (Duration::from_millis(50), Duration::from_millis(200));
 /// The least time between two looks at the processes of a service that is not ready.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const READY_PROBE_TIMEOUT: Duration = Duration::from_secs(10);

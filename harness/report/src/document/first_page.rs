@@ -1,6 +1,6 @@
 //! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
 
-use deposed_analysis::{FailoverCost, Finding, Impact, NEARBY, Standing, Status};
+use deposed_analysis::{FailoverCost, Finding, GuaranteeStatus, Impact, NEARBY, Status};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::model::{Block, Style, Text, Tile};
@@ -176,9 +176,9 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
 fn guarantees(report: &Report<'_>) -> Block {
     let mut previous = String::new();
     let rows = report.guarantees.iter().map(|result| {
-        let basis = match &result.standing {
+        let basis = match &result.status {
             // The page states each gap in full elsewhere.
-            Standing::NotTested { reason, .. }
+            GuaranteeStatus::NotTested { reason, .. }
                 if report.gaps.iter().any(|gap| gap.reason == *reason) =>
             {
                 text::cut(text::first_clause(reason), 400)
@@ -187,11 +187,11 @@ fn guarantees(report: &Report<'_>) -> Block {
         };
         // One gap often leaves every guarantee untested.
         let repeats = std::mem::replace(&mut previous, basis.clone()) == basis
-            && matches!(result.standing, Standing::NotTested { .. });
-        let style = color(&result.standing).map_or(Style::Soft, Style::Colored);
+            && matches!(result.status, GuaranteeStatus::NotTested { .. });
+        let style = color(&result.status).map_or(Style::Soft, Style::Colored);
         [
             report.guarantee_title(result.guarantee).into(),
-            Text::new(style, result.standing.as_str()),
+            Text::new(style, result.status.as_str()),
             if repeats { Text::new(Style::Soft, "as above") } else { basis.into() },
         ]
     });
@@ -355,7 +355,10 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
 fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> Block {
     let is_durable = report.guarantees.iter().any(|result| {
         result.guarantee == Guarantee::Durability
-            && matches!(result.standing, Standing::Held { .. } | Standing::NotChallenged { .. })
+            && matches!(
+                result.status,
+                GuaranteeStatus::Held { .. } | GuaranteeStatus::NotChallenged { .. }
+            )
     });
     let row = |&(number, failover): &(usize, &FailoverCost)| {
         let outage = match failover.outage {

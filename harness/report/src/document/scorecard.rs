@@ -174,7 +174,7 @@ fn finding(number: usize, finding: &ScorecardFinding) -> Block {
     let message = signature.message.iter().map(|text| ("Message", Text::new(Style::Code, text)));
     let facts = message.chain([
         ("Symptoms", finding.symptoms.join(", ").into()),
-        ("Example", finding.sighting.as_str().into()),
+        ("Example", finding.occurrence.as_str().into()),
         (if finding.reduced { "Needs" } else { "Seen with" }, finding.conditions().into()),
         ("Settings", finding.settings_phrase().into()),
         ("Reproduce", Text::new(Style::Code, &*finding.command)),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use deposed_analysis::{Check, GuaranteeResult, Standing, Status};
+use deposed_analysis::{Check, GuaranteeResult, GuaranteeStatus, Status};
 use deposed_checkers::Verdict;
 
 use crate::summary::Report;
@@ -121,23 +121,25 @@ impl Report<'_> {
 
     fn guarantee_lines(&self, result: &GuaranteeResult) -> Vec<Line> {
         let (title, basis) = (self.guarantee_title(result.guarantee), self.basis(result));
-        let (label, basis) = match &result.standing {
+        let (label, basis) = match &result.status {
             // The gap follows the verdict, where it is printed once for all guarantees.
-            Standing::NotTested { reason, .. }
+            GuaranteeStatus::NotTested { reason, .. }
                 if self.gaps.iter().any(|gap| gap.reason == *reason) =>
             {
                 ("untested", "see below".into())
             }
-            Standing::NotTested { .. } => ("untested", basis),
-            Standing::NotChallenged { .. } => ("untested", format!("not challenged; {basis}")),
+            GuaranteeStatus::NotTested { .. } => ("untested", basis),
+            GuaranteeStatus::NotChallenged { .. } => {
+                ("untested", format!("not challenged; {basis}"))
+            }
             other => (other.as_str(), basis),
         };
         let row = |label, title: &str| {
-            Line::row(label, &format!("{title:<TITLE$} "), &basis, color(&result.standing))
+            Line::row(label, &format!("{title:<TITLE$} "), &basis, color(&result.status))
         };
         // A title that names a consistency level would leave no room beside it.
         if title.chars().count() > TITLE {
-            return vec![Line::new(label, title, color(&result.standing)), row("", "")];
+            return vec![Line::new(label, title, color(&result.status)), row("", "")];
         }
         vec![row(label, &title)]
     }

@@ -13,7 +13,7 @@ use crate::HitRate;
 /// The name of the file that holds a [`Scorecard`].
 pub const SCORECARD_FILE: &str = "scorecard.json";
 /// The schema version of `scorecard.json` that this build writes.
-pub const SCORECARD_SCHEMA: u32 = 3;
+pub const SCORECARD_SCHEMA: u32 = 4;
 
 /// The result of `deposed validate` for one version of one store.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -71,12 +71,12 @@ pub struct ScorecardFinding {
     /// The names of all anomalies that were counted for it, the worst first.
     pub symptoms: Vec<String>,
     /// The title of the report of its simplest trial, which has the figures.
-    pub sighting: String,
+    pub occurrence: String,
     /// The number of the trial that first showed it.
     pub first_trial: usize,
     /// Its position among the violations of that trial.
     pub position_in_trial: usize,
-    /// The time from the start of the validation to the first sighting, in seconds.
+    /// The time from the start of the validation to the first occurrence, in seconds.
     pub found_after_seconds: u64,
     /// The workload that shows it.
     pub workload: String,
@@ -84,14 +84,16 @@ pub struct ScorecardFinding {
     pub nodes: usize,
     /// The faults or the scenario that it needs. Empty if it occurs without faults.
     pub faults: Vec<String>,
+    /// The number of times that `command` plays those faults in a row.
+    pub rounds: usize,
     /// The headings of the columns to which those faults belong.
     pub families: Vec<String>,
     /// The system options that it needs, beyond those that the user set.
     pub settings: BTreeMap<String, String>,
     /// Whether `faults` and `settings` were reduced to those needed. Otherwise they are merely
-    /// those around its simplest sighting so far.
+    /// those around its simplest occurrence so far.
     pub reduced: bool,
-    /// The repetitions of `command`. The first sighting is not one, as it would bias the rate.
+    /// The repetitions of `command`. The first occurrence is not one, as it would bias the rate.
     pub repeats: HitRate,
     /// The repetitions without `settings`. Irrelevant if `settings` is empty.
     pub with_defaults: HitRate,
@@ -108,7 +110,7 @@ impl ScorecardFinding {
     }
 }
 
-/// The failovers in the floor of long faults, where no other fault prolongs them.
+/// The failovers in the baseline of long faults, where no other fault prolongs them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failovers {
     /// Their number.
@@ -122,7 +124,7 @@ pub struct Failovers {
     pub lost_writes: Option<u64>,
 }
 
-/// The amount that a validation has tried. Injections are its own and proven; the rest is its ledger.
+/// The amount that a validation has tried. Injections and experiments are its own; the rest is its coverage.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Depth {
     /// All injections.
@@ -131,16 +133,32 @@ pub struct Depth {
     pub moves: u64,
     /// The number of those that were tried.
     pub moves_tried: u64,
-    /// The distinct crash points that the store was seen to pass.
-    pub crash_points_seen: u64,
-    /// The number of those at which a fault struck in a trial that was not `unknown`.
-    pub crash_points_tried: u64,
-    /// The situations, such as `catch-up`, that may have crash points which nobody has seen yet.
-    pub open_situations: Vec<String>,
+    /// The experiments that were played to the end of their endings.
+    pub experiments: u64,
+    /// The progress in the table of crash points.
+    pub crash_points: CrashPointTable,
     /// The numbers of nodes that trials had.
     pub cluster_sizes: Vec<usize>,
-    /// Whether the ledger includes that of earlier validations.
+    /// Whether the coverage includes that of earlier validations.
     pub continues_earlier: bool,
+}
+
+/// The progress in the table of crash points. A row is one action, on one side of one point, in one phase
+/// and role of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CrashPointTable {
+    /// The distinct points that the store was seen to pass.
+    pub points: u64,
+    /// All rows for those points.
+    pub rows: u64,
+    /// The rows that were played to their end.
+    pub rows_done: u64,
+    /// The rows that are left. The others were given up, after two attempts that did not get to the end.
+    pub rows_open: u64,
+    /// The time that one job would need for those, in seconds.
+    pub open_seconds: u64,
+    /// The phases and roles whose points have not been listed, such as `catch-up on follower`.
+    pub unsurveyed: Vec<String>,
 }
 
 /// Something that a validation did not test.

@@ -10,6 +10,7 @@ mod title;
 pub(crate) mod wording;
 
 pub use card::{
-    Depth, Failovers, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardFinding,
+    CrashPointTable, Depth, Failovers, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard,
+    ScorecardFinding,
 };
 use deposed_analysis::validation::Cell;

@@ -6,7 +6,7 @@ use deposed_analysis::validation::{Column, Judgement, Suspicion};
 use deposed_checkers::Verdict;
 
 use super::title::failure;
-use super::{Cell, Depth, Scorecard, ScorecardFinding};
+use super::{Cell, CrashPointTable, Depth, Scorecard, ScorecardFinding};
 use crate::text::{count, counted, list};
 
 const DOUBTS_SHOWN: usize = 3;
@@ -102,12 +102,12 @@ impl Scorecard {
         if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("scorecard.json lists {more} more such trials."));
         }
-        let lapses = &self.judgement.lapses;
-        for Suspicion { trial, reason, .. } in lapses.iter().take(DOUBTS_SHOWN) {
+        let stalls = &self.judgement.stalls;
+        for Suspicion { trial, reason, .. } in stalls.iter().take(DOUBTS_SHOWN) {
             sentences.push(format!("Not counted as a violation: in trial {trial}, {reason}."));
         }
-        if let more @ 1.. = lapses.len().saturating_sub(DOUBTS_SHOWN) {
-            sentences.push(format!("scorecard.json lists {more} more lapses of progress."));
+        if let more @ 1.. = stalls.len().saturating_sub(DOUBTS_SHOWN) {
+            sentences.push(format!("scorecard.json lists {more} more stalls of progress."));
         }
         let is_mixed = |(_, family, cell): (_, &str, &Cell)| {
             family == Column::Mixes.title()
@@ -123,7 +123,7 @@ impl Scorecard {
         sentences
     }
 
-    /// Sums up the ledger in a few lines, each with a label.
+    /// Sums up the coverage in a few lines, each with a label.
     pub(crate) fn depth_lines(&self) -> [(&'static str, String); 3] {
         let Depth { injections, moves, moves_tried, .. } = self.depth;
         let sizes = Vec::from_iter(self.depth.cluster_sizes.iter().map(ToString::to_string));
@@ -135,18 +135,12 @@ impl Scorecard {
         }
         let earlier =
             if self.depth.continues_earlier { ", counting earlier validations" } else { "" };
-        let mut points = format!(
-            "{} of {} seen{earlier}",
-            count(self.depth.crash_points_tried),
-            counted(self.depth.crash_points_seen, "crash point")
-        );
-        if !self.depth.open_situations.is_empty() {
-            points += &format!("; there may be more in {}", list(&self.depth.open_situations));
-        }
         let faults = format!(
-            "{}; {moves_tried} of {moves} combinations of a fault and a target{earlier}",
+            "{}, {}; {moves_tried} of {moves} combinations of a fault and a target{earlier}",
+            counted(self.depth.experiments, "finished experiment"),
             counted(injections, "proven injection"),
         );
+        let points = self.depth.crash_points.describe(earlier);
         [("Trials", trials), ("Faults", faults), ("Crash points", points)]
     }
 
@@ -156,12 +150,39 @@ impl Scorecard {
     }
 }
 
+impl CrashPointTable {
+    fn describe(&self, earlier: &str) -> String {
+        let mut text = format!(
+            "{} of {} done for {}{earlier}",
+            count(self.rows_done),
+            counted(self.rows, "row"),
+            counted(self.points, "crash point")
+        );
+        if let given_up @ 1.. = self.rows - self.rows_done - self.rows_open {
+            text += &format!("; {} given up", count(given_up));
+        }
+        if self.rows_open > 0 {
+            let time = clock_time(self.open_seconds);
+            text += &format!("; the rest would take one job {time}, with --resume --budget full");
+        }
+        if !self.unsurveyed.is_empty() {
+            text += &format!("; not yet listed: {}", list(&self.unsurveyed));
+        }
+        text
+    }
+}
+
 impl ScorecardFinding {
     /// Lists the workload and the faults: `set workload on 3 nodes; kill:victim after rename log.#`.
     pub(crate) fn conditions(&self) -> String {
         let faults: String =
             if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
-        format!("{} workload on {}; {faults}", self.workload, counted(self.nodes as u64, "node"))
+        let rounds = match self.rounds {
+            0 | 1 => String::new(),
+            rounds => format!(", up to {rounds} times in a row"),
+        };
+        let nodes = counted(self.nodes as u64, "node");
+        format!("{} workload on {nodes}; {faults}{rounds}", self.workload)
     }
 
     /// Says which settings the finding had, and whether it occurs without them.
@@ -185,8 +206,12 @@ impl ScorecardFinding {
     }
 
     fn takes_phrase(&self) -> String {
-        let verb = if self.reduced || self.families.is_empty() { "takes" } else { "takes at most" };
-        format!("{verb} {}", self.takes.phrase())
+        match &self.families[..] {
+            [_, ..] if !self.reduced => {
+                format!("was seen under {} (cause not narrowed down)", list(&self.families))
+            }
+            _ => format!("takes {}", self.takes.phrase()),
+        }
     }
 
     /// Says how often the finding recurred.

@@ -1,6 +1,6 @@
 //! The vendor's position on a finding, and what prevents it.
 
-use deposed_analysis::{Finding, Standing, acts_as};
+use deposed_analysis::{Finding, GuaranteeStatus, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::FaultFamily;
 use deposed_core::plan::{Claim, Plan, Protection};
@@ -88,7 +88,7 @@ impl Report<'_> {
     /// States that the protection behind a guarantee was on and held, if it did.
     fn held(&self, guarantee: Guarantee) -> Option<String> {
         let result = self.guarantees.iter().find(|result| result.guarantee == guarantee)?;
-        matches!(result.standing, Standing::Held { .. }).then(|| format!(
+        matches!(result.status, GuaranteeStatus::Held { .. }).then(|| format!(
             "The guarantee \"{}\" held against stale writes, so the guarded resource came to no harm. \
              Anything else that the old holder touches is not protected.",
             guarantee.title(),

@@ -73,7 +73,7 @@ impl Report<'_> {
                  final phase wrote only to fresh keys, so this run does not show \
                  that existing keys can be written again; raise --time."
             ),
-            Caveat::Lapse(lapse) => format!("Not counted as a violation: {}.", lapse.describe()),
+            Caveat::Stall(stall) => format!("Not counted as a violation: {}.", stall.describe()),
             Caveat::UncomparedReplicas => "The data of the replicas was not all compared, so one \
                 that lacks writes or holds other data may have gone unnoticed."
                 .into(),

@@ -1,6 +1,6 @@
 //! The wording of the table of guarantees.
 
-use deposed_analysis::{GuaranteeResult, Standing};
+use deposed_analysis::{GuaranteeResult, GuaranteeStatus};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::Report;
@@ -28,14 +28,16 @@ impl Report<'_> {
     }
 
     /// Describes what a result rests on: `5 challenges: 2 kill and 3 partition`.
-    pub(crate) fn basis(&self, GuaranteeResult { standing, .. }: &GuaranteeResult) -> String {
+    pub(crate) fn basis(&self, GuaranteeResult { status, .. }: &GuaranteeResult) -> String {
         let extent = |kinds: &[AnomalyKind]| {
             let first = |kind| self.findings.iter().find(|finding| finding.kind == kind);
             text::list(&Vec::from_iter(kinds.iter().filter_map(first).map(phrase)))
         };
-        match standing {
-            Standing::Held { challenges, .. } if challenges.is_empty() => "without faults".into(),
-            Standing::Held { challenges, missed } => {
+        match status {
+            GuaranteeStatus::Held { challenges, .. } if challenges.is_empty() => {
+                "without faults".into()
+            }
+            GuaranteeStatus::Held { challenges, missed } => {
                 let total = challenges.values().map(Vec::len).sum::<usize>() as u64;
                 let faults = challenges.iter().map(|(fault, ids)| format!("{} {fault}", ids.len()));
                 let faults = text::list(&Vec::from_iter(faults));
@@ -45,11 +47,15 @@ impl Report<'_> {
                     others => format!("{basis}; none by {others}"),
                 }
             }
-            Standing::NotChallenged { reason, .. } => reason.clone(),
-            Standing::Waived { anomalies } if anomalies.is_empty() => "no anomaly was seen".into(),
-            Standing::Violated { anomalies } | Standing::Waived { anomalies } => extent(anomalies),
-            Standing::NotTested { reason, advice: None, .. } => reason.clone(),
-            Standing::NotTested { reason, advice: Some(advice), .. } => {
+            GuaranteeStatus::NotChallenged { reason, .. } => reason.clone(),
+            GuaranteeStatus::Waived { anomalies } if anomalies.is_empty() => {
+                "no anomaly was seen".into()
+            }
+            GuaranteeStatus::Violated { anomalies } | GuaranteeStatus::Waived { anomalies } => {
+                extent(anomalies)
+            }
+            GuaranteeStatus::NotTested { reason, advice: None, .. } => reason.clone(),
+            GuaranteeStatus::NotTested { reason, advice: Some(advice), .. } => {
                 format!("{reason}; {advice}")
             }
         }
@@ -57,10 +63,13 @@ impl Report<'_> {
 }
 
 /// Returns the verdict whose color a result has, or `None` if it says nothing about the store.
-pub(crate) fn color(standing: &Standing) -> Option<Verdict> {
-    match standing {
-        Standing::Waived { anomalies } => (!anomalies.is_empty()).then_some(Verdict::Unknown),
-        Standing::NotChallenged { .. } | Standing::NotTested { required: false, .. } => None,
-        _ => Some(standing.verdict()),
+pub(crate) fn color(status: &GuaranteeStatus) -> Option<Verdict> {
+    match status {
+        GuaranteeStatus::Waived { anomalies } => {
+            (!anomalies.is_empty()).then_some(Verdict::Unknown)
+        }
+        GuaranteeStatus::NotChallenged { .. }
+        | GuaranteeStatus::NotTested { required: false, .. } => None,
+        _ => Some(status.verdict()),
     }
 }

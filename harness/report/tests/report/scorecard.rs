@@ -5,7 +5,7 @@ use deposed_analysis::{FailOn, Impact, Signature};
 use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
-use deposed_report::scorecard::{Depth, Omission, Scorecard, ScorecardFinding};
+use deposed_report::scorecard::{CrashPointTable, Depth, Omission, Scorecard, ScorecardFinding};
 use deposed_report::{HitRate, OutputFile};
 
 use crate::chromium::Chromium;
@@ -64,9 +64,14 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
     ];
     let card = Scorecard {
         depth: Depth {
-            crash_points_seen: 9,
-            crash_points_tried: 4,
-            open_situations: vec![HOSTILE.into()],
+            crash_points: CrashPointTable {
+                points: 3,
+                rows: 9,
+                rows_done: 4,
+                rows_open: 5,
+                open_seconds: 90,
+                unsurveyed: vec![HOSTILE.into()],
+            },
             ..Depth::default()
         },
         left_out: vec![Omission { what: "bank".into(), why: HOSTILE.repeat(3) }],
@@ -75,7 +80,7 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
     let (files, terminal) = (card.files(), card.terminal());
     assert_eq!(serde_json::from_str::<Scorecard>(&file(&files, "scorecard.json")).unwrap(), card);
     assert!(terminal.lines().all(|line| line.chars().count() <= 80), "{terminal}");
-    assert!(terminal.contains("4 of 9 crash points"), "{terminal}");
+    assert!(terminal.contains("4 of 9 rows done for 3 crash points"), "{terminal}");
     for text in [terminal, file(&files, "scorecard.md")] {
         let text = Vec::from_iter(text.split_whitespace()).join(" ");
         let id = loss().signature.id();

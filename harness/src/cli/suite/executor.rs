@@ -24,7 +24,7 @@ enum Executor {
 pub(in crate::cli) struct ExecutorArgs {
     /// Number of runs at a time
     ///
-    /// The default is one per cluster. In labs, it is one per core for a validation and 1 for a
+    /// The default is one per cluster. In labs, it is 1.5 per core for a validation and 1 for a
     /// suite. A suite on Slurm has no limit.
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,

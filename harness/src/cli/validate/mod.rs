@@ -14,7 +14,7 @@ use deposed_report::counted;
 use deposed_report::scorecard::Scorecard;
 
 use self::progress::Progress;
-use self::target::Target;
+use self::target::ResolvedTarget;
 pub(super) use self::target::TargetArgs;
 use super::hosts::Hosts;
 use super::suite::ExecutorArgs;
@@ -25,15 +25,17 @@ use crate::plan::{Consent, Test};
 use crate::suite::dir::{SuiteDir, write};
 use crate::suite::manifest::{Cell, Manifest};
 use crate::suite::worker::Worker;
+use crate::validate::baseline;
 use crate::validate::dir::ValidationDir;
-use crate::validate::floor;
 use crate::validate::scorecard::Validation;
 use crate::validate::store::Store;
-use crate::validate::trial::FindingKey;
+use crate::validate::trial::{FindingKey, Focus};
 use crate::{Failure, Registry, exit, runner};
 
 /// The time by which the last trials may overrun the budget before they are stopped.
 const OVERRUN: Duration = Duration::from_secs(30);
+/// The time that `--budget full` allows for sites whose rows are not known yet.
+const SURVEY_TIME: Duration = Duration::from_secs(600);
 /// The memory that a lab of five nodes may need, with its checkers.
 const KIB_PER_JOB: usize = 3 << 20;
 /// The labs of one machine share its disk and its kernel's limits, so more are started only on request.
@@ -41,8 +43,8 @@ const DEFAULT_JOBS_MAX: usize = 8;
 
 /// Search for a store's bugs, knowing nothing but its description.
 ///
-/// Runs all workloads at once through a floor of faults that outlast the store's timers, and then
-/// through walks of faults: alone, in quick succession, overlapping, and at the store's crash points.
+/// Runs all workloads at once through a baseline of faults that outlast the store's timers, through a
+/// table of the store's crash points, and through walks of faults in quick succession or overlapping.
 /// Findings are repeated and reduced, and the result is a scorecard on one page.
 ///
 ///   deposed validate etcd
@@ -55,9 +57,10 @@ const DEFAULT_JOBS_MAX: usize = 8;
 pub(super) struct Args {
     #[command(flatten)]
     target: TargetArgs,
-    /// Total time [default: three times the floor and at least 20m, or with --resume what it was]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    budget: Option<Duration>,
+    /// Total time, or `full` to go on until every crash point is done [default: three times the
+    /// baseline and at least 20m, or with --resume what it was]
+    #[arg(long, value_name = "DURATION|full", value_parser = budget)]
+    budget: Option<Budget>,
     /// Continue the latest validation of the same build and settings
     #[arg(long, conflicts_with = "run_dir")]
     resume: bool,
@@ -90,6 +93,21 @@ pub(super) struct Args {
     executor: ExecutorArgs,
 }
 
+/// The value of `--budget`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Budget {
+    Time(Duration),
+    /// The usual time, and then as much as the table of crash points needs.
+    Full,
+}
+
+fn budget(text: &str) -> Result<Budget, String> {
+    match text {
+        "full" => Ok(Budget::Full),
+        _ => duration(text).map(Budget::Time).map_err(|error| format!("{error}, or `full`")),
+    }
+}
+
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, None)?;
     if args.dry_run {
@@ -100,8 +118,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     crate::plan::remember(&args.target.plan()?, registry);
     let clusters = Hosts::files(&pool);
     let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
-    let floor = floor::estimate(&store, jobs);
-    let mut dir = args.open(&test, floor.default_budget())?;
+    let baseline = baseline::estimate(&store, jobs);
+    let mut dir = args.open(&test, baseline.default_budget())?;
     // The validation to resume is found by its plan, so only now is it known where it ran.
     if args.resume && args.cluster.is_empty() {
         let earlier = &dir.manifest.plan.cluster.origin;
@@ -114,32 +132,55 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     }
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
     (dir.manifest.target, dir.manifest.focus) = (args.target.words()?, None);
-    dir.start_clock(|_| args.budget)?;
+    dir.start_clock(|_| args.time())?;
     if !args.resume {
-        announce(&floor, jobs, dir.manifest.budget);
+        announce(&baseline, jobs, dir.manifest.budget);
     }
-    execute(args, &clusters, &store, dir, jobs).map(|(_, code)| code)
+    let interrupt = &Interrupt::new();
+    let _runtime = super::suite::listen(interrupt)?;
+    let mut card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
+    // The rows may show further points, and may take longer than expected.
+    while args.budget == Some(Budget::Full)
+        && let Some(time) = time_for_open_rows(&card, jobs)
+    {
+        let trials = card.trials;
+        dir.manifest.focus = Some(Focus::CrashPoints);
+        dir.start_clock(|used| Some(used + time))?;
+        card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
+        if card.trials == trials {
+            break;
+        }
+    }
+    show(args, &dir, &card, interrupt)
 }
 
-/// Says how long the floor will take, and whether the budget allows for it.
-fn announce(floor: &floor::Estimate, jobs: usize, budget: Duration) {
+/// Returns ample time for the rest of the table of crash points, unless it is done or the search was stopped.
+fn time_for_open_rows(card: &Scorecard, jobs: usize) -> Option<Duration> {
+    let table = &card.depth.crash_points;
+    let is_open = table.rows_open > 0 || !table.unsurveyed.is_empty();
+    let expected = Duration::from_secs(table.open_seconds) / jobs as u32;
+    (is_open && card.judgement.interrupted.is_none()).then_some(expected * 2 + SURVEY_TIME)
+}
+
+/// Says how long the baseline will take, and whether the budget allows for it.
+fn announce(baseline: &baseline::Estimate, jobs: usize, budget: Duration) {
     note(&format!(
-        "the floor comes first: {} of {:.1} s each, in about {} minutes with {}",
-        counted(floor.faults as u64, "long fault"),
-        floor.length.as_secs_f64(),
-        progress::clock(floor.time),
+        "the baseline comes first: {} with faults of up to {:.1} s, in about {} minutes with {}",
+        counted(baseline.experiments as u64, "experiment"),
+        baseline.length.as_secs_f64(),
+        progress::clock(baseline.time),
         counted(jobs as u64, "job"),
     ));
-    if budget < floor.budget() {
+    if budget < baseline.budget() {
         note(&format!(
             "that is more than a third of the budget, so a part of it may be left out; --budget {} \
              allows for all of it",
-            humantime::format_duration(floor.budget()).to_string().replace(' ', "")
+            humantime::format_duration(baseline.budget()).to_string().replace(' ', "")
         ));
     }
 }
 
-/// Gives the validation in `path` more time, for the follow-ups of one finding alone. `flags` are
+/// Gives the validation in `path` more time, for the reduction trials of one finding alone. `flags` are
 /// those of `deposed validate` that it does not store, such as the cluster.
 pub(super) fn reduce(
     path: &Path,
@@ -178,23 +219,26 @@ pub(super) fn reduce(
         )));
     }
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
-    dir.manifest.focus = Some(finding);
+    dir.manifest.focus = Some(Focus::Finding(finding));
     dir.start_clock(|used| Some(used + time))?;
-    let (card, _) = execute(&args, &Hosts::files(&pool), &store, dir, 1)?;
+    let interrupt = &Interrupt::new();
+    let _runtime = super::suite::listen(interrupt)?;
+    let card = execute(&args, &Hosts::files(&pool), &store, &mut dir, 1, interrupt)?;
+    show(&args, &dir, &card, interrupt)?;
     let mut own = card.findings.iter().filter(|it| FindingKey::of(it) == finding);
     Ok(if own.all(|it| it.repeats.hits > 0) { exit::VALID } else { exit::UNKNOWN })
 }
 
-/// Runs the workers, and shows the scorecard. The exit code is that of a validation.
+/// Runs the workers until their time is up, and writes the scorecard.
 fn execute(
     args: &Args,
     clusters: &[PathBuf],
     store: &Store,
-    mut dir: ValidationDir,
+    dir: &mut ValidationDir,
     jobs: usize,
-) -> Result<(Scorecard, u8), Failure> {
-    let interrupt = &Interrupt::new();
-    let workers = &args.plan_workers(&dir, jobs)?;
+    interrupt: &Interrupt,
+) -> Result<Scorecard, Failure> {
+    let workers = &args.plan_workers(dir, jobs)?;
     // These flags repeat a trial. Consent is left for the user to give again.
     let run_flags = clusters.iter().take(1).map(|file| format!("--cluster={}", file.display()));
     let (path, run_flags) = (&relative(&dir.path), &Vec::from_iter(run_flags));
@@ -206,13 +250,12 @@ fn execute(
         Ok::<Scorecard, Failure>(card)
     };
 
-    let _runtime = super::suite::listen(interrupt)?;
     let limit = dir.manifest.remaining() + OVERRUN;
     let settings = &args.executor.settings(clusters, args.allow_data_loss, Some(limit))?;
-    let progress = Progress::new(&dir, path);
+    let progress = Progress::new(dir, path);
     let worker = Worker { dir: workers, settings, interrupt, warn: &|line| progress.note(line) };
     let executed = progress.show_while(
-        &mut dir,
+        dir,
         store,
         // If this process is killed, the last scorecard must not pass for a complete one.
         |dir| {
@@ -232,23 +275,32 @@ fn execute(
     let failure = executed.err().map(|error| error.to_string()).or_else(|| workers.failure());
     failure.iter().for_each(|failure| note(failure));
     let stopped = interrupt.by().map(String::from);
-    let card = publish(&dir, stopped.or(failure.as_ref().map(|_| "a failure".into())))?;
-    out(&format!(
-        "\n{}\n scorecard  {}\n",
-        card.terminal(),
-        path.join("scorecard.html").display()
-    ))?;
-    let code = match (card.verdict_for(args.fail_on), interrupt.by()) {
+    publish(dir, stopped.or(failure.as_ref().map(|_| "a failure".into())))
+}
+
+/// Prints the scorecard, and returns the exit code of the validation.
+fn show(
+    args: &Args,
+    dir: &ValidationDir,
+    card: &Scorecard,
+    interrupt: &Interrupt,
+) -> Result<u8, Failure> {
+    let page = relative(&dir.path).join("scorecard.html");
+    out(&format!("\n{}\n scorecard  {}\n", card.terminal(), page.display()))?;
+    Ok(match (card.verdict_for(args.fail_on), interrupt.by()) {
         (Verdict::Invalid, _) => exit::INVALID,
         (_, Some("SIGINT")) => exit::INTERRUPTED,
         (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
         _ if card.judgement.interrupted.is_some() => exit::INFRASTRUCTURE,
         (verdict, _) => exit::of(verdict),
-    };
-    Ok((card, code))
+    })
 }
 
 impl Args {
+    const fn time(&self) -> Option<Duration> {
+        if let Some(Budget::Time(time)) = self.budget { Some(time) } else { None }
+    }
+
     const fn consent(&self) -> Consent {
         Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss }
     }
@@ -266,7 +318,8 @@ impl Args {
         self.executor.check(&clusters)?;
         let consent = self.consent();
         let on = |hosts: Option<&Hosts>| {
-            let Target { test, store, .. } = self.target.resolve(hosts, registry, consent, None)?;
+            let ResolvedTarget { test, store, .. } =
+                self.target.resolve(hosts, registry, consent, None)?;
             hosts.and_then(|it| test.exposure_warning(&it.nodes)).inspect(|warning| note(warning));
             Ok::<_, Failure>((test, store))
         };
@@ -293,7 +346,7 @@ impl Args {
     fn open(&self, test: &Test, default_budget: Duration) -> Result<ValidationDir, Failure> {
         let (results, plan) = (&self.results.results, test.plan.clone());
         if !self.resume {
-            let budget = self.budget.unwrap_or(default_budget);
+            let budget = self.time().unwrap_or(default_budget);
             return ValidationDir::create(results, self.run_dir.as_deref(), plan, budget);
         }
         ValidationDir::latest(results, &plan).ok_or_else(|| {
@@ -305,8 +358,8 @@ impl Args {
         })
     }
 
-    /// Returns the number of labs that this machine can carry. A walk needs most of a core, and
-    /// without that to spare its store would be too slow to judge.
+    /// Returns the number of labs that this machine can carry. A trial needs about half a core, and
+    /// without some to spare its store would be too slow to judge.
     fn default_jobs(&self, clusters: &[PathBuf]) -> usize {
         if !self.executor.uses_local_labs(clusters) {
             return 1;
@@ -315,7 +368,7 @@ impl Args {
         let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
         let kib = available.and_then(|it| it.split_whitespace().next()?.parse::<usize>().ok());
-        cores.min(kib.unwrap_or(0) / KIB_PER_JOB).clamp(1, DEFAULT_JOBS_MAX)
+        (cores * 3 / 2).min(kib.unwrap_or(0) / KIB_PER_JOB).clamp(1, DEFAULT_JOBS_MAX)
     }
 
     /// Writes a suite with one cell for each worker.

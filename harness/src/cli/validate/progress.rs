@@ -64,6 +64,8 @@ impl Progress {
                         Ok(card) => self.announce(&card, &mut announced),
                         Err(error) => self.note(&error.to_string()),
                     }
+                    // The scorecard shows findings that cannot be told apart as one.
+                    announced.extend(keys(dir));
                 }
                 if is_due {
                     updated = Instant::now();
@@ -84,7 +86,7 @@ impl Progress {
                 "{time} FOUND in trial {}: {} ({})",
                 finding.first_trial, finding.signature, finding.impact
             ));
-            self.note(&format!("      {}", finding.sighting));
+            self.note(&format!("      {}", finding.occurrence));
         }
     }
 }
@@ -98,12 +100,17 @@ fn status(dir: &ValidationDir) -> String {
     format!("{} trials: {ended}  faults: {faults}  {running}", clock(dir.manifest.elapsed()))
 }
 
-fn describe(Trial { purpose, recipe, .. }: &Trial) -> String {
+fn describe(Trial { purpose, config, .. }: &Trial) -> String {
     match purpose {
         Purpose::FullLoad => "full load".into(),
-        Purpose::Floor => "long faults".into(),
-        Purpose::Walk => format!("walk on {}", counted(recipe.nodes as u64, "node")),
-        Purpose::FollowUp { finding } => format!("following up trial {}", finding.trial),
+        Purpose::Baseline => "baseline".into(),
+        Purpose::Timers => "leases and locks without faults".into(),
+        Purpose::CrashPoints => "crash points".into(),
+        Purpose::Stall { trial } => format!("repeating the stall of trial {trial}"),
+        Purpose::Walk => format!("walk on {}", counted(config.nodes as u64, "node")),
+        Purpose::Reduction { finding } => {
+            format!("reducing the finding of trial {}", finding.trial)
+        }
     }
 }
 

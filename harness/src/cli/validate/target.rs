@@ -44,7 +44,7 @@ pub(in crate::cli) struct TargetArgs {
 }
 
 /// The user's choices on one cluster.
-pub(super) struct Target {
+pub(super) struct ResolvedTarget {
     /// The plan that trials start from. It is unresolved and has secrets, but names the build.
     pub(super) base: Plan,
     /// The same plan resolved, without faults other than an upgrade.
@@ -72,7 +72,7 @@ impl TargetArgs {
         registry: &Registry,
         consent: Consent,
         begun: Option<&Plan>,
-    ) -> Result<Target, Failure> {
+    ) -> Result<ResolvedTarget, Failure> {
         let base = self.base(hosts, registry, begun)?;
         let test = crate::cli::with_progress(|notice| {
             plan::resolve(base.clone(), registry, consent, notice)
@@ -86,7 +86,7 @@ impl TargetArgs {
         hosts: Option<&Hosts>,
         registry: &Registry,
         consent: Consent,
-    ) -> Result<Target, Failure> {
+    ) -> Result<ResolvedTarget, Failure> {
         let base = self.base(hosts, registry, None)?;
         let test = plan::validate(base.clone(), registry, consent)?;
         self.target(base, test, consent)
@@ -99,7 +99,7 @@ impl TargetArgs {
         registry: &Registry,
         consent: Consent,
     ) -> Result<String, Failure> {
-        let Target { test, store, .. } = self.validate(hosts, registry, consent)?;
+        let ResolvedTarget { test, store, .. } = self.validate(hosts, registry, consent)?;
         let nodes = hosts.map_or(&[][..], |hosts| &hosts.nodes);
         Ok(plan::dry_run_of_search(&test, nodes, &store.search()))
     }
@@ -134,7 +134,12 @@ impl TargetArgs {
     }
 
     /// Completes `base` and the `test` that was made from it with the builds and the guarantees.
-    fn target(&self, mut base: Plan, mut test: Test, consent: Consent) -> Result<Target, Failure> {
+    fn target(
+        &self,
+        mut base: Plan,
+        mut test: Test,
+        consent: Consent,
+    ) -> Result<ResolvedTarget, Failure> {
         base.system.build.clone_from(&test.plan.system.build);
         base.system.other_images.clone_from(&test.plan.system.other_images);
         base.system.upgrade.clone_from(&test.plan.system.upgrade);
@@ -151,7 +156,7 @@ impl TargetArgs {
             Some(one) => {
                 Err(refuse(one, "none of the workloads that the client supports checks it"))
             }
-            None => Ok(Target { base, test, store }),
+            None => Ok(ResolvedTarget { base, test, store }),
         }
     }
 

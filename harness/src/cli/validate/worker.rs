@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::target::{Target, TargetArgs};
+use super::target::{ResolvedTarget, TargetArgs};
 use crate::cli::hosts::Hosts;
 use crate::cli::{lab, note, run_log, signals, sudo};
 use crate::event::{Event, Events};
@@ -34,7 +34,7 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     let mut dir = ValidationDir::open(&args.dir)?;
     let begun = Some(&dir.manifest.plan);
-    let Target { base, test, store } =
+    let ResolvedTarget { base, test, store } =
         args.target.resolve(hosts.as_ref(), registry, consent, begun)?;
     let (nodes, _lab) = match hosts {
         Some(hosts) => (hosts.nodes, None),

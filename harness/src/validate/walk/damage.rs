@@ -8,19 +8,20 @@ use deposed_core::FaultFamily::{Crash, Damage};
 use deposed_core::scenario::{Condition, Load, Role};
 use deposed_nemeses::{DamageLog, Usage};
 
-use super::planner::{Injection, Planner};
-use crate::validate::layout::{Fault, Target};
-use crate::validate::trial::Topic;
+use super::ending;
+use super::planner::{PlannedFault, Planner};
+use crate::validate::cluster::{TargetRule, UsableFault};
+use crate::validate::trial::{Entry, Topic};
 
 /// Damages one node after another in each way, since surviving a wipe says nothing about corruption.
 pub(super) fn of_a_minority(p: &mut Planner<'_>) {
     p.faults.iter().filter(|it| it.family == Damage).for_each(|fault| play(p, fault));
 }
 
-fn play<'a>(p: &mut Planner<'a>, fault: &'a Fault) {
-    let describe = |&target: &Target| (fault.move_name(target), 1.0);
-    let Some(target) = p.deal(Topic::Move, fault.targets.clone(), describe) else { return };
-    let (mut choice, kill) = (std::mem::take(&mut p.pending), p.layout.plain(Crash));
+fn play<'a>(p: &mut Planner<'a>, fault: &'a UsableFault) {
+    let describe = |&target: &TargetRule| (fault.move_name(target), 1.0);
+    let Some(target) = p.pick(Topic::Move, fault.targets.clone(), describe) else { return };
+    let (mut choice, kill) = (std::mem::take(&mut p.pending), p.cluster.plain(Crash));
     // A store refuses most corruptions within seconds, and each tries only one place in one file.
     let rounds = if fault.usage == Usage::Damage { p.count(2, 10) } else { 1 };
     for _ in 0..rounds {
@@ -31,6 +32,10 @@ fn play<'a>(p: &mut Planner<'a>, fault: &'a Fault) {
         p.credit(damage.step);
         rely_on_victim(p, target, kill);
         p.recover();
+        // The victim has been relied on, and healing has restarted it.
+        ending::compare(p);
+        p.entries.push((damage.step, Entry::Experiment { last_step: p.steps.len() - 1 }));
+        p.last = None;
     }
 }
 
@@ -38,15 +43,16 @@ fn play<'a>(p: &mut Planner<'a>, fault: &'a Fault) {
 /// election before any repair.
 fn damage<'a>(
     p: &mut Planner<'a>,
-    fault: &'a Fault,
-    target: Target,
-    kill: Option<&'a Fault>,
-) -> Injection<'a> {
+    fault: &'a UsableFault,
+    target: TargetRule,
+    kill: Option<&'a UsableFault>,
+) -> PlannedFault<'a> {
     // A store that survives amnesia waits for the partners even if the spares lack what the victim had.
-    let may_forget = p.layout.survives_amnesia && target == Target::FOLLOWER;
+    let may_forget = p.cluster.survives_amnesia && target == TargetRule::FOLLOWER;
     let (mut lag, mut option) = (None, None);
     if let (Usage::Erasure(at_once), Some(kill), true) = (fault.usage, kill, may_forget) {
-        (lag, option) = (Some(p.inject(kill, Target::Role(Role::Spares))), Some(at_once.into()));
+        (lag, option) =
+            (Some(p.inject(kill, TargetRule::Role(Role::Spares))), Some(at_once.into()));
         p.write(Load::Normal, 3, 100);
     }
     let kill = kill.filter(|_| lag.is_some() || p.sometimes());
@@ -60,7 +66,7 @@ fn damage<'a>(
         p.wait([Condition::Fired(damage.name.clone())], p.patience());
     }
     if let Some((kill, absence)) = kill.zip(absence) {
-        p.inject(kill, Target::Role(Role::Partners));
+        p.inject(kill, TargetRule::Role(Role::Partners));
         lag.iter().chain([&absence]).for_each(|it| p.heal(it));
         p.write(Load::Normal, 3, 30);
         p.heal_all_but(&damage);
@@ -70,7 +76,7 @@ fn damage<'a>(
 }
 
 /// Has the victim lead and serve, perhaps after another start, while the damage lasts.
-fn rely_on_victim<'a>(p: &mut Planner<'a>, target: Target, kill: Option<&'a Fault>) {
+fn rely_on_victim<'a>(p: &mut Planner<'a>, target: TargetRule, kill: Option<&'a UsableFault>) {
     p.await_ready(Role::Victim);
     // What a store makes of damage at one start, it has to read at the next.
     if let Some(kill) = kill.filter(|_| p.sometimes()) {
@@ -85,7 +91,7 @@ fn rely_on_victim<'a>(p: &mut Planner<'a>, target: Target, kill: Option<&'a Faul
     p.write(Load::Normal, 10, 300);
     // A node that has to catch up from the victim may get the damage too.
     if let Some(kill) = kill.filter(|_| p.sometimes()) {
-        let lag = p.inject(kill, Target::Role(Role::Spares));
+        let lag = p.inject(kill, TargetRule::Role(Role::Spares));
         p.write(Load::Normal, 30, 3000);
         p.heal(&lag);
         p.await_ready(Role::Spares);

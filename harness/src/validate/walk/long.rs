@@ -3,33 +3,36 @@
 use deposed_core::FaultFamily;
 use deposed_core::scenario::Condition;
 
+use super::WARM_UP;
 use super::moves::weight;
 use super::planner::Planner;
-use crate::validate::floor::{LongFault, Part};
-use crate::validate::layout::{Fault, Target};
+use crate::validate::baseline::{LongFault, Part};
+use crate::validate::cluster::{TargetRule, UsableFault};
 use crate::validate::trial::Topic;
 
-/// Plays one of the floor's long faults again.
+/// Plays one of the baseline's long faults again.
 pub(super) fn any(p: &mut Planner<'_>) {
     one_of(p, |_| true);
 }
 
 /// Plays one of the long faults that `suits` accepts, and returns whether the walk has any. Unlike in
-/// the floor, every fault of a family gets its turn, and a follower's partition can have any shape.
+/// the baseline, every fault of a family gets its turn, and a follower's partition can have any shape.
 pub(super) fn one_of(p: &mut Planner<'_>, suits: impl Fn(&LongFault) -> bool) -> bool {
-    let mut all = LongFault::all(p.layout);
+    let mut all = LongFault::all(p.cluster);
     all.retain(|long| suits(long) && long.parts.iter().all(|it| !moves(p, *it, long).is_empty()));
     let describe = |long: &LongFault| {
         let takes_node_away = long.parts.iter().any(|part| part.0.is_disruptive());
-        (long.name(), weight(long.target != Target::FOLLOWER) * weight(takes_node_away))
+        (long.name(), weight(long.target != TargetRule::FOLLOWER) * weight(takes_node_away))
     };
-    let Some(long) = p.deal(Topic::Variant, all, describe) else { return false };
+    let Some(long) = p.pick(Topic::Parameter, all, describe) else { return false };
     play(p, &long, true);
     true
 }
 
 /// Plays a long fault and the calm after it. Unless it `varies`, each family has its plainest fault.
 pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
+    // The clients need a moment to take their locks again after the experiment before.
+    p.sleep(WARM_UP);
     p.aim_at(long.target);
     for &(family, skew) in &long.parts {
         let mut moves = moves(p, (family, skew), long);
@@ -37,8 +40,8 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
             moves.sort_by_key(|&(fault, _)| !fault.is_plain());
             moves.truncate(1);
         }
-        let describe = |(fault, target): &(&Fault, _)| (fault.move_name(*target), 1.0);
-        let Some((fault, target)) = p.deal(Topic::Move, moves, describe) else { continue };
+        let describe = |(fault, target): &(&UsableFault, _)| (fault.move_name(*target), 1.0);
+        let Some((fault, target)) = p.pick(Topic::Move, moves, describe) else { continue };
         let option = skew.and_then(|skew| p.timers.option(skew));
         let injection = p.inject_with(fault, target, option, "");
         // A removal and a return both go on in the background.
@@ -57,13 +60,15 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
 }
 
 /// Returns the moves that can be one part of a long fault.
-fn moves<'a>(p: &Planner<'a>, part: Part, long: &LongFault) -> Vec<(&'a Fault, Target)> {
+fn moves<'a>(p: &Planner<'a>, part: Part, long: &LongFault) -> Vec<(&'a UsableFault, TargetRule)> {
     let mut moves = Vec::new();
     for fault in p.faults.iter().filter(|it| long.can_use(it, part)) {
         moves.push((fault, long.target));
-        if long.target == Target::FOLLOWER {
-            let cuts =
-                fault.targets.iter().filter(|it| matches!(it, Target::Link | Target::Shape(_)));
+        if long.target == TargetRule::FOLLOWER {
+            let cuts = fault
+                .targets
+                .iter()
+                .filter(|it| matches!(it, TargetRule::Link | TargetRule::Shape(_)));
             moves.extend(cuts.map(|&target| (fault, target)));
         }
     }

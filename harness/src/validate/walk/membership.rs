@@ -7,25 +7,25 @@ use deposed_core::FaultFamily::Membership;
 use deposed_core::scenario::Condition;
 
 use super::moves::{self, Relation};
-use super::planner::{Injection, Planner};
-use crate::validate::layout::{Fault, Target};
+use super::planner::{PlannedFault, Planner};
+use crate::validate::cluster::{TargetRule, UsableFault};
 
 /// Shrinks the cluster and lets it grow again, with other faults before, between and after.
 pub(super) fn change(p: &mut Planner<'_>) {
-    let is_usable = |it: &&Fault| it.family == Membership && !it.targets.is_empty();
+    let is_usable = |it: &&UsableFault| it.family == Membership && !it.targets.is_empty();
     let Some(fault) = p.faults.iter().find(is_usable) else { return };
     let is_under_fault = p.sometimes()
         && moves::make(p, Relation::AfterRecovery, None, |other, target| {
-            other.family.is_disruptive() && matches!(target, Target::Node(_) | Target::Link)
+            other.family.is_disruptive() && matches!(target, TargetRule::Node(_) | TargetRule::Link)
         });
     let relation = if is_under_fault { Relation::Overlap } else { Relation::AfterRecovery };
     let mut removal = remove(p, fault, relation);
     // After two changes, the old and the new members need not have a majority in common.
-    if p.layout.replicas >= 5 && p.coin() {
+    if p.cluster.replicas >= 5 && p.coin() {
         removal = remove(p, fault, Relation::Overlap);
     }
     if !p.sometimes() {
-        moves::dwell(p, &removal, None, false);
+        moves::keep_active(p, &removal, None, false);
     }
     moves::carry_on(p);
     if p.coin() {
@@ -37,12 +37,13 @@ pub(super) fn change(p: &mut Planner<'_>) {
 }
 
 /// Begins a removal, and mostly waits until the node is out.
-fn remove<'a>(p: &mut Planner<'a>, fault: &'a Fault, relation: Relation) -> Injection<'a> {
-    let is_cut_off = |it: &Injection<'_>| it.fault.holds_network() && it.target.victim().is_some();
+fn remove<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, relation: Relation) -> PlannedFault<'a> {
+    let is_cut_off =
+        |it: &PlannedFault<'_>| it.fault.holds_network() && it.target.victim().is_some();
     let may_be_same = relation == Relation::Overlap && p.last.as_ref().is_some_and(is_cut_off);
-    let targets = fault.targets.iter().filter(|&&it| it != Target::SameNode || may_be_same);
+    let targets = fault.targets.iter().filter(|&&it| it != TargetRule::SameNode || may_be_same);
     let removals = targets.map(|&target| (fault, target)).collect();
-    let (_, target) = moves::deal(p, relation, removals).expect("a follower can be removed");
+    let (_, target) = moves::pick(p, relation, removals).expect("a follower can be removed");
     p.aim_at(target);
     let removal = p.inject(fault, target);
     // The return goes on after the step that heals it, like an operation.

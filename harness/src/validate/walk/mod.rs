@@ -1,8 +1,8 @@
 //! Plans a walk: a long scenario that takes a cluster through many faults.
 //!
 //! A walk is a series of [situations](SITUATIONS), each of which leads away from a healthy cluster and
-//! back to it. Wherever a situation leaves something open, the planner [deals](Planner::deal) the
-//! choice that the [`Ledger`] has least of. For example, these three moves show whether a stale log can
+//! back to it. Those that are not about elections get a fixed [`ending`]. Wherever a situation leaves something open, the planner [picks](Planner::pick) the
+//! choice that the [`Coverage`] has least of. For example, these three moves show whether a stale log can
 //! win an election:
 //!
 //! ```text
@@ -17,6 +17,7 @@
 
 mod crash_points;
 mod damage;
+mod ending;
 mod long;
 mod membership;
 mod moves;
@@ -25,6 +26,7 @@ mod phase;
 mod planner;
 mod quorum;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_analysis::validation::Column;
@@ -36,13 +38,14 @@ use self::moves::Relation;
 pub(super) use self::phase::Phase;
 use self::planner::Planner;
 pub(super) use self::planner::{Walk, log_uniform};
-use super::floor::LongFault;
-use super::layout::{Fault, Layout, Target};
-use super::ledger::Ledger;
+use super::baseline::{Experiment, LongFault};
+use super::cluster::{SizedCluster, TargetRule, UsableFault};
+use super::coverage::Coverage;
+use super::crash_points::{Row, Site};
 use super::timers::Timers;
 use super::trial::{Entry, Topic};
 
-/// A situation's name in the ledger, its share of the time, and the function that adds its steps. That
+/// A situation's name in the coverage, its share of the time, and the function that adds its steps. That
 /// adds none if the walk lacks the faults or the nodes for it.
 type Situation = (&'static str, f64, fn(&mut Planner<'_>));
 
@@ -54,17 +57,16 @@ const QUORUM_SITUATIONS: [Situation; 4] = [
     ("outage", 10.0, quorum::outage),
     ("relay", 18.0, quorum::relay),
 ];
-const SITUATIONS: [Situation; 6] = [
+const SITUATIONS: [Situation; 7] = [
     ("long fault", 20.0, long::any),
     ("mix", 15.0, moves::mix),
-    ("crash point", 20.0, crash_points::any),
+    ("crash point", 8.0, crash_points::any_row),
+    ("storage fault", 6.0, |p| strike_storage(p, |_| true)),
     ("membership", 10.0, membership::change),
     ("phase under a fault", 18.0, phase::under_fault),
     DAMAGE,
 ];
 const DAMAGE: Situation = ("damage", 12.0, damage::of_a_minority);
-/// One more for the walks that sweep. It ends once the store has been killed at every point.
-const SWEEP: Situation = ("sweep", 50.0, crash_points::sweep);
 
 /// The time for which every client works before the first fault, which gives the analysis its baseline.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -72,13 +74,14 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// The inputs of a walk.
 pub(super) struct Request<'a> {
     /// The cluster, with all faults that work on it.
-    pub(super) layout: &'a Layout,
+    pub(super) cluster: &'a SizedCluster,
     /// The faults of this walk. One that has no targets here strikes only at crash points.
-    pub(super) faults: &'a [Fault],
+    pub(super) faults: &'a [UsableFault],
     pub(super) timers: Timers,
     /// The columns of the scorecard that the walk challenges first.
     pub(super) aims: &'a [Column],
-    pub(super) sweeps: bool,
+    /// The families of faults that a known finding needs.
+    pub(super) avoided: &'a BTreeSet<FaultFamily>,
     /// Whether it has only the [`QUORUM_SITUATIONS`].
     pub(super) tests_quorums: bool,
     /// The least number of injections to plan.
@@ -86,14 +89,14 @@ pub(super) struct Request<'a> {
 }
 
 /// Plans a walk.
-pub(super) fn plan(request: &Request<'_>, ledger: Ledger, rng: &mut ChaCha8Rng) -> Walk {
-    let Request { layout, faults, timers, aims, sweeps, tests_quorums, injections } = *request;
-    let mut planner = Planner::new((layout, faults), timers, ledger, rng);
+pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8Rng) -> Walk {
+    let Request { cluster, faults, timers, aims, avoided, tests_quorums, injections } = *request;
+    let mut planner = Planner::new((cluster, faults), timers, coverage, rng);
     let p = &mut planner;
+    p.avoided.clone_from(avoided);
     let mut situations = Vec::from(QUORUM_SITUATIONS);
     if !tests_quorums {
-        situations.extend(SITUATIONS.into_iter().chain(sweeps.then_some(SWEEP)));
-        crash_points::interrupt_first_start(p);
+        situations.extend(SITUATIONS);
     }
     p.sleep(WARM_UP);
     // An idle store shows whether it calms down, but that takes seconds even if it does.
@@ -109,85 +112,125 @@ pub(super) fn plan(request: &Request<'_>, ledger: Ledger, rng: &mut ChaCha8Rng) 
         if !timers.longest.is_zero() && p.steps.last() != Some(&calm) {
             p.steps.push(calm);
         }
+        ending::after_fault(p);
     }
     let fill = |p: &mut Planner<'_>, count| {
         let is_fault = |step: &&Step| matches!(step, Step::Inject { .. });
-        while p.steps.iter().filter(is_fault).count() < count && add_situation(p, &situations) {
+        while p.steps.iter().filter(is_fault).count() < count
+            && let Some(name) = add_situation(p, &situations)
+        {
             return_to_health(p, watches_quiet);
+            if QUORUM_SITUATIONS.iter().all(|situation| situation.0 != name) {
+                ending::after_fault(p);
+            }
         }
     };
     // The steps of an upgrade are spread over the first half, so that the walk gets to all of them.
     if let Some(upgrade) = faults.iter().find(|fault| fault.usage == Usage::Series) {
-        for done in 1..=layout.replicas {
-            p.aim_at(Target::Default);
-            p.inject(upgrade, Target::Default);
+        for done in 1..=cluster.replicas {
+            p.aim_at(TargetRule::Default);
+            p.inject(upgrade, TargetRule::Default);
             p.recover();
-            fill(p, injections / 2 * done / layout.replicas);
+            ending::compare(p);
+            fill(p, injections / 2 * done / cluster.replicas);
         }
     }
     fill(p, injections);
-    planner.into_walk("walk", !tests_quorums)
+    planner.into_walk("walk", tests_quorums)
 }
 
-/// Plans a part of the floor. Each long fault comes with its name in the ledger.
-pub(super) fn floor(
-    layout: &Layout,
+/// Plans a part of the baseline. Each experiment comes with its name in the coverage.
+pub(super) fn baseline(
+    cluster: &SizedCluster,
     timers: Timers,
-    faults: &[(String, LongFault)],
+    experiments: &[(String, Experiment)],
+    avoided: &BTreeSet<FaultFamily>,
     rng: &mut ChaCha8Rng,
 ) -> Walk {
-    let mut planner = Planner::new((layout, &layout.faults), timers, Ledger::default(), rng);
+    let mut planner = Planner::new((cluster, &cluster.faults), timers, Coverage::default(), rng);
     let p = &mut planner;
-    p.sleep(WARM_UP);
-    for (name, long) in faults {
-        p.pending.push(Entry::Choice { topic: Topic::Floor, name: name.clone() });
-        long::play(p, long, false);
+    p.avoided.clone_from(avoided);
+    for (name, experiment) in experiments {
+        p.pending.push(Entry::Choice { topic: Topic::Baseline, name: name.clone() });
+        match experiment {
+            Experiment::Long(long) => {
+                long::play(p, long, false);
+                ending::after_fault(p);
+            }
+            Experiment::Storage { fault, target } => {
+                let fault = cluster.faults.iter().find(|usable| usable.name == *fault);
+                p.sleep(WARM_UP);
+                ending::strike_storage(p, fault.expect("it is one of the cluster's"), *target);
+            }
+        }
     }
-    planner.into_walk("floor", false)
+    planner.into_walk("baseline", true)
+}
+
+/// Plans surveys of some sites, and then some rows of the table of crash points. Only the very first of
+/// them can be in the first start.
+pub(super) fn table<'a>(
+    cluster: &'a SizedCluster,
+    timers: Timers,
+    (surveys, rows): (&[Site<'a>], &[Row<'a>]),
+    avoided: &BTreeSet<FaultFamily>,
+    rng: &'a mut ChaCha8Rng,
+) -> Walk {
+    let mut planner = Planner::new((cluster, &cluster.faults), timers, Coverage::default(), rng);
+    let p = &mut planner;
+    p.avoided.clone_from(avoided);
+    p.sleep(WARM_UP);
+    surveys.iter().for_each(|&site| crash_points::survey(p, site));
+    rows.iter().for_each(|row| crash_points::play_row(p, row));
+    planner.into_walk("crash-points", true)
 }
 
 /// Plans a walk of administrative operations alone. The plan is empty if the store has none.
-pub(super) fn only_operations(layout: &Layout, time: Duration, rng: &mut ChaCha8Rng) -> FaultPlan {
+pub(super) fn only_operations(
+    cluster: &SizedCluster,
+    time: Duration,
+    rng: &mut ChaCha8Rng,
+) -> FaultPlan {
     let mut planner =
-        Planner::new((layout, &layout.faults), Timers::default(), Ledger::default(), rng);
+        Planner::new((cluster, &cluster.faults), Timers::default(), Coverage::default(), rng);
     let p = &mut planner;
     operations::one_after_another(p, time);
     if p.steps.is_empty() {
         FaultPlan::default()
     } else {
-        planner.into_walk("operations", false).faults
+        planner.into_walk("operations", true).faults
     }
 }
 
-/// Adds the situation that has had the least of its share of the time, and returns whether any is possible.
-fn add_situation(p: &mut Planner<'_>, all: &[Situation]) -> bool {
+/// Adds the situation that has had the least of its share of the time, and returns its name if any is possible.
+fn add_situation(p: &mut Planner<'_>, all: &[Situation]) -> Option<&'static str> {
     let guess = LongFault::time(p.timers) / 2;
     let weigh = |&(name, share, add): &Situation| {
-        (name, share / p.ledger.usual_time(name, guess).as_secs_f64(), add)
+        (name, share / p.coverage.usual_time(name, guess).as_secs_f64(), add)
     };
     let mut open = Vec::from_iter(all.iter().map(weigh));
     while let Some((name, _, add)) =
-        p.deal(Topic::Situation, open.clone(), |it| (it.0.into(), it.1))
+        p.pick(Topic::Situation, open.clone(), |it| (it.0.into(), it.1))
     {
         let (start, choice) = (p.steps.len(), std::mem::take(&mut p.pending));
         add(p);
         if p.steps.len() > start {
             p.pending = choice;
             p.credit(start);
-            return true;
+            return Some(name);
         }
         open.retain(|it| it.0 != name);
     }
-    false
+    None
 }
 
 /// Adds the situation that is most likely to challenge the guarantees in a column.
 fn challenge(p: &mut Planner<'_>, column: Column) {
     // A fault on a follower challenges few guarantees.
-    let has_leader = p.layout.can_move_leader;
+    let has_leader = p.cluster.can_move_leader;
     let play = |p: &mut Planner<'_>, family, count| {
         long::one_of(p, |long| {
-            (long.target != Target::FOLLOWER || !has_leader)
+            (long.target != TargetRule::FOLLOWER || !has_leader)
                 && long.parts.len() == count
                 && long.parts.iter().any(|part| part.0 == family)
         })
@@ -200,12 +243,25 @@ fn challenge(p: &mut Planner<'_>, column: Column) {
             } else if family == FaultFamily::Clock {
                 // Some guarantees depend on a clock only while its node is away.
                 play(p, family, 2);
+            } else {
+                // What a node has stored is at stake only if every write needs that node.
+                ending::after_fault(p);
+                strike_storage(p, |fault| fault.family == family);
             }
         }
-        Column::CrashPoints => crash_points::challenge(p),
         Column::Mixes if play(p, FaultFamily::Clock, 2) => {}
         Column::Mixes => moves::mix(p),
-        Column::NoFaults => {}
+        Column::NoFaults | Column::CrashPoints => {}
+    }
+}
+
+/// Plays one of the faults of storage that `suits` accepts, if the walk has any.
+fn strike_storage(p: &mut Planner<'_>, suits: impl Fn(&UsableFault) -> bool) {
+    let target = p.any_node();
+    let moves = moves::on(p, target, |fault| fault.strikes_storage() && suits(fault));
+    let describe = |(fault, target): &(&UsableFault, _)| (fault.move_name(*target), 1.0);
+    if let Some((fault, target)) = p.pick(Topic::Move, moves, describe) {
+        ending::strike_storage(p, fault, target);
     }
 }
 
@@ -215,7 +271,7 @@ fn return_to_health(p: &mut Planner<'_>, watches_quiet: bool) {
         return;
     }
     let has_returns = p.away() > 0;
-    if has_returns && p.layout.can_move_leader && p.sometimes() {
+    if has_returns && p.cluster.can_move_leader && p.sometimes() {
         p.restore();
         let role = if p.sometimes() { Role::FurthestBehind } else { Role::Returned };
         p.lead(role);
@@ -224,7 +280,7 @@ fn return_to_health(p: &mut Planner<'_>, watches_quiet: bool) {
     if !has_returns {
         return;
     }
-    if let Some(within) = p.lapse_time().filter(|_| p.layout.replicas > 1 && p.sometimes()) {
+    if let Some(within) = p.stall_time().filter(|_| p.cluster.replicas > 1 && p.sometimes()) {
         p.wait([Condition::CaughtUp(Role::Returned)], within);
     }
     if watches_quiet && p.sometimes() {
@@ -234,7 +290,7 @@ fn return_to_health(p: &mut Planner<'_>, watches_quiet: bool) {
 
 /// Lets the store idle until its logs are as quiet as they were at the first such wait.
 fn await_quiet(p: &mut Planner<'_>) {
-    let Some(within) = p.lapse_time() else { return };
+    let Some(within) = p.stall_time() else { return };
     p.idle();
     p.wait([Condition::Quiet], within);
     p.set_load(Load::Normal);

@@ -11,8 +11,8 @@ use deposed_core::scenario::{Condition, Load, Role};
 use deposed_nemeses::Usage;
 use rand::seq::IndexedRandom;
 
-use super::planner::{Injection, Planner};
-use crate::validate::layout::{Fault, Target};
+use super::planner::{PlannedFault, Planner};
+use crate::validate::cluster::{TargetRule, UsableFault};
 use crate::validate::trial::Topic;
 
 /// The weight of what matters most to a replicated store: the faults that take nodes away, and the
@@ -85,24 +85,24 @@ fn make_close(p: &mut Planner<'_>) -> bool {
 }
 
 /// Makes one of the possible moves that `allows` accepts, and returns whether there was any. Without
-/// `work`, that is dealt too.
+/// `work`, that is picked too.
 pub(super) fn make(
     p: &mut Planner<'_>,
     relation: Relation,
     work: Option<Work>,
-    allows: impl Fn(&Fault, Target) -> bool,
+    allows: impl Fn(&UsableFault, TargetRule) -> bool,
 ) -> bool {
     let mut moves = possible(p, relation);
     moves.retain(|&(fault, target)| allows(fault, target));
-    let Some((fault, target)) = deal(p, relation, moves) else { return false };
-    let is_in_the_way = |it: &Injection<'_>| fault.holds_network() && it.fault.holds_network();
+    let Some((fault, target)) = pick(p, relation, moves) else { return false };
+    let is_in_the_way = |it: &PlannedFault<'_>| fault.holds_network() && it.fault.holds_network();
     if relation == Relation::AtOnce {
         p.heal_where(|it| !it.fault.lingers() || is_in_the_way(it));
         p.sleep_briefly();
     }
     p.aim_at(target);
     // A leader that is cut off takes writes that nobody else gets, and keeps them if few follow.
-    let isolates_leader = fault.family == FaultFamily::Partition && target == Target::LEADER;
+    let isolates_leader = fault.family == FaultFamily::Partition && target == TargetRule::LEADER;
     let is_quiet = matches!(work, Some(Work::FewWrites | Work::Time(Load::Reads)));
     let has_burst = isolates_leader && if is_quiet { !p.sometimes() } else { p.coin() };
     if is_quiet || has_burst {
@@ -119,50 +119,55 @@ pub(super) fn make(
     if relation == Relation::Swap {
         p.heal_where(|it| !it.fault.lingers() && it.step != injection.step);
     }
-    dwell(p, &injection, work, has_burst);
+    keep_active(p, &injection, work, has_burst);
     true
 }
 
-/// Deals one of some moves: first its family, for what came before, and then its fault and target.
-pub(super) fn deal<'a>(
+/// Picks one of some moves: first its family, for what came before, and then its fault and target.
+pub(super) fn pick<'a>(
     p: &mut Planner<'a>,
     relation: Relation,
-    mut moves: Vec<(&'a Fault, Target)>,
-) -> Option<(&'a Fault, Target)> {
+    mut moves: Vec<(&'a UsableFault, TargetRule)>,
+) -> Option<(&'a UsableFault, TargetRule)> {
     let last = p.last.as_ref().map(|it| format!("{:?} on {}", it.fault.family, it.target.name()));
     let families = BTreeSet::from_iter(moves.iter().map(|(fault, _)| fault.family));
-    let family = p.deal(Topic::Pair, families, |family| {
+    let family = p.pick(Topic::Pair, families, |family| {
         let name = format!("{}, {relation:?}: {family:?}", last.as_deref().unwrap_or("Start"));
         (name, weight(family.is_disruptive()))
     })?;
     moves.retain(|(fault, _)| fault.family == family);
-    p.deal(Topic::Move, moves, |&(fault, target)| {
-        (fault.move_name(target), weight(target == Target::LEADER))
+    p.pick(Topic::Move, moves, |&(fault, target)| {
+        (fault.move_name(target), weight(target == TargetRule::LEADER))
     })
 }
 
 /// Returns each fault of the walk that `suits` on one target.
 pub(super) fn on<'a>(
     p: &Planner<'a>,
-    target: Target,
-    suits: impl Fn(&Fault) -> bool,
-) -> Vec<(&'a Fault, Target)> {
+    target: TargetRule,
+    suits: impl Fn(&UsableFault) -> bool,
+) -> Vec<(&'a UsableFault, TargetRule)> {
     let faults = p.faults.iter().filter(|fault| fault.targets.contains(&target) && suits(fault));
     faults.map(|fault| (fault, target)).collect()
 }
 
 /// Returns the moves that can follow the active faults. Damage and changes of membership take long,
 /// so they have situations of their own.
-fn possible<'a>(p: &Planner<'a>, relation: Relation) -> Vec<(&'a Fault, Target)> {
+fn possible<'a>(p: &Planner<'a>, relation: Relation) -> Vec<(&'a UsableFault, TargetRule)> {
     let is_quick =
-        |it: &&Fault| !matches!(it.family, FaultFamily::Damage | FaultFamily::Membership);
+        |it: &&UsableFault| !matches!(it.family, FaultFamily::Damage | FaultFamily::Membership);
     let faults = p.faults.iter().filter(is_quick);
     let all = faults.flat_map(|fault| fault.targets.iter().map(move |&target| (fault, target)));
     all.filter(|&(fault, target)| is_possible(p, relation, fault, target)).collect()
 }
 
-fn is_possible(p: &Planner<'_>, relation: Relation, fault: &Fault, target: Target) -> bool {
-    let needs_earlier = target == Target::SameNode;
+fn is_possible(
+    p: &Planner<'_>,
+    relation: Relation,
+    fault: &UsableFault,
+    target: TargetRule,
+) -> bool {
+    let needs_earlier = target == TargetRule::SameNode;
     let Some(last) = p.last.as_ref().filter(|_| relation != Relation::AfterRecovery) else {
         return relation == Relation::AfterRecovery && !needs_earlier;
     };
@@ -171,13 +176,13 @@ fn is_possible(p: &Planner<'_>, relation: Relation, fault: &Fault, target: Targe
     }
     let has_place = match target {
         // A process that is stopped, or whose disk is replaced, cannot take a second fault.
-        Target::SameNode => {
+        TargetRule::SameNode => {
             matches!(last.fault.usage, Usage::Links(_) | Usage::AtCrashPoints)
-                && matches!(last.target, Target::Node(_))
+                && matches!(last.target, TargetRule::Node(_))
                 && last.fault.family != fault.family
                 && relation == Relation::Overlap
         }
-        Target::Followers | Target::Majority | Target::All => {
+        TargetRule::Followers | TargetRule::Majority | TargetRule::All => {
             p.has_majority() && p.active.iter().all(|it| it.fault.usage != Usage::OneNode)
         }
         _ => p.has_majority(),
@@ -194,8 +199,13 @@ fn is_possible(p: &Planner<'_>, relation: Relation, fault: &Fault, target: Targe
 }
 
 /// Lets the cluster spend some time with a fault. After a burst, it waits for the successor first.
-pub(super) fn dwell(p: &mut Planner<'_>, of: &Injection<'_>, work: Option<Work>, has_burst: bool) {
-    let Injection { fault, target, .. } = *of;
+pub(super) fn keep_active(
+    p: &mut Planner<'_>,
+    of: &PlannedFault<'_>,
+    work: Option<Work>,
+    has_burst: bool,
+) {
+    let PlannedFault { fault, target, .. } = *of;
     if fault.is_event {
         // Otherwise the next move finds the operation under way.
         if !p.sometimes() {
@@ -204,13 +214,13 @@ pub(super) fn dwell(p: &mut Planner<'_>, of: &Injection<'_>, work: Option<Work>,
         return;
     }
     // Without a majority there is no election and no write to wait for.
-    if !p.has_majority() && p.layout.replicas != 2 {
+    if !p.has_majority() && p.cluster.replicas != 2 {
         return if p.sometimes() { p.sleep_a_while() } else { p.sleep_briefly() };
     }
     let describe = |&(work, weight): &_| (format!("{:?}: {work:?}", fault.family), weight);
-    let work = work.or_else(|| p.deal(Topic::Variant, WORK, describe).map(|(work, _)| work));
+    let work = work.or_else(|| p.pick(Topic::Parameter, WORK, describe).map(|(work, _)| work));
     p.credit(of.step);
-    let deposes = fault.family.is_disruptive() && target == Target::LEADER;
+    let deposes = fault.family.is_disruptive() && target == TargetRule::LEADER;
     if deposes && (has_burst || !matches!(work, Some(Work::Moment))) {
         p.wait([Condition::Failover], p.failovers(2));
     }

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use deposed_core::scenario::{Condition, Load, Role};
-use deposed_core::{FaultFamily, Operation};
+use deposed_core::scenario::Condition;
 use rand::seq::SliceRandom;
 
 use super::moves;
 use super::planner::Planner;
-use crate::validate::layout::Target;
+use crate::validate::cluster::TargetRule;
 
 /// The least time from one operation to the next, in a walk that has nothing else.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -16,7 +15,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// Leaves the store alone for a third of `time`, and then runs its operations one after another.
 /// Those that only a leader takes are left out, since they interrupt the load.
 pub(super) fn one_after_another(p: &mut Planner<'_>, time: Duration) {
-    let mut operations = moves::on(p, Target::FOLLOWER, |it| it.operation.is_some());
+    let mut operations = moves::on(p, TargetRule::FOLLOWER, |it| it.operation.is_some());
     if operations.is_empty() {
         return;
     }
@@ -30,26 +29,5 @@ pub(super) fn one_after_another(p: &mut Planner<'_>, time: Duration) {
             p.wait([Condition::Done(running.name)], time);
             p.sleep(INTERVAL);
         }
-    }
-}
-
-/// Recovers, and goes on with the victim. What an interrupted operation has left behind may show
-/// only in the next operation, at the next start, or after some time.
-pub(super) fn use_again(p: &mut Planner<'_>) {
-    p.recover();
-    let mut kinds = [Operation::Load, Operation::Delete, Operation::Maintenance];
-    kinds.shuffle(p.rng);
-    for kind in kinds {
-        if p.coin() {
-            p.run_operations(kind, Role::Victim);
-        }
-    }
-    if let Some(kill) = p.plain(FaultFamily::Crash).filter(|_| p.coin()) {
-        p.inject(kill, Target::FOLLOWER);
-        p.recover();
-    }
-    if p.sometimes() {
-        p.set_load(Load::Normal);
-        p.sleep(p.timers.long());
     }
 }

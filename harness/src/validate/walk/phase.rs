@@ -5,20 +5,22 @@ use deposed_core::Operation;
 use deposed_core::scenario::{Condition, Load, Role};
 use rand::seq::IteratorRandom;
 
+use super::ending;
 use super::moves::{self, weight};
-use super::operations;
-use super::planner::{Injection, Planner};
-use crate::validate::layout::{Fault, Layout, Target};
+use super::planner::{PlannedFault, Planner};
+use crate::validate::cluster::{SizedCluster, TargetRule, UsableFault};
 use crate::validate::trial::Topic;
 
-/// The least number of writes in which a node is expected to show its background work.
-const WORK_MIN: usize = 200;
+/// The number of writes in which a node is expected to show its background work.
+const WORK: usize = 2000;
 
 /// A period in the life of one node, the victim, in which it does something that it rarely does.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::validate) enum Phase<'a> {
-    /// It does its background work under a full load, as a follower or as the leader.
-    Serving(Target),
+    /// It starts for the very first time. Only the setup brings that about.
+    FirstStart,
+    /// It does its background work under a full load.
+    Serving,
     /// It starts after a short absence.
     Restart,
     /// It starts after so long an absence that it needs a snapshot.
@@ -30,41 +32,50 @@ pub(in crate::validate) enum Phase<'a> {
     /// It leads, is cut off, and learns of its successor.
     StepDown,
     /// It runs an administrative operation. On an idle store, no later write covers up a loss.
-    Operation { fault: &'a Fault, idle: bool },
+    Operation { fault: &'a UsableFault, idle: bool },
 }
 
 impl<'a> Phase<'a> {
     /// Returns the phases that can be brought about on a cluster.
-    pub(in crate::validate) fn all(layout: &'a Layout) -> Vec<Self> {
-        let [can_kill, can_cut] = [Crash, Partition].map(|family| layout.plain(family).is_some());
-        let (is_replicated, can_elect) = (layout.replicas > 1, layout.can_move_leader);
+    pub(in crate::validate) fn all(cluster: &'a SizedCluster) -> Vec<Self> {
+        let [can_kill, can_cut] = [Crash, Partition].map(|family| cluster.plain(family).is_some());
+        let (is_replicated, can_elect) = (cluster.replicas > 1, cluster.can_move_leader);
         let possible = [
-            (Self::Serving(Target::FOLLOWER), true),
-            (Self::Serving(Target::LEADER), can_elect),
+            (Self::Serving, true),
             (Self::Restart, can_kill),
             (Self::CatchUp, can_kill && is_replicated),
             (Self::Reconnect, can_cut && is_replicated),
-            (Self::Election, can_kill && can_elect && layout.replicas > 2),
+            (Self::Election, can_kill && can_elect && cluster.replicas > 2),
             (Self::StepDown, can_cut && can_elect),
         ];
         let mut all = Vec::from_iter(possible.into_iter().filter(|it| it.1).map(|it| it.0));
-        for fault in &layout.faults {
-            if fault.operation.is_some() && fault.targets != [Target::Default] {
+        for fault in &cluster.faults {
+            if fault.operation.is_some() && fault.targets != [TargetRule::Default] {
                 all.extend([false, true].map(|idle| Self::Operation { fault, idle }));
             }
         }
         all
     }
 
-    /// Returns the phase of a node that acknowledges writes.
-    pub(in crate::validate) const fn taking_writes(layout: &Layout) -> Self {
-        Self::Serving(if layout.can_move_leader { Target::LEADER } else { Target::FOLLOWER })
+    /// Returns the roles in which a node can enter the phase.
+    pub(in crate::validate) fn roles(
+        self,
+        cluster: &SizedCluster,
+    ) -> impl Iterator<Item = TargetRule> + use<> {
+        let (follower, leader) = match self {
+            Self::Serving | Self::Restart => (true, true),
+            Self::FirstStart | Self::CatchUp | Self::Reconnect | Self::Election => (true, false),
+            Self::StepDown => (false, true),
+            Self::Operation { fault, .. } => (fault.targets.contains(&TargetRule::FOLLOWER), true),
+        };
+        let leader = (leader && cluster.can_move_leader).then_some(TargetRule::LEADER);
+        follower.then_some(TargetRule::FOLLOWER).into_iter().chain(leader)
     }
 
     pub(in crate::validate) fn name(self) -> String {
         match self {
-            Self::Serving(Target::LEADER) => "leading".into(),
-            Self::Serving(_) => "serving".into(),
+            Self::FirstStart => "first start".into(),
+            Self::Serving => "serving".into(),
             Self::Restart => "restart".into(),
             Self::CatchUp => "catch-up".into(),
             Self::Reconnect => "reconnect".into(),
@@ -76,31 +87,28 @@ impl<'a> Phase<'a> {
     }
 
     /// Takes a new victim through the phase. `strike` adds a fault at its start. If that waits for a
-    /// crash point, the phase ends when it fires.
+    /// crash point, the phase ends when it fires. With `needs_victim`, the spares are down by then, unless
+    /// the phase takes an election.
     pub(super) fn bring_about(
         self,
         p: &mut Planner<'a>,
-        strike: impl FnOnce(&mut Planner<'a>) -> Injection<'a>,
-    ) -> Injection<'a> {
-        let target = match self {
-            Self::Serving(target) => target,
-            Self::StepDown => Target::LEADER,
-            Self::Election => Target::FOLLOWER,
-            Self::Operation { fault, .. } if fault.targets.len() == 1 => fault.targets[0],
-            _ => p.any_node(),
-        };
+        target: TargetRule,
+        needs_victim: bool,
+        strike: impl FnOnce(&mut Planner<'a>) -> PlannedFault<'a>,
+    ) -> PlannedFault<'a> {
         p.aim_at(target);
-        let layout = p.layout;
-        let plain = |family| layout.plain(family).expect("the phase is possible");
-        let absence = self.prepare(p, target);
+        let cluster = p.cluster;
+        let plain = |family| cluster.plain(family).expect("the phase is possible");
+        let absence = self.prepare(p, target, needs_victim);
         let fault = strike(p);
         match (self, absence) {
             (_, Some(absence)) => {
                 p.heal(&absence);
                 p.wait_unless_fired(&fault, Condition::Ready(Role::Victim), p.patience());
+                p.wait_unless_fired(&fault, Condition::CaughtUp(Role::Victim), p.failovers(3));
             }
             (Self::Election, _) => {
-                p.inject(plain(Crash), Target::Role(Role::Successor));
+                p.inject(plain(Crash), TargetRule::Role(Role::Successor));
                 p.wait_unless_fired(&fault, Condition::Failover, p.failovers(3));
             }
             (Self::StepDown, _) => {
@@ -114,54 +122,70 @@ impl<'a> Phase<'a> {
             }
             _ => {
                 p.set_load(Load::Full);
-                // A sweep ends where nothing fires, so a slow store must get through some work too.
-                p.wait_unless_fired(&fault, Condition::Writes(WORK_MIN), p.patience());
-                let count = p.count(WORK_MIN, 10 * WORK_MIN);
-                p.wait_unless_fired(&fault, Condition::Writes(count), p.failovers(3));
+                // A slow store must get through some work too.
+                p.wait_unless_fired(&fault, Condition::Writes(WORK / 10), p.patience());
+                p.wait_unless_fired(&fault, Condition::Writes(WORK), p.failovers(3));
             }
         }
         // A store does some of its work after it has answered.
-        let time = p.time(0.1, 0.5);
+        let time = p.timers.failover / 2;
         p.wait_unless_fired(&fault, Condition::Time(time), time * 2);
         p.last = Some(fault.clone());
         fault
     }
 
     /// Takes the steps before the phase begins. Returns the fault that keeps the victim away, if any.
-    fn prepare(self, p: &mut Planner<'a>, target: Target) -> Option<Injection<'a>> {
-        let kill = p.layout.plain(Crash);
+    fn prepare(
+        self,
+        p: &mut Planner<'a>,
+        target: TargetRule,
+        needs_victim: bool,
+    ) -> Option<PlannedFault<'a>> {
+        let kill = p.cluster.plain(Crash);
         let absence = match self {
             Self::Restart | Self::CatchUp => kill?,
             // Connections that merely stall deliver what a node has missed, and those that are reset do not.
             Self::Reconnect => {
                 let cuts =
-                    p.layout.faults.iter().filter(|it| it.family == Partition && it.is_plain());
+                    p.cluster.faults.iter().filter(|it| it.family == Partition && it.is_plain());
                 cuts.choose(p.rng)?
             }
             Self::Operation { fault, idle } => {
+                // An operation that only a leader takes may be a handover, which needs all nodes.
+                if needs_victim && fault.targets.contains(&TargetRule::FOLLOWER) {
+                    ending::need_victim(p);
+                    ending::await_writes(p);
+                }
+                // The operation needs something to work on: maintenance both garbage and live data.
+                let earlier: &[_] = match fault.operation {
+                    Some(Operation::Maintenance) => {
+                        &[Operation::Load, Operation::Delete, Operation::Load]
+                    }
+                    Some(Operation::Delete) => &[Operation::Load],
+                    _ => &[],
+                };
+                earlier.iter().for_each(|&kind| p.run_operations(kind, Role::Victim));
                 if idle {
                     p.idle();
                 }
-                // The operation needs something to work on.
-                for earlier in [Operation::Load, Operation::Delete] {
-                    if Some(earlier) < fault.operation && (idle || p.coin()) {
-                        p.run_operations(earlier, Role::Victim);
-                    }
-                }
                 return None;
             }
-            Self::Serving(_) | Self::Election | Self::StepDown => return None,
+            Self::Serving if needs_victim => {
+                ending::need_victim(p);
+                ending::await_writes(p);
+                return None;
+            }
+            Self::FirstStart | Self::Serving | Self::Election | Self::StepDown => return None,
         };
         let absence = p.inject(absence, target);
         match self {
-            Self::Restart if p.layout.replicas == 1 => {}
-            Self::Restart => p.write(Load::Normal, 1, 30),
+            Self::Restart if p.cluster.replicas == 1 => {}
+            Self::Restart => ending::await_writes(p),
             _ => p.outrun_log(),
         }
         p.set_load(Load::Normal);
-        // With the spares down, a later swap makes the victim's own data decide.
-        if let Some(kill) = kill.filter(|_| p.layout.replicas > 2 && p.sometimes()) {
-            p.inject(kill, Target::Role(Role::Spares));
+        if needs_victim {
+            ending::need_victim(p);
         }
         Some(absence)
     }
@@ -171,29 +195,31 @@ impl<'a> Phase<'a> {
 /// clock. Faults that stop the node strike at crash points instead.
 pub(super) fn under_fault(p: &mut Planner<'_>) {
     let mut meetings = Vec::new();
-    for (fault, _) in moves::on(p, Target::FOLLOWER, Fault::leaves_machine_up) {
+    for (fault, _) in moves::on(p, TargetRule::FOLLOWER, UsableFault::leaves_machine_up) {
         let suits = |phase: &Phase<'_>| match phase {
-            Phase::Serving(_) => false,
+            Phase::Serving => false,
             // The phase needs the network for itself.
             Phase::Reconnect | Phase::StepDown if fault.holds_network() => false,
             _ => matches!(fault.family, Disk | Partition | Packets | Clock),
         };
-        meetings.extend(Phase::all(p.layout).into_iter().filter(suits).map(|it| (fault, it)));
+        meetings.extend(Phase::all(p.cluster).into_iter().filter(suits).map(|it| (fault, it)));
     }
     // Starts and operations are quick. On an idle store, no client's write runs into the fault first.
-    let describe = |&(fault, phase): &(&Fault, Phase<'_>)| {
+    let describe = |&(fault, phase): &(&UsableFault, Phase<'_>)| {
         let kind = if fault.family == Partition { Partition.title() } else { &fault.name };
         let is_quick = matches!(phase, Phase::Restart | Phase::Operation { idle: true, .. });
         (format!("{} under {kind}", phase.name()), weight(is_quick))
     };
-    let Some((fault, phase)) = p.deal(Topic::Pair, meetings, describe) else { return };
+    let Some((fault, phase)) = p.pick(Topic::Pair, meetings, describe) else { return };
     let choice = std::mem::take(&mut p.pending);
-    phase.bring_about(p, |p| {
+    let Some(role) = phase.roles(p.cluster).choose(p.rng) else { return };
+    let is_of_storage = fault.family == Disk;
+    let struck = phase.bring_about(p, role, is_of_storage, |p| {
         p.pending = choice;
-        p.inject(fault, Target::FOLLOWER)
+        p.inject(fault, TargetRule::FOLLOWER)
     });
-    match phase {
-        Phase::Operation { .. } => operations::use_again(p),
-        _ => p.sleep_a_while(),
+    p.sleep_a_while();
+    if is_of_storage {
+        ending::after_storage_fault(p, &struck);
     }
 }

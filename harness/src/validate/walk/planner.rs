@@ -1,15 +1,15 @@
 //! The state of a walk while it is planned, and the steps that all situations are made of.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_core::scenario::{Condition, Load, Role, Scenario, Step};
-use deposed_core::{ChaCha8Rng, CrashPoint, FaultFamily, FaultPlan, Operation};
+use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan, Operation};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
-use crate::validate::layout::{Fault, Layout, Target};
-use crate::validate::ledger::Ledger;
+use crate::validate::cluster::{SizedCluster, TargetRule, UsableFault};
+use crate::validate::coverage::Coverage;
 use crate::validate::timers::{Skew, Timers};
 use crate::validate::trial::{Entry, Topic};
 
@@ -21,15 +21,15 @@ const WAIT_MIN: Duration = Duration::from_secs(2);
 /// A planned walk.
 pub(in crate::validate) struct Walk {
     pub(in crate::validate) faults: FaultPlan,
-    /// The ledger's entries, each with the position of its step.
+    /// The coverage's entries, each with the position of its step.
     pub(in crate::validate) entries: Vec<(usize, Entry)>,
 }
 
 /// A fault that has been injected.
 #[derive(Clone)]
-pub(super) struct Injection<'a> {
-    pub(super) fault: &'a Fault,
-    pub(super) target: Target,
+pub(super) struct PlannedFault<'a> {
+    pub(super) fault: &'a UsableFault,
+    pub(super) target: TargetRule,
     /// The name by which later steps refer to it.
     pub(super) name: String,
     pub(super) step: usize,
@@ -40,68 +40,62 @@ pub(super) struct Injection<'a> {
 /// A walk so far.
 pub(super) struct Planner<'a> {
     /// The cluster, with all faults that work on it.
-    pub(super) layout: &'a Layout,
+    pub(super) cluster: &'a SizedCluster,
     /// The faults of this walk. One that has no targets here strikes only at crash points.
-    pub(super) faults: &'a [Fault],
+    pub(super) faults: &'a [UsableFault],
     pub(super) timers: Timers,
-    /// The ledger as it will be if all choices so far succeed.
-    pub(super) ledger: Ledger,
+    /// The coverage as it will be if all choices so far succeed.
+    pub(super) coverage: Coverage,
     pub(super) rng: &'a mut ChaCha8Rng,
     pub(super) steps: Vec<Step>,
     pub(super) entries: Vec<(usize, Entry)>,
     /// The entries that the next injection gets.
     pub(super) pending: Vec<Entry>,
-    /// The lists of crash points that triggers pass over, by name.
-    pub(super) tried: BTreeMap<String, BTreeSet<CrashPoint>>,
+    /// The families of faults that the endings leave out, because a known finding needs them.
+    pub(super) avoided: BTreeSet<FaultFamily>,
     /// The faults that are active, the oldest first.
-    pub(super) active: Vec<Injection<'a>>,
+    pub(super) active: Vec<PlannedFault<'a>>,
     /// The names of the operations and changes of membership that may still be running.
     pub(super) running: Vec<String>,
-    pub(super) last: Option<Injection<'a>>,
+    pub(super) last: Option<PlannedFault<'a>>,
 }
 
 impl<'a> Planner<'a> {
     pub(super) fn new(
-        (layout, faults): (&'a Layout, &'a [Fault]),
+        (cluster, faults): (&'a SizedCluster, &'a [UsableFault]),
         timers: Timers,
-        ledger: Ledger,
+        coverage: Coverage,
         rng: &'a mut ChaCha8Rng,
     ) -> Self {
-        let (steps, entries, pending, tried, active, running, last) = Default::default();
+        let (steps, entries, pending, avoided, active, running, last) = Default::default();
         Self {
-            layout,
+            cluster,
             faults,
             timers,
-            ledger,
+            coverage,
             rng,
             steps,
             entries,
             pending,
-            tried,
+            avoided,
             active,
             running,
             last,
         }
     }
 
-    pub(super) fn into_walk(self, name: &str, tests_first_start: bool) -> Walk {
-        let Self { steps, entries, mut tried, ledger, .. } = self;
-        // No trigger names this list. It lets the tracer tell recurring log lines and files from noise.
-        if !tried.is_empty() {
-            tried.insert("seen".into(), ledger.seen);
-        }
-        // A setup that does not sync would end every trial at its first power loss. So only the walks
-        // that test the first start meet it.
-        let (name, sync_first) = (name.into(), !tests_first_start);
+    /// A setup that does not sync would end every trial at its first power loss. So most trials `sync_first`.
+    pub(super) fn into_walk(self, name: &str, sync_first: bool) -> Walk {
+        let (Self { steps, entries, coverage, .. }, name) = (self, name.into());
         let scenario = Scenario { name, walk: true, sync_first, steps, ..Scenario::default() };
-        let (scenario, corruptions) = (Some(scenario), ledger.corruptions);
-        Walk { faults: FaultPlan { scenario, tried, corruptions, ..FaultPlan::default() }, entries }
+        let (scenario, corruptions) = (Some(scenario), coverage.corruptions);
+        Walk { faults: FaultPlan { scenario, corruptions, ..FaultPlan::default() }, entries }
     }
 
     /// Chooses the option that has had the fewest turns for its weight, and credits the next injection
-    /// to it. So options are dealt like cards: in a random order, but none is left out for long.
-    /// `describe` gives an option's name in the ledger, and its weight.
-    pub(super) fn deal<T>(
+    /// to it. So options are picked like cards: in a random order, but none is left out for long.
+    /// `describe` gives an option's name in the coverage, and its weight.
+    pub(super) fn pick<T>(
         &mut self,
         topic: Topic,
         options: impl IntoIterator<Item = T>,
@@ -109,7 +103,7 @@ impl<'a> Planner<'a> {
     ) -> Option<T> {
         let rank = |option| {
             let (name, weight) = describe(&option);
-            let turns = self.ledger.tally(topic, &name).turns() + self.rng.random::<f64>();
+            let turns = self.coverage.count(topic, &name).turns() + self.rng.random::<f64>();
             (turns / weight, name, option)
         };
         let (_, name, option) = options.into_iter().map(rank).min_by(|a, b| a.0.total_cmp(&b.0))?;
@@ -121,36 +115,41 @@ impl<'a> Planner<'a> {
     pub(super) fn credit(&mut self, step: usize) {
         for entry in std::mem::take(&mut self.pending) {
             if let Entry::Choice { topic, name } = &entry {
-                let tally = self.ledger.tally_mut(*topic, name);
-                tally.tried += 1;
+                let count = self.coverage.count_mut(*topic, name);
+                count.tried += 1;
                 // A situation is counted for its first step, which challenges nothing by itself.
-                tally.challenges += u32::from(*topic != Topic::Situation);
+                count.challenges += u32::from(*topic != Topic::Situation);
             }
             self.entries.push((step, entry));
         }
     }
 
-    /// Injects a fault on the present victim's side of a target. A clock fault is dealt its skew.
-    pub(super) fn inject(&mut self, fault: &'a Fault, target: Target) -> Injection<'a> {
+    /// Injects a fault on the present victim's side of a target. A clock fault is picked its skew.
+    pub(super) fn inject(
+        &mut self,
+        fault: &'a UsableFault,
+        target: TargetRule,
+    ) -> PlannedFault<'a> {
         let describe = |skew: &Skew| (format!("{}: {skew:?}", fault.move_name(target)), 1.0);
-        let skew = self.deal(Topic::Variant, fault.skews.clone(), describe);
+        let skew = self.pick(Topic::Parameter, fault.skews.clone(), describe);
         self.inject_with(fault, target, skew.and_then(|skew| self.timers.option(skew)), "")
     }
 
     /// Injects a fault with an option. `trigger` is empty or begins with a space.
     pub(super) fn inject_with(
         &mut self,
-        fault: &'a Fault,
-        target: Target,
+        fault: &'a UsableFault,
+        target: TargetRule,
         option: Option<String>,
         trigger: &str,
-    ) -> Injection<'a> {
+    ) -> PlannedFault<'a> {
         let step = self.steps.len();
         let name = format!("{}-{}", fault.name, step + 1);
         let kind = option.map_or(fault.name.clone(), |option| format!("{}:{option}", fault.name));
         self.steps.push(Step::Inject { fault: target.spec(&kind) + trigger, name: name.clone() });
         self.credit(step);
-        let injection = Injection { fault, target, name, step, has_trigger: !trigger.is_empty() };
+        let injection =
+            PlannedFault { fault, target, name, step, has_trigger: !trigger.is_empty() };
         if fault.is_event {
             self.running.push(injection.name.clone());
         } else {
@@ -161,20 +160,20 @@ impl<'a> Planner<'a> {
     }
 
     /// Chooses a new victim, unless the target keeps the present one.
-    pub(super) fn aim_at(&mut self, target: Target) {
+    pub(super) fn aim_at(&mut self, target: TargetRule) {
         self.steps.extend(target.victim().map(Step::Victim));
     }
 
-    pub(super) fn heal(&mut self, injection: &Injection<'_>) {
+    pub(super) fn heal(&mut self, injection: &PlannedFault<'_>) {
         self.heal_where(|it| it.step == injection.step);
     }
 
-    pub(super) fn heal_all_but(&mut self, injection: &Injection<'_>) {
+    pub(super) fn heal_all_but(&mut self, injection: &PlannedFault<'_>) {
         self.heal_where(|it| it.step != injection.step);
     }
 
     /// Heals some faults in a random order.
-    pub(super) fn heal_where(&mut self, select: impl Fn(&Injection<'a>) -> bool) {
+    pub(super) fn heal_where(&mut self, select: impl Fn(&PlannedFault<'a>) -> bool) {
         let mut healed = Vec::from_iter(self.active.extract_if(.., |it| select(it)));
         healed.shuffle(self.rng);
         self.steps.extend(healed.into_iter().map(|it| Step::heal(it.name)));
@@ -193,20 +192,23 @@ impl<'a> Planner<'a> {
     pub(super) fn recover(&mut self) {
         // The load stays as it is at first, so that no new write hides what the nodes come back with.
         self.restore();
-        if self.layout.replicas > 1 {
+        if self.cluster.replicas > 1 {
             self.await_ready(Role::Others);
         }
         self.set_load(Load::Normal);
-        self.wait([Condition::Progress], self.lapse_time().unwrap_or(self.patience()));
+        self.wait([Condition::Progress], self.stall_time().unwrap_or(self.patience()));
         let count = self.count(3, 30);
         self.wait([Condition::Writes(count)], self.failovers(4));
     }
 
     /// Runs each of the store's operations of one kind to its end.
     pub(super) fn run_operations(&mut self, kind: Operation, role: Role) {
-        for fault in self.layout.faults.iter().filter(|it| it.operation == Some(kind)) {
-            let on_any_node = fault.targets.contains(&Target::FOLLOWER);
-            self.inject(fault, if on_any_node { Target::Role(role) } else { Target::Default });
+        for fault in self.cluster.faults.iter().filter(|it| it.operation == Some(kind)) {
+            let on_any_node = fault.targets.contains(&TargetRule::FOLLOWER);
+            self.inject(
+                fault,
+                if on_any_node { TargetRule::Role(role) } else { TargetRule::Default },
+            );
             let name = self.running.pop().expect("an operation is an event");
             self.wait([Condition::Done(name)], self.patience());
         }
@@ -215,7 +217,7 @@ impl<'a> Planner<'a> {
     /// Writes until a node that is away can no longer catch up from the log.
     pub(super) fn outrun_log(&mut self) {
         self.set_load(Load::Full);
-        let role = if self.layout.replicas == 1 { Role::Victim } else { Role::Partners };
+        let role = if self.cluster.replicas == 1 { Role::Victim } else { Role::Partners };
         let last = self.last.clone();
         self.run_operations(Operation::Load, role);
         self.last = last;
@@ -224,7 +226,7 @@ impl<'a> Planner<'a> {
 
     /// Tries to make the node of a role lead. Most harm to a replica shows only then.
     pub(super) fn lead(&mut self, role: Role) {
-        if self.layout.can_move_leader {
+        if self.cluster.can_move_leader {
             self.steps.push(Step::Lead { role, within: Some(self.failovers(2)) });
         }
     }
@@ -258,7 +260,7 @@ impl<'a> Planner<'a> {
     /// Waits for one write, if the faults at that moment leave a majority that must serve it. Other
     /// waits run out too soon to blame the store. This one outlasts the recovery time.
     pub(super) fn await_progress(&mut self) {
-        let Some(within) = self.lapse_time() else { return };
+        let Some(within) = self.stall_time() else { return };
         match self.load() {
             Load::Writes(_) => self.wait([Condition::Progress, Condition::Drained], within),
             _ => self.wait([Condition::Progress], within),
@@ -276,7 +278,7 @@ impl<'a> Planner<'a> {
     /// Waits for a condition, or until a fault that waits for a crash point has struck.
     pub(super) fn wait_unless_fired(
         &mut self,
-        fault: &Injection<'_>,
+        fault: &PlannedFault<'_>,
         until: Condition,
         within: Duration,
     ) {
@@ -333,29 +335,33 @@ impl<'a> Planner<'a> {
         self.failovers(3) + START_TIME
     }
 
-    /// The time in which a lapse of progress shows. It allows for a restart after the wait has begun.
-    pub(super) fn lapse_time(&self) -> Option<Duration> {
-        self.layout.progress_bound.map(|bound| bound * 3 / 2)
+    /// The time in which a stall of progress shows. It allows for a restart after the wait has begun.
+    pub(super) fn stall_time(&self) -> Option<Duration> {
+        self.cluster.progress_bound.map(|bound| bound * 3 / 2)
     }
 
     /// Returns the first fault of a family that can hit any one node, unless this walk leaves it out.
-    pub(super) fn plain(&self, family: FaultFamily) -> Option<&'a Fault> {
+    pub(super) fn plain(&self, family: FaultFamily) -> Option<&'a UsableFault> {
         self.faults.iter().find(|it| it.is_plain() && it.family == family && !it.targets.is_empty())
     }
 
     /// The number of replicas that the active faults have taken out of service.
     pub(super) fn away(&self) -> usize {
         let away = self.active.iter().filter(|it| !it.fault.lingers());
-        away.map(|it| it.target.size(self.layout.replicas)).sum()
+        away.map(|it| it.target.size(self.cluster.replicas)).sum()
     }
 
     pub(super) fn has_majority(&self) -> bool {
-        self.away() * 2 < self.layout.replicas
+        self.away() * 2 < self.cluster.replicas
     }
 
     /// Returns the leader half of the time if there is one, and otherwise a follower.
-    pub(super) fn any_node(&mut self) -> Target {
-        if self.layout.can_move_leader && self.coin() { Target::LEADER } else { Target::FOLLOWER }
+    pub(super) fn any_node(&mut self) -> TargetRule {
+        if self.cluster.can_move_leader && self.coin() {
+            TargetRule::LEADER
+        } else {
+            TargetRule::FOLLOWER
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The situations that put a quorum to the test.
 //!
-//! Moves that are dealt one by one rarely form these sequences, because the chances of their parts
+//! Moves that are picked one by one rarely form these sequences, because the chances of their parts
 //! multiply. So a situation fixes the shape of a few moves, and leaves the rest open.
 
 use deposed_core::FaultFamily::{Crash, Disk, Partition, Pause, PowerLoss};
@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use super::crash_points;
 use super::moves::{self, Relation, Work};
 use super::planner::Planner;
-use crate::validate::layout::{Fault, Target};
+use crate::validate::cluster::{TargetRule, UsableFault};
 use crate::validate::trial::Topic;
 
 /// One leader after another is removed, and each returns only when its successor has gone. With two
@@ -19,23 +19,23 @@ use crate::validate::trial::Topic;
 pub(super) fn succession(p: &mut Planner<'_>) {
     // Only a leader that is cut off goes on taking requests.
     let mut families = vec![(Partition, 4), (Crash, 2), (Pause, 1), (PowerLoss, 1)];
-    families.retain(|&(family, _)| p.plain(family).is_some() && p.layout.can_move_leader);
+    families.retain(|&(family, _)| p.plain(family).is_some() && p.cluster.can_move_leader);
     // With few writes in each term or none, no later write covers up what an election has decided.
     let works = [(Some(Work::FewWrites), 2.0), (Some(Work::Time(Load::Reads)), 1.0), (None, 1.0)];
     let describe = |&(work, weight): &_| (format!("succession: {work:?}"), weight);
     let works = works.into_iter().filter(|_| !families.is_empty());
-    let Some((work, _)) = p.deal(Topic::Variant, works, describe) else { return };
+    let Some((work, _)) = p.pick(Topic::Parameter, works, describe) else { return };
     let mut relation = Relation::AfterRecovery;
     for _ in 0..p.count(3, 10) {
         let Ok(&(family, _)) = families.choose_weighted(p.rng, |it| it.1) else { return };
         // There is only one partition at a time, so a crash keeps its victim away until the next.
         let is_cut_off = p.active.iter().any(|it| it.fault.holds_network());
         if let Some(kill) = p.plain(Crash).filter(|_| family == Partition && is_cut_off) {
-            p.inject(kill, Target::LEADER);
+            p.inject(kill, TargetRule::LEADER);
             p.heal_where(|it| it.fault.holds_network());
         }
         moves::make(p, relation, work, |fault, target| {
-            fault.is_plain() && fault.family == family && target == Target::LEADER
+            fault.is_plain() && fault.family == family && target == TargetRule::LEADER
         });
         relation = Relation::Swap;
     }
@@ -48,15 +48,15 @@ pub(super) fn comeback(p: &mut Planner<'_>) {
         // A restart would clear its memory.
         let family = if p.sometimes() { Pause } else { Partition };
         moves::make(p, Relation::AfterRecovery, Some(work), |fault, target| {
-            fault.is_plain() && fault.family == family && target == Target::LEADER
+            fault.is_plain() && fault.family == family && target == TargetRule::LEADER
         })
     };
-    if !p.layout.can_move_leader || !depose(p, Work::FewWrites) {
+    if !p.cluster.can_move_leader || !depose(p, Work::FewWrites) {
         return;
     }
     p.recover();
     if let Some(kill) = p.plain(Crash).filter(|_| p.coin()) {
-        p.inject(kill, Target::SameNode);
+        p.inject(kill, TargetRule::SameNode);
         p.recover();
     }
     p.lead(Role::Victim);
@@ -71,20 +71,20 @@ pub(super) fn comeback(p: &mut Planner<'_>) {
 /// only a minority loses would be replaced by the others.
 pub(super) fn outage(p: &mut Planner<'_>) {
     let may_pause = p.sometimes();
-    let is_outage = |fault: &Fault, target| {
+    let is_outage = |fault: &UsableFault, target| {
         (matches!(fault.family, Crash | PowerLoss) || may_pause && fault.family.is_disruptive())
-            && matches!(target, Target::Followers | Target::Majority | Target::All)
+            && matches!(target, TargetRule::Followers | TargetRule::Majority | TargetRule::All)
     };
     if !moves::make(p, Relation::AfterRecovery, None, is_outage) {
         return;
     }
     // The one node that is left goes before the others return.
-    let mut swaps = moves::on(p, Target::Majority, |it| it.family.is_disruptive());
-    swaps.retain(|_| p.away() < p.layout.replicas);
+    let mut swaps = moves::on(p, TargetRule::Majority, |it| it.family.is_disruptive());
+    swaps.retain(|_| p.away() < p.cluster.replicas);
     if let Some(&(fault, _)) = swaps.choose(p.rng).filter(|_| !p.sometimes()) {
-        let last = p.inject(fault, Target::FOLLOWER);
+        let last = p.inject(fault, TargetRule::FOLLOWER);
         p.heal_all_but(&last);
-        moves::dwell(p, &last, None, false);
+        moves::keep_active(p, &last, None, false);
     }
     moves::carry_on(p);
 }
@@ -98,15 +98,17 @@ pub(super) fn outage(p: &mut Planner<'_>) {
 /// leader   ─────────────────────────×
 /// ```
 pub(super) fn relay(p: &mut Planner<'_>) {
-    let is_possible = p.layout.can_move_leader && p.layout.replicas > 2;
+    let is_possible = p.cluster.can_move_leader && p.cluster.replicas > 2;
     let Some(kill) = p.plain(Crash).filter(|_| is_possible) else { return };
     // With all spares down, every write needs the victim. With one, the victim can miss some too.
-    let is_bare_quorum = p.layout.replicas < 5 || p.coin();
-    p.aim_at(Target::FOLLOWER);
-    let lag =
-        p.inject(kill, if is_bare_quorum { Target::Role(Role::Spares) } else { Target::FOLLOWER });
+    let is_bare_quorum = p.cluster.replicas < 5 || p.coin();
+    p.aim_at(TargetRule::FOLLOWER);
+    let lag = p.inject(
+        kill,
+        if is_bare_quorum { TargetRule::Role(Role::Spares) } else { TargetRule::FOLLOWER },
+    );
     if !is_bare_quorum {
-        p.aim_at(Target::FOLLOWER);
+        p.aim_at(TargetRule::FOLLOWER);
     }
     p.write(Load::Normal, 3, 100);
     for _ in 0..p.count(1, 4) {
@@ -130,13 +132,13 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     } else if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
         if power_loss.at_crash_points && !p.sometimes() {
             p.write(Load::Full, 3, 50);
-            let cut = p.inject_with(power_loss, Target::FOLLOWER, None, " before sync *");
+            let cut = p.inject_with(power_loss, TargetRule::FOLLOWER, None, " before sync *");
             p.wait([Condition::Fired(cut.name)], p.failovers(2));
         } else {
-            p.inject(power_loss, Target::FOLLOWER);
+            p.inject(power_loss, TargetRule::FOLLOWER);
         }
     }
-    let partners = p.inject(kill, Target::Role(Role::Partners));
+    let partners = p.inject(kill, TargetRule::Role(Role::Partners));
     p.set_load(Load::Normal);
     p.heal_all_but(&partners);
     p.await_ready(Role::Spares);
@@ -144,9 +146,9 @@ pub(super) fn relay(p: &mut Planner<'_>) {
 }
 
 /// Injects a fault on the victim, and keeps it for some writes if there can be any.
-fn trouble_victim(p: &mut Planner<'_>, is_bare_quorum: bool, suits: fn(&Fault) -> bool) {
-    let troubles = moves::on(p, Target::FOLLOWER, suits);
-    let Some((fault, target)) = moves::deal(p, Relation::Overlap, troubles) else { return };
+fn trouble_victim(p: &mut Planner<'_>, is_bare_quorum: bool, suits: fn(&UsableFault) -> bool) {
+    let troubles = moves::on(p, TargetRule::FOLLOWER, suits);
+    let Some((fault, target)) = moves::pick(p, Relation::Overlap, troubles) else { return };
     let trouble = p.inject(fault, target);
     if fault.is_event {
         p.wait([Condition::Done(trouble.name)], p.failovers(2));

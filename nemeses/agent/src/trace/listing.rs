@@ -26,7 +26,7 @@ struct Entry {
     borders_change: bool,
 }
 
-pub(super) fn is_log(point: &Point) -> bool {
+fn is_log(point: &Point) -> bool {
     point.call == Call::Log
 }
 
@@ -52,22 +52,12 @@ impl Listing {
         }
     }
 
-    /// Returns whether a log line has come directly before or after a file operation.
-    pub(super) fn borders_change(&self, line: &Point) -> bool {
-        self.positions.get(line).is_some_and(|&position| self.entries[position].borders_change)
-    }
-
-    /// Returns whether no file operation has been seen.
-    pub(super) fn has_only_logs(&self) -> bool {
-        self.positions.keys().all(is_log)
-    }
-
     /// Returns the points. Of a series of log lines between two file operations only the first and
     /// the last are included: a crash at any of them leaves the same files, and a start-up banner
     /// alone can have a hundred. Without any file operation the service may be using `mmap`, and
     /// all lines are included.
     pub(super) fn points(&self) -> Vec<SeenPoint> {
-        let only_logs = self.has_only_logs();
+        let only_logs = self.positions.keys().all(is_log);
         let is_listed = |it: &&Entry| only_logs || it.borders_change || !is_log(&it.seen.point);
         self.entries.iter().filter(is_listed).map(|entry| entry.seen.clone()).collect()
     }

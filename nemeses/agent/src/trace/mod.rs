@@ -13,7 +13,6 @@ mod permission;
 mod service;
 pub(crate) mod subject;
 mod tracer;
-mod untried;
 mod unwritten;
 
 use std::path::{Path, PathBuf};
@@ -23,7 +22,6 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use service::{Restarts, TracedService};
-pub use untried::Untried;
 
 use crate::sys::files;
 use crate::sys::process::wait_until;
@@ -188,23 +186,10 @@ pub struct Trigger {
     pub when: When,
     /// The number of the selected call, from 1.
     pub nth: u32,
-    /// The calls that count.
-    pub selector: Selector,
-}
-
-/// The calls that a [`Trigger`] counts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Selector {
-    /// The calls of one class that match a pattern.
-    Matching {
-        /// The class of the call.
-        call: Call,
-        /// A pattern with `*` and `?`, for a [`Point::subject`] or for the actual path or log line.
-        pattern: String,
-    },
-    /// The calls at crash points that have not been tried.
-    Untried(Untried),
+    /// The class of the calls that count.
+    pub call: Call,
+    /// A pattern with `*` and `?`, for a [`Point::subject`] or for the actual path or log line.
+    pub pattern: String,
 }
 
 /// A crash point: a call without the parts that differ from run to run.

@@ -16,9 +16,7 @@ use wildmatch::WildMatch;
 use super::interference::Interference;
 use super::listing::Listing;
 use super::operation::{Decoder, Operation};
-use super::{
-    Action, Call, Hit, Point, Report, Selector, Trace, TracedService, Trigger, When, subject,
-};
+use super::{Action, Call, Hit, Point, Report, Trace, TracedService, Trigger, When, subject};
 use crate::sys::process::status_field;
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
@@ -117,10 +115,7 @@ impl Tracer {
         Self {
             action: trace.action.clone(),
             trigger: trigger.cloned(),
-            pattern: trigger.and_then(|trigger| match &trigger.selector {
-                Selector::Matching { pattern, .. } => Some(WildMatch::new(pattern)),
-                Selector::Untried(_) => None,
-            }),
+            pattern: trigger.map(|trigger| WildMatch::new(&trigger.pattern)),
             nodes: trace.nodes.clone(),
             ignores_scripts: trace.ignores_scripts,
             report: report.to_owned(),
@@ -145,9 +140,7 @@ impl Tracer {
         ready();
         // Nobody reads the points of these actions, so they are spared the cost of decoding other calls.
         let wanted = match &self.action {
-            Action::HoldAll(Trigger { selector: Selector::Matching { call, .. }, .. }) => {
-                Some(*call)
-            }
+            Action::HoldAll(trigger) => Some(trigger.call),
             Action::DelaySyncs { .. } => Some(Call::Sync),
             _ => None,
         };
@@ -310,15 +303,9 @@ impl Tracer {
         let point = Point { call, subject };
         state.listing.add(point.clone(), self.start.elapsed());
         let trigger = self.trigger.as_ref()?;
-        let is_selected = match &trigger.selector {
-            Selector::Matching { call: wanted, .. } => {
-                let pattern = self.pattern.as_ref()?;
-                let forms = [&*point.subject, &text, &absolute.to_string_lossy()];
-                call == *wanted && forms.iter().any(|form| pattern.matches(form))
-            }
-            Selector::Untried(untried) => untried.selects(&point, &state.listing),
-        };
-        if !is_selected {
+        let pattern = self.pattern.as_ref()?;
+        let forms = [&*point.subject, &text, &absolute.to_string_lossy()];
+        if call != trigger.call || !forms.iter().any(|form| pattern.matches(form)) {
             return None;
         }
         state.interference = match &self.action {

@@ -8,8 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use deposed_agent::trace::{
-    Action, Call, CallFailure, IoKind, Report, Restarts, Selector, Trace, TracedService, Trigger,
-    When,
+    Action, Call, CallFailure, IoKind, Report, Restarts, Trace, TracedService, Trigger, When,
 };
 use deposed_agent::{Observation, Process, ProcessStatus, Spec, Stop};
 use nix::sys::signal::Signal;
@@ -31,7 +30,7 @@ fn trace(dir: &Path, processes: Vec<Process>, action: Action) -> Spec {
 }
 
 fn trigger(when: When, nth: u32, call: Call, pattern: &str) -> Trigger {
-    Trigger { when, nth, selector: Selector::Matching { call, pattern: pattern.into() } }
+    Trigger { when, nth, call, pattern: pattern.into() }
 }
 
 /// A kill whose undo creates the file `started`.

@@ -1,6 +1,6 @@
 //! A fault at a crash point of a node's very first start.
 //!
-//! That start is part of the setup, so there are no clients, no leader and no director yet. The node
+//! That start is part of the setup, so there are no clients, no leader and no sequencer yet. The node
 //! is restarted as a supervisor would do it, with the same command, and the setup then goes on.
 
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,5 @@
 //! The task that carries out one injection of a scenario, from choosing nodes to restarting
-//! them, and the handle by which the director controls it.
+//! them, and the handle by which the sequencer controls it.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) enum Stage {
     Removed,
 }
 
-/// The state of an injection as the director sees it.
+/// The state of an injection as the sequencer sees it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     pub(super) stage: Stage,
@@ -47,7 +47,7 @@ pub(super) struct Progress {
     pub(super) failure: Option<String>,
 }
 
-/// The director's instructions so far.
+/// The sequencer's instructions so far.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Orders {
     /// The cluster in which to inject the fault, once its step has come.
@@ -56,7 +56,7 @@ pub(super) struct Orders {
     pub(super) end: bool,
 }
 
-/// The director's end of the connection to one injection.
+/// The sequencer's end of the connection to one injection.
 pub(super) struct Handle {
     /// The roles that the fault targets.
     pub(super) roles: Vec<Role>,
@@ -64,7 +64,6 @@ pub(super) struct Handle {
     pub(super) names_primaries: bool,
     /// Whether the fault is a single event, which ends by itself.
     pub(super) is_operation: bool,
-    pub(super) is_exploring: bool,
     family: FaultFamily,
     exclusion: Exclusion,
     pub(super) orders: watch::Sender<Orders>,
@@ -84,7 +83,6 @@ impl Handle {
             roles: fault.roles.clone(),
             names_primaries: fault.names_primaries,
             is_operation: fault.kind.instantaneous,
-            is_exploring: fault.is_exploring,
             family: fault.kind.family(),
             exclusion: fault.kind.exclusion,
             progress: progress.subscribe(),
@@ -139,11 +137,6 @@ impl Handle {
             && self.holding().iter().any(|node| wrong.nodes.contains(node))
     }
 
-    /// Returns whether the fault is still waiting for an untried crash point.
-    pub(super) fn is_still_armed(&self) -> bool {
-        self.is_exploring && self.progress.borrow().stage == Stage::Pending
-    }
-
     /// Waits for a reason why the scenario cannot go on, which may never come.
     pub(super) async fn failure(&self) -> String {
         let mut progress = self.progress.clone();
@@ -172,7 +165,7 @@ impl Link {
         self.progress.send_modify(|progress| _ = progress.failure.get_or_insert(reason));
     }
 
-    /// Waits for the order to end. A director that is gone counts as that order.
+    /// Waits for the order to end. A sequencer that is gone counts as that order.
     async fn ended(&self) {
         let _ = self.orders.clone().wait_for(|orders| orders.end).await;
     }
@@ -323,8 +316,7 @@ impl AnnouncedInjection<'_> {
         let Self { driver, link, planned, event, name, is_optional } = self;
         let (run, choice, effect) = (driver.run, &planned.choice, evidence.effect);
         let (since, nested) = (driver.start.elapsed(), run.locks.nested_within(driver.index));
-        let was_missed = effect == Effect::Skipped && !driver.fault.is_exploring;
-        if !*is_optional && (applied.is_err() || was_missed) {
+        if !*is_optional && (applied.is_err() || effect == Effect::Skipped) {
             link.fail(format!("{} was not injected: {}", driver.fault.spec, evidence.summary));
         }
         driver.record(event, FaultAction::Inject, Some(evidence)).await;

@@ -1,14 +1,14 @@
 //! The lane that runs a [`Scenario`].
 //!
 //! Each injection has a task of its own (`injection`), which collects evidence and waits for
-//! restarts in the background. The `director` takes the steps in order and tells these tasks when
-//! to begin and when to heal. The `cast` finds the nodes of the roles.
+//! restarts in the background. The `sequencer` takes the steps in order and tells these tasks when
+//! to begin and when to heal. The `assignment` finds the nodes of the roles.
 
-mod cast;
-mod director;
+mod assignment;
 mod first_start;
 mod injection;
 mod progress;
+mod sequencer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use futures_util::future::{join, join_all};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use self::director::Director;
 use self::injection::{Handle, Task};
+use self::sequencer::Sequencer;
 use super::coordinator::Coordinator;
 use super::driver::stream;
 use super::fault::Fault;
@@ -166,8 +166,8 @@ impl Lane for ScenarioLane {
             tasks.push(task.perform(link));
         }
         let rng = stream(seed, tasks.len() as u32);
-        let director = Director::new(&scenario, &run, handles, events, load, rng);
-        let ((), results) = join(director.direct(stop), join_all(tasks)).await;
+        let sequencer = Sequencer::new(&scenario, &run, handles, events, load, rng);
+        let ((), results) = join(sequencer.take_steps(stop), join_all(tasks)).await;
         results.into_iter().collect()
     }
 }
@@ -197,7 +197,8 @@ pub(crate) fn errors(
         match step {
             Step::Wait { any, .. } => {
                 needs_leader |= any.contains(&Condition::Failover);
-                needs_positions |= any.iter().any(|it| matches!(it, Condition::CaughtUp(_)));
+                needs_positions |=
+                    any.iter().any(|it| matches!(it, Condition::CaughtUp(_) | Condition::Compared));
                 roles.extend(any.iter().filter_map(Condition::role));
             }
             Step::Load(Load::Burst(role)) | Step::Lead { role, .. } => roles.push(*role),
@@ -216,7 +217,7 @@ pub(crate) fn errors(
     }
     if needs_positions && !scenario.walk && system.state_probe().is_none() {
         errors.push(format!(
-            "`caught-up` needs the positions of the replicas of {}; add [state] to its description",
+            "`caught-up` and `compared` need the positions of the replicas of {}; add [state] to its description",
             system.name()
         ));
     }

@@ -8,7 +8,7 @@ use deposed_core::{Command, EventSender, FaultContext, Remote, StateDetail, quot
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::cast::POLL_INTERVAL;
+use super::assignment::POLL_INTERVAL;
 
 /// The longest pause between two samples of a replica that is behind.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -72,6 +72,28 @@ pub(super) async fn until_caught_up(
         }
         sleep(pause).await;
         pause = (pause * 2).min(BACKOFF_MAX);
+    }
+}
+
+/// Pauses the clients, and waits until `remotes` give the same digest at the same position. The
+/// history gets every answer, so the analysis sees a difference that lasts.
+pub(super) async fn until_replicas_agree(
+    cx: &FaultContext,
+    events: &EventSender,
+    mut remotes: Vec<&dyn Remote>,
+) {
+    let Some(probe) = cx.system.state_probe() else { return };
+    remotes.retain(|remote| probe.covers(*remote));
+    let (_paused, mut pause) = (events.activity().pause(), POLL_INTERVAL);
+    while remotes.len() > 1 {
+        sleep(pause).await;
+        let states = sample_states(probe, remotes.clone(), StateDetail::Digest, events).await;
+        let has_no_digests = states.iter().any(|state| state.digest.is_none());
+        let agree = states.is_sorted_by(|a, b| (a.position, &a.digest) == (b.position, &b.digest));
+        if has_no_digests || agree && states.len() == remotes.len() {
+            return;
+        }
+        pause = (pause * 3 / 2).min(BACKOFF_MAX);
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
         "read", "write", "cas", "append", "acquire", "renew", "release", "fenced-write",
         "put-leased", "list-txn", "register-txn", "bank-transfer", "bank-read", "set-add",
         "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "watch", "delete",
-        "read-text", "write-text", "replica-txn",
+        "read-text", "write-text", "replica-txn", "ack",
     ],
     settings: &[
         "read", "token", "session", "lease_churn", "endpoints", "prefix", "ca_file", "cert_file",
@@ -118,7 +118,7 @@ struct EtcdClient {
 #[async_trait]
 impl Client for EtcdClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        self.kv.connection.allow(self.timeout);
+        self.kv.connection.allow(op.patience.unwrap_or(self.timeout));
         self.locks.start_heartbeats();
         let result = self.perform(op).await?;
         if op.then_suspend {
@@ -195,11 +195,12 @@ impl EtcdClient {
             }
             ClientOperation::CounterRead => kv.get("counter/0").await.map(or_zero),
             ClientOperation::Enqueue(n) => kv.put(&format!("queue/{n:020}"), n.into(), 0).await,
-            ClientOperation::Dequeue => kv.pop("queue").await,
+            ClientOperation::Dequeue => kv.deliver("queue").await,
+            ClientOperation::Ack(n) => kv.acknowledge("queue", n).await,
             ClientOperation::Watch { key, after } => watcher.poll(kv, key, after).await,
-            ClientOperation::FencedWrite { .. }
-            | ClientOperation::ReadVolume
-            | ClientOperation::Ack(_) => Err(ClientOperation::unsupported(op)),
+            ClientOperation::FencedWrite { .. } | ClientOperation::ReadVolume => {
+                Err(ClientOperation::unsupported(op))
+            }
         }
     }
 }

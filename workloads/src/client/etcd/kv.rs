@@ -79,11 +79,30 @@ impl Keyspace {
         Ok(Value::List(children.iter().map(decode).collect()))
     }
 
-    /// Removes and returns the element with the smallest key.
-    pub(super) async fn pop(&mut self, name: &str) -> Result<Value, ClientError> {
+    /// Returns the element with the smallest key, and moves it behind all others until it is
+    /// [acknowledged](Self::acknowledge). So an element whose delivery was lost comes again.
+    pub(super) async fn deliver(&mut self, name: &str) -> Result<Value, ClientError> {
         let Some(first) = self.children(name, 1).await?.pop() else { return Ok(Value::Nil) };
-        let response = self.connection.mutate(Delete { key: first.key.clone() }).await?;
-        if response.deleted > 0 { Ok(decode(&first)) } else { Err(definite("conflict")) }
+        let element = decode(&first);
+        let delivered = self.put_request(&delivered_name(name, &element), &element, 0);
+        if delivered.key == first.key {
+            return Ok(element);
+        }
+        let mut txn =
+            Txn::when(Compare::revision_is(&first.key, first.mod_revision), delivered.into());
+        txn.success
+            .push(RequestOp { delete: Some(Delete { key: first.key }), ..RequestOp::default() });
+        let is_moved = self.connection.mutate(txn).await?.succeeded;
+        if is_moved { Ok(element) } else { Err(definite("conflict")) }
+    }
+
+    /// Removes an element that has been delivered.
+    pub(super) async fn acknowledge(
+        &mut self,
+        name: &str,
+        element: i64,
+    ) -> Result<Value, ClientError> {
+        self.delete(&delivered_name(name, &element.into())).await
     }
 
     /// Runs a transaction over the keys `{table}/{row}`. The body gets their values, nil for absent
@@ -120,4 +139,9 @@ impl Keyspace {
 pub(super) fn decode(stored: &KeyValue) -> Value {
     serde_json::from_slice::<serde_json::Value>(&stored.value)
         .map_or_else(|_| String::from_utf8_lossy(&stored.value).into_owned().into(), Value::from)
+}
+
+/// The key of a delivered element. Those of the others begin with a digit, and so come first.
+fn delivered_name(queue: &str, element: &Value) -> String {
+    format!("{queue}/delivered-{element}")
 }

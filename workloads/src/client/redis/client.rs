@@ -128,6 +128,8 @@ impl Client for RedisClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         let attempt = async {
             let mut link = self.take_link().await.map_err(ClientError::Definite)?;
+            let timeout = op.patience.unwrap_or(self.endpoint.timeout);
+            link.connection.commands.set_response_timeout(timeout);
             let result = link.perform(op).await?;
             self.link = Some(link);
             Ok(ClientOperation::complete(op, result.into()))

@@ -143,16 +143,17 @@ impl Client for StandbyClient {
         let operation = ClientOperation::parse(op)?;
         let request = self.request(&operation).ok_or_else(|| ClientOperation::unsupported(op))?;
         let leader = self.presumed_leader();
+        let timeout = op.patience.unwrap_or(self.endpoint.timeout);
         let (value, server) = match request {
             // A lock holder writes to the volume directly.
             Request::VolumeWrite { .. } => {
-                classify(self.volume.call(&request, self.endpoint.timeout).await, Access::Write)?
+                classify(self.volume.call(&request, timeout).await, Access::Write)?
             }
             Request::Read { .. } | Request::List { .. } => {
-                self.send(self.home, &request, Access::Read).await?
+                self.send(self.home, &request, Access::Read, timeout).await?
             }
-            Request::Get => self.send(leader, &request, Access::Read).await?,
-            _ => self.send(leader, &request, Access::Write).await?,
+            Request::Get => self.send(leader, &request, Access::Read, timeout).await?,
+            _ => self.send(leader, &request, Access::Write, timeout).await?,
         };
         let lease_ms = self.endpoint.lock_ms;
         let result = match operation {
@@ -267,8 +268,9 @@ impl StandbyClient {
         first: usize,
         request: &Request,
         access: Access,
+        timeout: Duration,
     ) -> Result<(serde_json::Value, Server), ClientError> {
-        let deadline = Instant::now() + self.endpoint.timeout;
+        let deadline = Instant::now() + timeout;
         let mut node = first;
         for _ in 0..MAX_HOPS {
             let left = deadline.saturating_duration_since(Instant::now());

@@ -1,7 +1,6 @@
 //! Clients on the controller: built-in ones in this process, programs as child processes.
 
 use std::collections::VecDeque;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::probe::{PRIMARIES, ProgramProbe, READY};
-use super::process_tree::{MARKER, new_marker, signal_script};
+use super::process_tree::{MARKER, new_marker, signal_marked};
 use super::protocol::{NoReply, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
@@ -144,16 +143,14 @@ impl ChildProgram {
         }
     }
 
-    /// Signals the program's process group, and builds the command that signals the rest of its tree.
-    fn signal(&self, signal: Signal) -> std::process::Command {
+    /// Signals the program's process group, and returns the work of signalling the rest of its tree.
+    fn signal(&self, signal: Signal) -> impl FnOnce() + Send + use<> {
+        let (leader, marker) = (self.child.id(), self.marker.clone());
         // The pid is known only until the child is reaped, so it cannot have been reused.
-        if let Some(pid) = self.child.id() {
+        if let Some(pid) = leader {
             let _ = killpg(Pid::from_raw(pid.cast_signed()), signal);
         }
-        let script = signal_script(&self.marker, signal.as_str().trim_start_matches("SIG"));
-        let mut command = std::process::Command::new("sh");
-        command.args(["-c", &script]).stdin(Stdio::null()).stderr(Stdio::null()).process_group(0);
-        command
+        move || signal_marked(&marker, leader, signal)
     }
 }
 
@@ -166,7 +163,7 @@ impl Program for ChildProgram {
 
     async fn set_suspended(&mut self, suspended: bool) {
         let signal = if suspended { Signal::SIGSTOP } else { Signal::SIGCONT };
-        if let Err(error) = Command::from(self.signal(signal)).status().await {
+        if let Err(error) = tokio::task::spawn_blocking(self.signal(signal)).await {
             tracing::warn!("cannot send {signal} to a client program: {error}");
         }
     }
@@ -189,9 +186,8 @@ impl Program for ChildProgram {
 impl Drop for ChildProgram {
     fn drop(&mut self) {
         // A fault ends many clients at once. Waiting for each would stall the others into timeouts.
-        match self.signal(Signal::SIGKILL).spawn() {
-            Ok(mut killing) => drop(std::thread::spawn(move || killing.wait())),
-            Err(error) => tracing::warn!("cannot kill the processes of a client program: {error}"),
+        if let Err(error) = std::thread::Builder::new().spawn(self.signal(Signal::SIGKILL)) {
+            tracing::warn!("cannot kill the processes of a client program: {error}");
         }
     }
 }

@@ -4,7 +4,11 @@
 //! its environment, which its descendants inherit, and a process group of its own. A process escapes
 //! only if it leaves the group and also clears its environment.
 
+use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
 
 /// The environment variable that holds the marker.
 pub(super) const MARKER: &str = "DEPOSED_CLIENT";
@@ -16,8 +20,29 @@ pub(super) fn new_marker() -> String {
     format!("{}-{now}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Builds a shell script that sends `signal` to every marked process and to the process groups they
-/// lead. A second pass catches processes that were forked during the first.
+/// Sends `signal` to every marked process on this machine and to the process groups they lead. The
+/// `leader` of the program has had it. A second pass catches processes that were forked during the first.
+pub(super) fn signal_marked(marker: &str, leader: Option<u32>, signal: Signal) {
+    let variable = format!("{MARKER}={marker}");
+    let is_marked = |pid: &u32| {
+        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes())
+    };
+    for _ in 0..2 {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let marked = Vec::from_iter(pids.filter(|&pid| Some(pid) != leader).filter(is_marked));
+        if marked.is_empty() {
+            return;
+        }
+        for pid in marked.into_iter().map(|pid| Pid::from_raw(pid.cast_signed())) {
+            // The process may have ended, and need not lead a group.
+            let _ = (killpg(pid, signal), kill(pid, signal));
+        }
+    }
+}
+
+/// Builds a shell script that does the same on a node.
 pub(super) fn signal_script(marker: &str, signal: &str) -> String {
     format!(
         "for pass in 1 2; do

@@ -71,6 +71,9 @@ pub(super) struct Request {
     pub(super) id: u64,
     pub(super) f: String,
     pub(super) value: serde_json::Value,
+    /// As [`Invocation::patience`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) patience_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -181,8 +184,9 @@ impl Client for ProgramClient {
         };
         self.last_id += 1;
         let (id, value) = (self.last_id, serde_json::json!(op.value));
-        let request = json!(Request { id, f: op.name.to_string(), value }).to_string();
-        let line = match program.exchange(&request, self.op_timeout).await {
+        let patience_ms = op.patience.map(|time| time.as_millis() as u64);
+        let request = json!(Request { id, f: op.name.to_string(), value, patience_ms }).to_string();
+        let line = match program.exchange(&request, op.patience.unwrap_or(self.op_timeout)).await {
             Ok(line) => line,
             Err(no_reply) => {
                 let why = match no_reply {

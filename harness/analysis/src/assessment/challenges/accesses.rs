@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_core::{Answer, Function};
 use deposed_history::{Call, History, Outcome, Position, Server, ValueRef};
 
-use super::situation::{Situation, State};
+use super::window::{FaultWindow, State};
 use crate::{Interval, split};
 
 /// The effect of an operation on a key.
@@ -28,8 +28,11 @@ pub(super) struct Access<'h> {
     pub(super) time: Interval,
     /// The node of its client.
     pub(super) node: &'h str,
-    /// The node that its reply names, or else that of its client.
+    /// The node that its reply names, or else the one that was asked.
     pub(super) server: &'h str,
+    /// The node that it was probably sent to: the one that the last reply to its node's clients named,
+    /// or else that node itself.
+    asked: &'h str,
     /// A number that stands for its key within its workload.
     pub(super) key: usize,
 }
@@ -56,12 +59,17 @@ impl Access<'_> {
 /// Decodes the operations of a history, in order of invocation.
 pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
     let (mut accesses, mut keys) = (Vec::new(), BTreeMap::new());
+    let mut last_servers = BTreeMap::new();
     for call in history.calls() {
         let (op, function) = (history.op(call.invocation()), Function::of(history, call));
         let node = op.node().unwrap_or_default();
         let server = call.completion().and_then(|end| Server::of(history.op(end)));
         let mut add = |key: Option<ValueRef<'_>>, role| {
             let next = keys.len();
+            let last_server = last_servers.entry((op.workload(), node, role == Role::Reads));
+            let last_server = last_server.or_insert(node);
+            let asked = *last_server;
+            *last_server = server.map_or(asked, |server| server.node);
             accesses.push(Access {
                 call: *call,
                 function,
@@ -69,7 +77,8 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
                 answer: Answer::of(history, call),
                 time: Interval::of_operation(history, call),
                 node,
-                server: server.map_or(node, |server| server.node),
+                server: server.map_or(asked, |server| server.node),
+                asked,
                 key: *keys.entry((op.workload(), key.map(ValueRef::to_value))).or_insert(next),
             });
         };
@@ -137,16 +146,14 @@ impl<'a> Accesses<'a> {
     }
 
     /// Returns the writes that the nodes which a fault hit may have missed. If it took out every
-    /// node that writes, those are the last ones before it.
-    pub(super) fn changes(
-        &self,
-        situation: &Situation<'_>,
-    ) -> impl Iterator<Item = &'a Access<'a>> {
-        let is_total = self.writers.iter().all(|node| situation.hits(node));
-        let (time, invoked) = match situation.state {
-            State::Serving => (situation.and_after(), situation.during.from),
-            _ if is_total => (situation.before, 0),
-            _ => (situation.during, situation.during.from),
+    /// node that writes, or one that every write needed, those are the last ones before it.
+    pub(super) fn changes(&self, window: &FaultWindow<'_>) -> impl Iterator<Item = &'a Access<'a>> {
+        let is_total = self.writers.iter().all(|node| window.hits(node))
+            || window.strikes_storage && window.disk_decides_from.is_ok();
+        let (time, invoked) = match window.state {
+            State::Serving => (window.and_after(), window.during.from),
+            _ if is_total => (window.before, 0),
+            _ => (window.during, window.during.from),
         };
         self.acknowledged_in(time).filter(move |write| write.time.from >= invoked)
     }
@@ -155,14 +162,14 @@ impl<'a> Accesses<'a> {
     /// be up to date, and could have answered wrongly.
     ///
     /// A node that runs and refuses such a request has passed the test, unless it refuses them all.
-    pub(super) fn reached(&self, access: &Access<'_>, situation: &Situation<'_>) -> bool {
+    pub(super) fn reached(&self, access: &Access<'_>, window: &FaultWindow<'_>) -> bool {
         let Some(completion) = access.call.completion() else { return false };
         let served = if access.is_read() { &self.readers } else { &self.writers };
         let error = self.history.op(completion).error().as_str().unwrap_or_default();
         let was_sent = served.contains(access.node) && !error.starts_with("no client");
         let is_refused = was_sent && access.call.outcome() == Outcome::Fail;
-        let (time, back) = (access.time, situation.back());
-        let counts = match situation.state {
+        let (time, back) = (access.time, window.back());
+        let counts = match window.state {
             State::Serving => access.succeeded(),
             // Silence is the right answer of a node that cannot ask its peers.
             State::CutOff => was_sent && time.from <= back,
@@ -172,6 +179,6 @@ impl<'a> Accesses<'a> {
                 access.succeeded() && time.to >= back || is_refused && time.from >= back
             }
         };
-        counts && (situation.hits(access.node) || situation.hits(access.server))
+        counts && (window.hits(access.asked) || window.hits(access.server))
     }
 }

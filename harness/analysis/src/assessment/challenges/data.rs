@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{FaultFamily, Function};
+use deposed_core::Function;
 use deposed_history::fencing::LogEvent;
 use deposed_history::{History, Outcome, Position, ValueRef};
 
 use super::accesses::{Access, Accesses, Role};
-use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::{Interval, split};
 
 /// Tells which writes a later read could have missed.
@@ -33,36 +33,38 @@ impl<'a> ReadBack<'a> {
     }
 
     /// Durability is challenged if a fault struck the nodes that held a write which they had only
-    /// just acknowledged, and that write was then read back.
-    pub(super) fn durability(&self, situation: &Situation<'_>) -> Challenged {
-        require(!situation.spared_leader, SPARED_LEADER)?;
-        // Any majority that keeps its memory makes up for a minority that did not sync.
-        let needs_majority = situation.family == FaultFamily::PowerLoss
-            && situation.fault.is_some_and(|fault| fault.hits().is_empty());
-        require(situation.hit_majority || !needs_majority, "no majority lost its power")?;
-        let time = match situation.state {
-            State::Serving => situation.and_after(),
-            _ => situation.before,
+    /// just acknowledged, and that write was then read back. A fault of their storage needs its
+    /// [ending](super::ending) before that read.
+    pub(super) fn durability(&self, window: &FaultWindow<'_>) -> Challenged {
+        require(window.strikes_storage || !window.spared_leader, SPARED_LEADER)?;
+        let not_before = window.disk_decides_from?;
+        let time = match window.state {
+            // A correct store may acknowledge nothing on a failing disk.
+            State::Serving if window.strikes_storage => {
+                Interval { to: window.end, ..window.before }
+            }
+            State::Serving => window.and_after(),
+            _ => window.before,
         };
         let mut writes = self.accesses.acknowledged_in(time).peekable();
         require(writes.peek().is_some(), "no write had just been acknowledged")?;
         let missing = "no read and no log of the resource shows which writes took effect";
-        require(writes.any(|write| self.shows(write, situation)), missing)
+        require(writes.any(|write| self.shows(write, window, not_before)), missing)
     }
 
     /// A write can take effect twice if a fault interrupts it, so that somebody sends it again.
-    pub(super) fn writes_once(&self, situation: &Situation<'_>) -> Challenged {
-        require(!situation.spared_leader, SPARED_LEADER)?;
-        let pending = self.accesses.pending_in(situation.during);
+    pub(super) fn writes_once(&self, window: &FaultWindow<'_>) -> Challenged {
+        require(!window.spared_leader, SPARED_LEADER)?;
+        let pending = self.accesses.pending_in(window.during);
         let mut writes =
             pending.filter(|it| !it.is_read() && it.call.outcome() != Outcome::Fail).peekable();
         require(writes.peek().is_some(), "no write was in flight")?;
         let missing = "no read and no log of the resource shows which writes took effect";
-        require(writes.any(|write| self.shows(write, situation)), missing)
+        require(writes.any(|write| self.shows(write, window, 0)), missing)
     }
 
     /// Returns whether a write's key was read after a fault had struck, and before it was replaced.
-    fn shows(&self, write: &Access<'_>, situation: &Situation<'_>) -> bool {
+    fn shows(&self, write: &Access<'_>, window: &FaultWindow<'_>, not_before: u64) -> bool {
         if self.is_logged {
             return true;
         }
@@ -70,11 +72,10 @@ impl<'a> ReadBack<'a> {
         let mut replaced = Position::NEVER;
         for later in &own[own.partition_point(|it| !it.follows(write))..] {
             // A node that is out of the cluster still has what the others may have lost.
-            let from =
-                if situation.hits(later.node) { situation.back() } else { situation.during.from };
+            let from = if window.hits(later.node) { window.back() } else { window.during.from };
             match later.role {
                 _ if later.call.invocation() > replaced => return false,
-                Role::Reads if later.time.from >= from => return true,
+                Role::Reads if later.time.from >= from.max(not_before) => return true,
                 Role::Replaces => replaced = replaced.min(later.call.last_event()),
                 Role::Reads | Role::Adds => {}
             }
@@ -90,33 +91,33 @@ pub(super) fn has_resource_log(history: &History) -> bool {
 
 /// Fresh reads, and the models that imply them, are challenged if a key changed during a fault, and a
 /// read of that key then reached a node that the fault hit.
-pub(super) fn fresh_reads(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
+pub(super) fn fresh_reads(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
     let mut changed = BTreeMap::new();
-    for write in accesses.changes(situation) {
+    for write in accesses.changes(window) {
         changed.entry(write.key).or_insert(write);
     }
     require(!changed.is_empty(), NO_CHANGE)?;
     let is_challenge = |read: &Access<'_>| {
         read.is_read()
             && changed.get(&read.key).is_some_and(|write| read.follows(write))
-            && accesses.reached(read, situation)
+            && accesses.reached(read, window)
     };
-    let missing = match situation.state {
-        _ if situation.fault.is_none() => "no read followed an acknowledged write",
+    let missing = match window.state {
+        _ if window.fault.is_none() => "no read followed an acknowledged write",
         State::Paused => "no read of a changed key was waiting when the node resumed",
         _ => "no read of a changed key reached a node that was hit",
     };
-    require(accesses.pending_in(situation.and_after()).any(is_challenge), missing)
+    require(accesses.pending_in(window.and_after()).any(is_challenge), missing)
 }
 
 pub(super) const NO_CHANGE: &str = "no write was acknowledged meanwhile";
 
 /// A node can return data that nobody wrote only if it answers a read. It may take long to rejoin, and
 /// what a fault has garbled is still there then.
-pub(super) fn integrity(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
-    let mut later = accesses.pending_in(Interval { from: situation.back(), to: u64::MAX });
+pub(super) fn integrity(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
+    let mut later = accesses.pending_in(Interval { from: window.back(), to: u64::MAX });
     let is_answered =
-        |read: &Access<'_>| read.is_read() && read.succeeded() && situation.hits(read.node);
+        |read: &Access<'_>| read.is_read() && read.succeeded() && window.hits(read.node);
     require(later.any(is_answered), "no node that was hit answered a read")
 }
 
@@ -162,17 +163,17 @@ pub(super) fn subscriptions<'a>(accesses: &Accesses<'a>, threads: usize) -> Vec<
 pub(super) fn watches(
     accesses: &Accesses<'_>,
     subscriptions: &[Subscription<'_>],
-    situation: &Situation<'_>,
+    window: &FaultWindow<'_>,
 ) -> Challenged {
-    if situation.fault.is_none() {
+    if window.fault.is_none() {
         let has_delivered = subscriptions.iter().any(|it| it.last_delivery.is_some());
         return require(has_delivered, "no watch delivered an event");
     }
-    require(accesses.changes(situation).next().is_some(), NO_CHANGE)?;
+    require(accesses.changes(window).next().is_some(), NO_CHANGE)?;
     let went_on = |it: &Subscription<'_>| {
-        situation.hits(it.node)
-            && it.opened < situation.during.from
-            && it.last_delivery >= Some(situation.back())
+        window.hits(it.node)
+            && it.opened < window.during.from
+            && it.last_delivery >= Some(window.back())
     };
     let missing = "no watch that was open on a node that was hit delivered events afterwards";
     require(subscriptions.iter().any(went_on), missing)

@@ -7,7 +7,7 @@ use deposed_core::{Answer, Function};
 use deposed_history::ValueRef;
 
 use super::accesses::{Access, Accesses};
-use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::{Interval, Timeline, reply_field, split};
 
 /// The time from the grant of a lock until its holder gave it up. Times are in nanoseconds.
@@ -65,21 +65,21 @@ pub(super) fn holds<'a>(accesses: &Accesses<'a>) -> Vec<Hold<'a>> {
 pub(super) fn locks(
     accesses: &Accesses<'_>,
     holds: &[Hold<'_>],
-    situation: &Situation<'_>,
+    window: &FaultWindow<'_>,
 ) -> Challenged {
-    let answered = accesses.pending_in(Interval { from: situation.back(), to: situation.end });
+    let answered = accesses.pending_in(Interval { from: window.back(), to: window.end });
     let mut requests = answered
         .filter(|it| it.function == Some(Function::Acquire) && it.answer != Answer::Unserved);
-    if situation.fault.is_none() {
+    if window.fault.is_none() {
         let missing = "fewer than two requests for a lock were answered";
         return require(requests.nth(1).is_some(), missing);
     }
-    require(!situation.spared_leader, SPARED_LEADER)?;
-    let mut held = Vec::from_iter(holds.iter().filter(|hold| hold.spans(situation.during)));
+    require(!window.spared_leader, SPARED_LEADER)?;
+    let mut held = Vec::from_iter(holds.iter().filter(|hold| hold.spans(window.during)));
     require(!held.is_empty(), "no client kept a lock from its beginning to its end")?;
     // A leader that keeps its memory can only be wrong about a lease that may have run out.
-    if matches!(situation.state, State::CutOff | State::Paused) {
-        held.retain(|hold| hold.lease.unwrap_or(0) < situation.during.length());
+    if matches!(window.state, State::CutOff | State::Paused) {
+        held.retain(|hold| hold.lease.unwrap_or(0) < window.during.length());
         require(!held.is_empty(), "it was shorter than the lease of a lock")?;
     }
     let is_rival = |request: &Access<'_>| held.iter().any(|hold| hold.grant.key == request.key);
@@ -88,8 +88,8 @@ pub(super) fn locks(
 
 /// Fencing is challenged by a write with a superseded token during a fault or right after it.
 /// `stale_writes` are the times of such writes.
-pub(super) fn fencing(stale_writes: &[Interval], situation: &Situation<'_>) -> Challenged {
-    let is_challenge = stale_writes.iter().any(|write| write.overlaps(situation.and_after()));
+pub(super) fn fencing(stale_writes: &[Interval], window: &FaultWindow<'_>) -> Challenged {
+    let is_challenge = stale_writes.iter().any(|write| write.overlaps(window.and_after()));
     require(is_challenge, "no write with a superseded token was seen to reach the resource")
 }
 
@@ -98,16 +98,16 @@ pub(super) fn fencing(stale_writes: &[Interval], situation: &Situation<'_>) -> C
 pub(super) fn one_leader(
     accesses: &Accesses<'_>,
     timeline: &Timeline,
-    situation: &Situation<'_>,
+    window: &FaultWindow<'_>,
 ) -> Challenged {
-    if situation.fault.is_none() {
+    if window.fault.is_none() {
         return Ok(());
     }
     require(timeline.polled, "no leader was observed, which takes [primaries]")?;
-    require(!situation.spared_leader, SPARED_LEADER)?;
+    require(!window.spared_leader, SPARED_LEADER)?;
     let mut failovers = Vec::from_iter(timeline.failovers.iter().filter(|failover| {
-        situation.hits(&failover.change.from.node)
-            && situation.and_after().distance(failover.change.time) == 0
+        window.hits(&failover.change.from.node)
+            && window.and_after().distance(failover.change.time) == 0
     }));
     require(!failovers.is_empty(), "no failover was seen")?;
     failovers.retain(|failover| failover.tested_old_leader());
@@ -117,8 +117,8 @@ pub(super) fn one_leader(
         let mut changes = failovers.iter().map(|failover| &failover.change);
         !write.is_read()
             && changes.any(|it| write.node == it.from.node && write.time.from >= it.earliest)
-            && accesses.reached(write, situation)
+            && accesses.reached(write, window)
     };
-    let is_asked = accesses.pending_in(situation.and_after()).any(asks_old_leader);
+    let is_asked = accesses.pending_in(window.and_after()).any(asks_old_leader);
     require(is_asked, "no write reached the old leader after it was replaced")
 }

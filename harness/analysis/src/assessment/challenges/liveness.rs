@@ -5,19 +5,19 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Position, state_samples};
 
 use super::accesses::Accesses;
-use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::checks::{compared_digests, compared_reads};
 use crate::{Assessment, Gap, Interval};
 
 /// A store can crash on a fault, or serve what it has damaged, only if it works on afterwards.
-pub(super) fn served_since(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
-    let mut later = accesses.pending_in(Interval { from: situation.during.from, to: u64::MAX });
+pub(super) fn served_since(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
+    let mut later = accesses.pending_in(Interval { from: window.during.from, to: u64::MAX });
     require(later.any(|it| it.succeeded()), "no operation succeeded")
 }
 
 /// Every fault challenges recovery, which the final phase shows.
-pub(super) fn recovery(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
-    if situation.fault.is_some() {
+pub(super) fn recovery(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
+    if window.fault.is_some() {
         return Ok(());
     }
     let start = final_phase(accesses.history).unwrap_or(Position::NEVER);
@@ -30,24 +30,23 @@ pub(super) fn recovery(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Ch
 pub(super) fn progress(
     assessment: &Assessment<'_>,
     accesses: &Accesses<'_>,
-    situation: &Situation<'_>,
+    window: &FaultWindow<'_>,
 ) -> Challenged {
-    let Some(fault) = situation.fault else { return Ok(()) };
-    require(!situation.spared_leader, SPARED_LEADER)?;
+    let Some(fault) = window.fault else { return Ok(()) };
+    require(!window.spared_leader, SPARED_LEADER)?;
     let nodes = assessment.run.plan.cluster.nodes.len();
     if nodes <= 2 {
-        let after = Interval { from: situation.during.to, to: assessment.load_ns };
+        let after = Interval { from: window.during.to, to: assessment.load_ns };
         return require(
             accesses.acknowledged_in(after).next().is_some(),
             "no write was served after it",
         );
     }
     let absent = fault.absent_nodes().len();
-    let is_outage = situation.state != State::Serving && absent > 0 && 2 * absent < nodes;
+    let is_outage = window.state != State::Serving && absent > 0 && 2 * absent < nodes;
     require(is_outage, "it did not take a minority entirely out of the cluster")?;
-    let mut writes = accesses.acknowledged_in(situation.during);
-    let is_served =
-        writes.any(|it| it.time.from >= situation.during.from && !situation.hits(it.server));
+    let mut writes = accesses.acknowledged_in(window.during);
+    let is_served = writes.any(|it| it.time.from >= window.during.from && !window.hits(it.server));
     require(is_served, "the other nodes served no write while it lasted")
 }
 

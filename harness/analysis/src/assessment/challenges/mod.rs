@@ -2,7 +2,7 @@
 //!
 //! A challenge is a fault during which a store without the guarantee would have been caught. Only
 //! a guarantee that was challenged is said to have held. Each has one definition, a function of a
-//! [`Situation`], because many checkers can convict under one guarantee. A checker that knows better
+//! [`FaultWindow`], because many checkers can convict under one guarantee. A checker that knows better
 //! supplies its own in [`Figures::challenges`](deposed_checkers::Figures::challenges).
 //!
 //! A definition is first applied to the whole run. If it fails even there, the workload never
@@ -12,11 +12,12 @@
 
 mod accesses;
 mod data;
+mod ending;
 mod exclusion;
 mod liveness;
-mod situation;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::BTreeMap;
 use std::slice;
@@ -29,61 +30,65 @@ use deposed_history::{Disturbance, Effect, Injection, Position};
 
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
-use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
-use super::standing::{NOT_PROMISED, Standing};
+use self::ending::Endings;
+use self::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
+use super::status::{GuaranteeStatus, NOT_PROMISED};
 use crate::column::Column;
 use crate::stale_writes::stale_writes;
 use crate::{Assessment, Gap, Interval, SECOND};
 
 /// A function that decides whether a situation challenged one guarantee.
-type Definition<'a> = Box<dyn Fn(&Situation<'_>) -> Challenged + 'a>;
+type Definition<'a> = Box<dyn Fn(&FaultWindow<'_>) -> Challenged + 'a>;
 
 /// The operations and the proven injections of a run, prepared for all guarantees.
 pub(crate) struct Scene<'a> {
     assessment: &'a Assessment<'a>,
     accesses: Vec<Access<'a>>,
-    situations: Vec<Situation<'a>>,
+    endings: Endings<'a>,
+    windows: Vec<FaultWindow<'a>>,
 }
 
 impl<'a> Scene<'a> {
     pub(crate) fn new(assessment: &'a Assessment<'a>) -> Self {
         let proven = assessment.faults.iter().filter(|fault| fault.effect() == Effect::Proven);
-        let situations = proven.map(|fault| Situation::new(assessment, fault)).collect();
-        Self { assessment, accesses: accesses::decode(assessment.run.history), situations }
+        let accesses = accesses::decode(assessment.run.history);
+        let endings = Endings::new(assessment, &accesses);
+        let windows = proven.map(|fault| FaultWindow::new(assessment, &endings, fault)).collect();
+        Self { assessment, accesses, endings, windows }
     }
 
     /// Decides whether a guarantee that no anomaly breaks held, or was not challenged.
-    pub(crate) fn weigh(&self, guarantee: Guarantee) -> Standing {
+    pub(crate) fn weigh(&self, guarantee: Guarantee) -> GuaranteeStatus {
         let is_calm = self.assessment.faults.is_empty();
         if let Some(gap) = self.doubt(guarantee) {
-            return Standing::not_tested(gap, false);
+            return GuaranteeStatus::not_tested(gap, false);
         }
         if is_calm && guarantee == Guarantee::Recovery {
-            return Standing::not_challenged("no fault was injected");
+            return GuaranteeStatus::not_challenged("no fault was injected");
         }
         let checks = self.assessment.analyses();
         let supplied =
             Vec::from_iter(checks.filter_map(|it| it.figures.challenges.get(&guarantee)));
         let accesses = self.accesses_of(guarantee);
         let definition = self.definition(guarantee, &accesses);
-        if let Err(missing) = definition(&Situation::WHOLE_RUN)
+        if let Err(missing) = definition(&FaultWindow::WHOLE_RUN)
             && supplied.is_empty()
         {
             let gap = Gap::new(missing).advice(self.advice(guarantee));
-            return Standing::not_tested(gap, self.is_required(guarantee));
+            return GuaranteeStatus::not_tested(gap, self.is_required(guarantee));
         }
 
         let (mut challenges, mut missed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-        for situation in &self.situations {
-            let Some(fault) = situation.fault else { continue };
-            if !Column::of(situation.family, !fault.hits().is_empty()).can_challenge(guarantee) {
+        for window in &self.windows {
+            let Some(fault) = window.fault else { continue };
+            if !Column::of(window.family, !fault.hits().is_empty()).can_challenge(guarantee) {
                 continue;
             }
             let outcome = match &supplied[..] {
-                [] => self.apply(&definition, guarantee, situation),
+                [] => self.apply(&definition, guarantee, window),
                 own => lists(own, fault),
             };
-            match self.could_convict(guarantee, situation, fault).and(outcome) {
+            match self.could_convict(guarantee, window, fault).and(outcome) {
                 Ok(()) => challenges.entry(fault.fault.clone()).or_default().push(fault.id),
                 Err(SPARED_LEADER) if missed.contains_key(&fault.fault) => {}
                 Err(missing) => _ = missed.insert(fault.fault.clone(), missing.to_owned()),
@@ -91,14 +96,14 @@ impl<'a> Scene<'a> {
         }
         missed.retain(|fault, _| !challenges.contains_key(fault));
         if !challenges.is_empty() || is_calm && Column::NoFaults.can_challenge(guarantee) {
-            return Standing::Held { challenges, missed };
+            return GuaranteeStatus::Held { challenges, missed };
         }
         match missed.iter().min_by_key(|(_, missing)| *missing == SPARED_LEADER) {
             Some((fault, missing)) => {
-                Standing::NotChallenged { reason: format!("{fault}: {missing}"), missed }
+                GuaranteeStatus::NotChallenged { reason: format!("{fault}: {missing}"), missed }
             }
-            None if is_calm => Standing::not_challenged("no fault was injected"),
-            None => Standing::not_challenged("no fault that can break it took effect"),
+            None if is_calm => GuaranteeStatus::not_challenged("no fault was injected"),
+            None => GuaranteeStatus::not_challenged("no fault that can break it took effect"),
         }
     }
 
@@ -140,9 +145,10 @@ impl<'a> Scene<'a> {
                 Box::new(|it| exclusion::one_leader(accesses, &assessment.timeline, it))
             }
             // A replica that has missed nothing has no reason to differ.
-            Guarantee::Convergence => {
-                Box::new(|it| require(accesses.changes(it).next().is_some(), data::NO_CHANGE))
-            }
+            Guarantee::Convergence => Box::new(|it| {
+                require(accesses.changes(it).next().is_some(), data::NO_CHANGE)?;
+                self.endings.compared(it)
+            }),
             Guarantee::Recovery => Box::new(|it| liveness::recovery(accesses, it)),
             Guarantee::Progress => Box::new(|it| liveness::progress(assessment, accesses, it)),
             Guarantee::NoCrash => Box::new(|it| liveness::served_since(accesses, it)),
@@ -167,18 +173,18 @@ impl<'a> Scene<'a> {
         &self,
         definition: &Definition<'_>,
         guarantee: Guarantee,
-        situation: &Situation<'_>,
+        window: &FaultWindow<'_>,
     ) -> Challenged {
         use Guarantee::{CounterBounds, Isolation, Linearizability, LinearizableReads, OneLeader};
         let needs_outage = matches!(
             guarantee,
             LinearizableReads | Linearizability | Isolation | CounterBounds | OneLeader
         );
-        if situation.family != FaultFamily::Clock || !needs_outage {
-            return definition(situation);
+        if window.family != FaultFamily::Clock || !needs_outage {
+            return definition(window);
         }
-        let outages = self.situations.iter().filter(|other| {
-            matches!(other.state, State::CutOff | State::Paused) && situation.coincides_with(other)
+        let outages = self.windows.iter().filter(|other| {
+            matches!(other.state, State::CutOff | State::Paused) && window.coincides_with(other)
         });
         let alone = Err("the node with the wrong clock was never cut off or paused");
         outages.map(definition).reduce(Result::or).unwrap_or(alone)
@@ -188,22 +194,22 @@ impl<'a> Scene<'a> {
     fn could_convict(
         &self,
         guarantee: Guarantee,
-        situation: &Situation<'_>,
+        window: &FaultWindow<'_>,
         fault: &Injection,
     ) -> Challenged {
         // An excuse for one node that stops leaves these to be shown by the others.
         let is_general =
             matches!(guarantee, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress);
-        match self.assessment.excuses.excused(guarantee, situation.during).filter(|_| !is_general) {
+        match self.assessment.excuses.excused(guarantee, window.during).filter(|_| !is_general) {
             None => {}
             Some(cause) if cause.id != fault.id => return Err("another fault excused the store"),
-            Some(_) if situation.family == FaultFamily::Clock => {
+            Some(_) if window.family == FaultFamily::Clock => {
                 return Err("it exceeded the store's bound");
             }
             Some(_) => return Err(NOT_PROMISED),
         }
         // The checker of leases does not know which node keeps their time.
-        require(guarantee != Guarantee::LeaseExpiry || !situation.spared_leader, SPARED_LEADER)?;
+        require(guarantee != Guarantee::LeaseExpiry || !window.spared_leader, SPARED_LEADER)?;
 
         let system = &self.assessment.run.plan.system;
         // A store that declares a bound is excused beyond it. Any other has timers to outrun.
@@ -213,8 +219,7 @@ impl<'a> Scene<'a> {
             } else {
                 system.failover_time.map_or(SECOND, |time| time.as_nanos() as u64)
             };
-        let errors =
-            wrong_times(slice::from_ref(fault), situation.during.to).into_values().flatten();
+        let errors = wrong_times(slice::from_ref(fault), window.during.to).into_values().flatten();
         let largest = errors
             .map(|it| it.ahead_min_ns.unsigned_abs().max(it.ahead_max_ns.unsigned_abs()))
             .max();
@@ -241,8 +246,8 @@ impl<'a> Scene<'a> {
         match guarantee {
             Guarantee::Convergence => liveness::uncompared_replicas(self.assessment),
             Guarantee::Progress => {
-                let (_, lapse) = self.assessment.recovery.lapses().next()?;
-                Some(Gap::new(lapse.describe()))
+                let (_, stall) = self.assessment.recovery.stalls().next()?;
+                Some(Gap::new(stall.describe()))
             }
             _ => None,
         }

@@ -11,19 +11,19 @@ use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
     Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership,
-    Op, OpType, Process, Value,
+    Op, OpType, Process, ReplicaState, StateQuery, Value,
 };
 use serde_json::json;
 
 use crate::script::NO_CRASHES;
-use crate::{Assessment, Check, Run, RunRecord, SECOND, Standing};
+use crate::{Assessment, Check, GuaranteeStatus, Run, RunRecord, SECOND};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 /// Builds a history whose events are 10 ms apart.
 ///
 /// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
-/// of that family, and `heal:` ends all. `write:2` is an operation of n2's client on the key `k`, and
+/// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests. `write:2` is an operation of n2's client on the key `k`, and
 /// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
 fn history(script: &str) -> History {
@@ -48,15 +48,31 @@ fn history(script: &str) -> History {
                 vec![Leadership { leaders, ..Leadership::default() }.to_op()]
             }
             "final" => vec![LogEvent::FinalPhase.to_op()],
-            "heal" => active.drain(..).flat_map(|it| fault(&it, FaultAction::Heal)).collect(),
+            "heal" => {
+                let is_meant = |it: &mut FaultEvent| nodes.is_empty() || it.nodes == nodes;
+                let healed = active.extract_if(.., is_meant);
+                healed.flat_map(|it| fault(&it, FaultAction::Heal)).collect()
+            }
+            "compare" => {
+                let (query, position) = (ops.len() as u64, 7);
+                let digest = |node: &String| ReplicaState {
+                    query,
+                    node: node.clone(),
+                    position,
+                    digest: Some("a".into()),
+                };
+                let question = StateQuery { id: query, linearizable: false }.to_op();
+                [question].into_iter().chain(nodes.iter().map(|it| digest(it).to_op())).collect()
+            }
             ")" => Vec::from_iter(waiting.take()),
-            family @ ("partition" | "pause" | "crash" | "power-loss" | "clock") => {
+            family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock") => {
                 let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
                 let disturbance: Disturbance = match family {
                     "partition" => Links::CutOff.into(),
                     "pause" => Processes::Paused.into(),
                     "crash" => Processes::Stopped.into(),
                     "power-loss" => Disk::LosesUnsynced.into(),
+                    "disk-full" => Disk::Failing.into(),
                     _ => Clock::JumpMs(offset_ms).into(),
                 };
                 active.push(FaultEvent {
@@ -113,7 +129,7 @@ fn operation(f: &str, node: &str, detail: Option<&str>, outcome: &str) -> [Op; 2
 }
 
 /// Assesses a script between a calm in which n1 leads and all nodes serve, and a final phase.
-fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, Standing) {
+fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, GuaranteeStatus) {
     let mut plan = Plan::default();
     plan.cluster.nodes = NODES.map(|name| Node::new(name, [10, 0, 0, 1].into())).into();
     plan.cluster.client_nodes = NODES.map(Into::into).into();
@@ -126,8 +142,8 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, S
     let assessment =
         Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
     // The gaps that these short scripts leave elsewhere are not under test.
-    let standing = super::Scene::new(&assessment).weigh(guarantee);
-    (standing.verdict(), standing)
+    let status = super::Scene::new(&assessment).weigh(guarantee);
+    (status.verdict(), status)
 }
 
 /// Asserts for each script the faults that challenged a guarantee, or a part of what was missing.
@@ -135,10 +151,10 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, S
 fn assert_challenges(guarantee: Guarantee, cases: &[(&str, &str)]) {
     for (script, expected) in cases {
         match assess(guarantee, script, Analysis::valid("workload", "")) {
-            (_, Standing::Held { challenges, .. }) => {
+            (_, GuaranteeStatus::Held { challenges, .. }) => {
                 assert_eq!(Vec::from_iter(challenges.into_keys()).join(" "), *expected, "{script}");
             }
-            (Verdict::Valid, Standing::NotChallenged { reason, .. }) => {
+            (Verdict::Valid, GuaranteeStatus::NotChallenged { reason, .. }) => {
                 let is_expected = expected.contains(' ') && reason.contains(expected);
                 assert!(is_expected, "{script}: {reason}");
             }
@@ -160,9 +176,38 @@ fn durability_needs_a_fresh_write_on_the_nodes_that_were_hit_and_a_later_read() 
             ("write:1 crash:1 heal: write:2 read:2", "no read"),
             ("append:1 crash:1 heal: append:2 read:2", "crash"),
             ("write:1 partition:1 read:1 heal:", "no read"),
-            ("write:1 power-loss:1 heal: read:2", "no majority"),
+            ("write:1 power-loss:1 heal: read:2", "never had to serve"),
             ("write:1 power-loss:12 heal: read:2", "power-loss"),
             ("write:1 read:1", "no fault"),
+        ],
+    );
+}
+
+#[test]
+fn a_fault_of_storage_needs_a_restart_and_peers_that_cannot_repair_the_node() {
+    let challenged = |script: &str| match assess(Durability, script, Analysis::valid("w", "")).1 {
+        GuaranteeStatus::Held { challenges, .. } => challenges.contains_key("disk-full"),
+        _ => false,
+    };
+    let complete = "crash:3 append:1 disk-full:2 append:1 crash:1 crash:2 heal:3 heal:2 append:2 \
+                    heal:1 read:1";
+    assert!(challenged(complete));
+    for step in ["crash:3", "crash:1", "crash:2", "append:2", "read:1"] {
+        assert!(!challenged(&complete.replace(step, "")), "without {step}");
+    }
+    assert!(challenged(&complete.replace("append:2", "append:2! wait:3")));
+    assert!(!challenged("disk-full:123 append:1 heal: read:1"));
+    assert!(challenged("disk-full:123 append:1 heal: crash:123 heal: read:1"));
+}
+
+#[test]
+fn convergence_needs_a_comparison_before_the_next_restart() {
+    assert_challenges(
+        Convergence,
+        &[
+            ("partition:3 write:1 heal: compare:123 crash:3 heal: compare:123", "partition"),
+            ("partition:3 write:1 heal: crash:3 write:1 heal: compare:123", "crash"),
+            ("compare:123 partition:3 write:1 heal: compare:12 compare:123", "partition"),
         ],
     );
 }
@@ -285,7 +330,7 @@ fn a_checker_can_supply_its_own_challenges() {
     // The first injection follows a poll and six operations.
     let own = Challenges { injections: [13].into(), missing: "no job ran".into() };
     analysis.figures.challenges.insert(Other, own);
-    let expected = Standing::Held {
+    let expected = GuaranteeStatus::Held {
         challenges: [("crash".into(), vec![13])].into(),
         missed: [("pause".into(), "no job ran".into())].into(),
     };
@@ -308,6 +353,6 @@ fn an_undecided_check_in_a_mix_concerns_the_guarantees_of_its_own_workload() {
         Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
     assessment.gaps.clear();
     let mut table = crate::assessment::guarantees::table(&assessment);
-    table.retain(|it| matches!(&it.standing, Standing::NotTested { reason, .. } if reason.contains("in doubt")));
+    table.retain(|it| matches!(&it.status, GuaranteeStatus::NotTested { reason, .. } if reason.contains("in doubt")));
     assert_eq!(Vec::from_iter(table.iter().map(|it| it.guarantee)), [Durability]);
 }

@@ -79,13 +79,13 @@ fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
         return None;
     }
     let is_leader = |node: &&str| timeline.terms.iter().any(|term| term.node == *node);
-    let (_, lapse) = assessment.recovery.lapses().find(|(_, lapse)| {
+    let (_, stall) = assessment.recovery.stalls().find(|(_, stall)| {
         let mut active = (assessment.faults.iter())
-            .filter(|fault| Interval::of_fault(fault).distance(lapse.from_ns) == 0);
-        matches!(lapse.excuse, Some(Excuse::Once | Excuse::BusyMachine))
+            .filter(|fault| Interval::of_fault(fault).distance(stall.from_ns) == 0);
+        matches!(stall.excuse, Some(Excuse::Once | Excuse::BusyMachine))
             && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
     })?;
-    let gap = Gap::new(format!("the leader was never replaced: {}", lapse.summary));
+    let gap = Gap::new(format!("the leader was never replaced: {}", stall.summary));
     Some(gap.of(Guarantee::Progress).advice(
         "if the store does not fail over by itself, remove failover_time or pass --min-failovers 0",
     ))

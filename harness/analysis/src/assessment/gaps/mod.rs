@@ -24,7 +24,7 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
         stalls::gaps,
         unexplained_deaths,
         recovery::gaps,
-        recovery::recurring_lapses,
+        recovery::recurring_stalls,
         load::gaps,
         load::unparsed_replies,
         faults::gaps,

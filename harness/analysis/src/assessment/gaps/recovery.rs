@@ -29,13 +29,13 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     vec![gap.advice(advice)]
 }
 
-/// Reports lapses of writes that would be a violation but for the machine's load.
-pub(super) fn recurring_lapses(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let mut lapses = assessment.recovery.lapses().filter(|(subject, lapse)| {
+/// Reports stalls of writes that would be a violation but for the machine's load.
+pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let mut stalls = assessment.recovery.stalls().filter(|(subject, stall)| {
         matches!(subject, Subject::Majority)
-            && matches!(lapse.excuse, Some(Excuse::BusyMachine | Excuse::Once))
+            && matches!(stall.excuse, Some(Excuse::BusyMachine | Excuse::Once))
     });
-    let Some((_, second)) = lapses.nth(1) else { return Vec::new() };
+    let Some((_, second)) = stalls.nth(1) else { return Vec::new() };
     let gap = Gap::new(format!("more than once on a busy machine, {}", second.summary));
     vec![gap.of(Guarantee::Progress).advice("repeat the run on an idle one")]
 }

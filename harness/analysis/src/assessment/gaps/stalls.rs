@@ -45,7 +45,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::{Header, History, Op, Stall};
+    use deposed_history::{HarnessStall, Header, History, Op};
 
     use super::*;
     use crate::script::{history, plan};
@@ -55,7 +55,8 @@ mod tests {
     fn an_unreachable_node_is_a_failure_of_the_harness_and_casts_no_doubt() {
         let mut ops = Vec::from_iter(history("ok:n1 refuse:n2").ops().map(|op| op.to_op()));
         ops.push(
-            Stall { cause: StallCause::Unreachable, from: 4 * SECOND, to: 30 * SECOND }.to_op(),
+            HarnessStall { cause: StallCause::Unreachable, from: 4 * SECOND, to: 30 * SECOND }
+                .to_op(),
         );
         let history = &History::from_ops(Header::default(), &ops);
         let (plan, record, crashes) = (&plan(), &RunRecord::default(), &Default::default());
@@ -73,7 +74,7 @@ mod tests {
             ops.iter_mut().for_each(|op| op.time = op.index.div_ceil(2) * SECOND / 2);
             let (from, to) = (ops[4].time, ops[4].time + seconds * SECOND);
             ops[5].time = to;
-            ops.insert(5, Stall { cause: StallCause::Controller, from, to }.to_op());
+            ops.insert(5, HarnessStall { cause: StallCause::Controller, from, to }.to_op());
             let history = &History::from_ops(Header::default(), &ops);
             let (plan, record) = (&plan(), &RunRecord::default());
             let crashes = &Default::default();

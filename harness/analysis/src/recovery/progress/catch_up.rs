@@ -7,18 +7,18 @@ use deposed_core::recovery::STABLE_READS;
 use deposed_history::{Position, StateSample, state_samples};
 
 use super::periods::Period;
-use super::{Lapse, Progress};
+use super::{Progress, Stall};
 use crate::{Interval, SECOND};
 
 impl Progress<'_> {
-    /// Returns the lapses, in order. Replicas that lag at the same time have had one.
-    pub(super) fn lagging_replicas(&self) -> Vec<Lapse> {
+    /// Returns the stalls, in order. Replicas that lag at the same time have had one.
+    pub(super) fn lagging_replicas(&self) -> Vec<Stall> {
         let plan = self.calls.plan;
         if !plan.system.guarantees.convergence {
             return Vec::new();
         }
         let samples = state_samples(self.calls.history).unwrap_or_default();
-        let mut lapses = Vec::new();
+        let mut stalls = Vec::new();
         for node in &plan.cluster.nodes {
             let own = Vec::from_iter(samples.iter().filter(|it| *it.state.node == *node.name));
             for unchanged in own.chunk_by(|a, b| a.state.position == b.state.position) {
@@ -27,12 +27,12 @@ impl Progress<'_> {
                     period.absent.is_empty() && !period.unhealthy.contains(&*node.name)
                 });
                 let found = periods.filter_map(|period| self.lag(period, unchanged, &samples));
-                lapses.extend(found.max_by_key(|it| (it.excuse.is_none(), it.lasted_ns)));
+                stalls.extend(found.max_by_key(|it| (it.excuse.is_none(), it.lasted_ns)));
             }
         }
-        lapses.sort_by_key(|lapse| lapse.from_ns);
-        lapses.dedup_by(|next, kept| next.from_ns <= kept.from_ns + kept.lasted_ns);
-        lapses
+        stalls.sort_by_key(|stall| stall.from_ns);
+        stalls.dedup_by(|next, kept| next.from_ns <= kept.from_ns + kept.lasted_ns);
+        stalls
     }
 
     /// Judges consecutive samples of one node that have the same position.
@@ -41,7 +41,7 @@ impl Progress<'_> {
         period: &Period<'_>,
         unchanged: &[&StateSample],
         all: &[StateSample],
-    ) -> Option<Lapse> {
+    ) -> Option<Stall> {
         if unchanged.len() < STABLE_READS || period.time.length() < self.bound {
             return None;
         }
@@ -79,7 +79,7 @@ impl Progress<'_> {
         let (seconds, count) = (lasted_ns / SECOND, behind.len());
         sentences.push(format!("{node} gave that same position {count} times in {seconds} s."));
         let before = Interval { from: time(unchanged[0].asked), to: from_ns };
-        Some(Lapse {
+        Some(Stall {
             from_ns,
             lasted_ns,
             summary: format!(

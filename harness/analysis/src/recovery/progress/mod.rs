@@ -1,13 +1,13 @@
 //! Decides whether the store made progress during the run, whenever the faults allowed it to.
 //!
 //! The run is divided into [`Period`]s in which no fault began or ended, and a majority of the nodes
-//! was healthy and connected. A [`Lapse`] is a time within one period, at least as long as the
+//! was healthy and connected. A [`Stall`] is a time within one period, at least as long as the
 //! recovery time, in which the store [served](stalls) no write or no read, a replica did not [catch
 //! up](catch_up), or an idle store did not become [quiet].
 //!
-//! No finite history proves that a store would never have gone on. So a lapse is a violation only
+//! No finite history proves that a store would never have gone on. So a stall is a violation only
 //! if it recurs and has no [`Excuse`]. Otherwise it is a caveat, and the run can still be `valid`,
-//! unless writes lapsed repeatedly and a busy machine is the only excuse.
+//! unless writes stalled repeatedly and a busy machine is the only excuse.
 
 mod catch_up;
 mod periods;
@@ -25,20 +25,20 @@ use super::calls::Calls;
 use super::{RecoveryResult, RecoveryState, Subject};
 use crate::{Interval, SECOND, Symptom};
 
-/// The number of separate lapses of one subject that are more than bad luck.
-const LAPSES_MIN: usize = 2;
-/// The part of the recovery time that a lapse must last in processor time. The recovery time is
+/// The number of separate stalls of one subject that are more than bad luck.
+const STALLS_MIN: usize = 2;
+/// The part of the recovery time that a stall must last in processor time. The recovery time is
 /// three failover times or more, and most of a failover is spent waiting for timers.
 const PROCESSOR_TIME_SHARE: f64 = 1.0 / 3.0;
 
 /// A time in which the store made no progress although a majority of its nodes was healthy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lapse {
+pub struct Stall {
     /// The start, in nanoseconds since the start of the run.
     pub from_ns: u64,
     /// The length in nanoseconds, without the time in which deposed did not test.
     pub lasted_ns: u64,
-    /// The lapse, as a clause such as `no write was served for 21 s with n3 out of service`.
+    /// The stall, as a clause such as `no write was served for 21 s with n3 out of service`.
     pub summary: String,
     /// The events that show it, in order.
     pub witness: Vec<Position>,
@@ -48,7 +48,7 @@ pub struct Lapse {
     pub excuse: Option<Excuse>,
 }
 
-/// A reason why a [`Lapse`] is no violation.
+/// A reason why a [`Stall`] is no violation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Excuse {
@@ -62,8 +62,8 @@ pub enum Excuse {
     BusyMachine,
 }
 
-impl Lapse {
-    /// Describes the lapse, its time and its excuse in a clause.
+impl Stall {
+    /// Describes the stall, its time and its excuse in a clause.
     pub fn describe(&self) -> String {
         let excuse = self.excuse.map_or(String::new(), |it| format!(", but {}", it.describe()));
         format!("{} (from {} s on){excuse}", self.summary, self.from_ns / SECOND)
@@ -83,8 +83,8 @@ impl Excuse {
 }
 
 impl Subject {
-    /// Returns the kind of anomaly that a [`Lapse`] of the subject is.
-    pub(crate) const fn lapse_kind(&self) -> AnomalyKind {
+    /// Returns the kind of anomaly that a [`Stall`] of the subject is.
+    pub(crate) const fn stall_kind(&self) -> AnomalyKind {
         match self {
             Self::CatchUp => AnomalyKind::NoCatchUp,
             Self::Idle => AnomalyKind::NeverQuiet,
@@ -98,11 +98,11 @@ struct Progress<'a> {
     calls: &'a Calls<'a>,
     /// Disjoint and in order.
     periods: Vec<Period<'a>>,
-    /// The least length of a lapse, in nanoseconds.
+    /// The least length of a stall, in nanoseconds.
     bound: u64,
 }
 
-/// Returns the result for the writes, and one for each other subject that had a lapse. A system
+/// Returns the result for the writes, and one for each other subject that had a stall. A system
 /// without a failover time states no bound, and gets none.
 pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
     let Some(bound) = calls.plan.progress_bound() else { return Vec::new() };
@@ -114,18 +114,18 @@ pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
         results
             .push(RecoveryResult { subject: Subject::Majority, state: RecoveryState::Progressed });
     }
-    for (subject, mut lapses) in [
+    for (subject, mut stalls) in [
         (Subject::MajorityReads, progress.reads(&stalls)),
         (Subject::Majority, stalls),
         (Subject::CatchUp, progress.lagging_replicas()),
         (Subject::Idle, progress.busy_idle_times()),
     ] {
-        let unexcused = Vec::from_iter(lapses.iter_mut().filter(|it| it.excuse.is_none()));
-        if unexcused.len() < LAPSES_MIN {
-            unexcused.into_iter().for_each(|lapse| lapse.excuse = Some(Excuse::Once));
+        let unexcused = Vec::from_iter(stalls.iter_mut().filter(|it| it.excuse.is_none()));
+        if unexcused.len() < STALLS_MIN {
+            unexcused.into_iter().for_each(|stall| stall.excuse = Some(Excuse::Once));
         }
-        if !lapses.is_empty() {
-            results.push(RecoveryResult { subject, state: RecoveryState::Lapsed { lapses } });
+        if !stalls.is_empty() {
+            results.push(RecoveryResult { subject, state: RecoveryState::Stalled { stalls } });
         }
     }
     results
@@ -137,8 +137,8 @@ impl Progress<'_> {
         time.without(&self.calls.stalls).into_iter().map(Interval::length).sum()
     }
 
-    /// Returns the excuse that any kind of lapse can have. `before` is the time from the last
-    /// progress to the start of the lapse.
+    /// Returns the excuse that any kind of stall can have. `before` is the time from the last
+    /// progress to the start of the stall.
     fn excuse(&self, before: Interval, lasted_ns: u64) -> Option<Excuse> {
         let Calls { record, excuses, .. } = self.calls;
         let share = record.processor_share(Interval { from: before.to, to: before.to + lasted_ns });

@@ -7,14 +7,14 @@
 use deposed_core::recovery::{QUIET_TIME, is_noisy};
 use deposed_core::{Batch, CollectedLog};
 
-use super::{Lapse, Progress};
+use super::{Progress, Stall};
 use crate::{Interval, SECOND};
 
 const SLICE_NS: u64 = QUIET_TIME.as_nanos() as u64;
 
 impl Progress<'_> {
-    /// Returns the lapses, in order. Each lies in a different pause of the clients.
-    pub(super) fn busy_idle_times(&self) -> Vec<Lapse> {
+    /// Returns the stalls, in order. Each lies in a different pause of the clients.
+    pub(super) fn busy_idle_times(&self) -> Vec<Stall> {
         let (calls, logs) = (self.calls, &self.calls.record.logs);
         let pending = calls.load.iter().map(|call| match call.completion() {
             Some(_) => calls.time(call),
@@ -32,7 +32,7 @@ impl Progress<'_> {
         let Some(&(calm, least)) = slices.iter().min_by_key(|slice| slice.1) else {
             return Vec::new();
         };
-        let lapse = |run: &[(Interval, u64)]| {
+        let stall = |run: &[(Interval, u64)]| {
             let time = Interval { from: run.first()?.0.from, to: run.last()?.0.to };
             let loudest = logs.iter().max_by_key(|log| lines(log, time))?;
             let last_call = calls.load.iter().rfind(|call| calls.time(call).from <= time.from)?;
@@ -54,7 +54,7 @@ impl Progress<'_> {
                 ),
             ];
             let before = Interval { from: calls.time(last_call).from, to: time.from };
-            Some(Lapse {
+            Some(Stall {
                 from_ns: time.from,
                 lasted_ns: time.length(),
                 summary: format!(
@@ -67,12 +67,12 @@ impl Progress<'_> {
                 excuse: self.excuse(before, time.length()),
             })
         };
-        let longest_lapse = |pause: &[(Interval, u64)]| {
+        let longest_stall = |pause: &[(Interval, u64)]| {
             let runs = pause.split(|slice| !is_noisy(slice.1, least));
             let long = runs.filter(|run| run.len() as u64 * SLICE_NS >= self.bound);
-            long.filter_map(lapse).max_by_key(|it| (it.excuse.is_none(), it.lasted_ns))
+            long.filter_map(stall).max_by_key(|it| (it.excuse.is_none(), it.lasted_ns))
         };
-        slices.chunk_by(|a, b| a.0.to == b.0.from).filter_map(longest_lapse).collect()
+        slices.chunk_by(|a, b| a.0.to == b.0.from).filter_map(longest_stall).collect()
     }
 }
 

@@ -5,7 +5,7 @@ use deposed_core::Function;
 use deposed_history::Call;
 
 use super::periods::Period;
-use super::{Excuse, Lapse, Progress};
+use super::{Excuse, Progress, Stall};
 use crate::service::IDLE_MIN;
 use crate::{Interval, SECOND, is_write};
 
@@ -21,9 +21,9 @@ struct Attempts<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// Returns the lapses of writes. A store that stays stuck from one
-    /// period into the next has had one lapse.
-    pub(super) fn writes(&self) -> Vec<Lapse> {
+    /// Returns the stalls of writes. A store that stays stuck from one
+    /// period into the next has had one stall.
+    pub(super) fn writes(&self) -> Vec<Stall> {
         let writes = self.attempts("write", |call| is_write(self.calls.history, call));
         let mut answers = Vec::from_iter(writes.served.iter().map(|it| self.calls.time(it).to));
         answers.push(self.calls.final_start);
@@ -32,9 +32,9 @@ impl<'a> Progress<'a> {
         self.stalls(&writes, gaps)
     }
 
-    /// Returns the lapses of reads that are not those of the writes too. Each must end with a quick
+    /// Returns the stalls of reads that are not those of the writes too. Each must end with a quick
     /// read, since reads may also time out because the data has grown.
-    pub(super) fn reads(&self, of_writes: &[Lapse]) -> Vec<Lapse> {
+    pub(super) fn reads(&self, of_writes: &[Stall]) -> Vec<Stall> {
         let calls = self.calls;
         let is_read = |call: &Call| Function::of(calls.history, call) == Some(Function::Read);
         let reads = self.attempts("read", is_read);
@@ -44,8 +44,8 @@ impl<'a> Progress<'a> {
         let gaps = answers.windows(2).filter(|two| two[1].length() <= quick);
         let gaps = gaps.map(|two| Interval { from: two[0].to, to: two[1].to });
         let is_own = |gap: &Interval| {
-            let time = |it: &Lapse| Interval { from: it.from_ns, to: it.from_ns + it.lasted_ns };
-            !of_writes.iter().any(|lapse| time(lapse).overlaps(*gap))
+            let time = |it: &Stall| Interval { from: it.from_ns, to: it.from_ns + it.lasted_ns };
+            !of_writes.iter().any(|stall| time(stall).overlaps(*gap))
         };
         self.stalls(&reads, gaps.filter(is_own))
     }
@@ -56,17 +56,17 @@ impl<'a> Progress<'a> {
         Attempts { noun, served, failed }
     }
 
-    /// Returns the longest lapse in each gap between two attempts that were served.
-    fn stalls(&self, attempts: &Attempts<'_>, gaps: impl Iterator<Item = Interval>) -> Vec<Lapse> {
-        let longest_lapse = |gap: Interval| {
-            let lapses = self.periods.iter().filter_map(|period| self.stall(period, gap, attempts));
-            lapses.max_by_key(|lapse| (lapse.excuse.is_none(), lapse.lasted_ns))
+    /// Returns the longest stall in each gap between two attempts that were served.
+    fn stalls(&self, attempts: &Attempts<'_>, gaps: impl Iterator<Item = Interval>) -> Vec<Stall> {
+        let longest_stall = |gap: Interval| {
+            let stalls = self.periods.iter().filter_map(|period| self.stall(period, gap, attempts));
+            stalls.max_by_key(|stall| (stall.excuse.is_none(), stall.lasted_ns))
         };
-        gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_lapse).collect()
+        gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_stall).collect()
     }
 
     /// Judges the part of a period that lies in such a gap.
-    fn stall(&self, period: &Period<'_>, gap: Interval, all: &Attempts<'_>) -> Option<Lapse> {
+    fn stall(&self, period: &Period<'_>, gap: Interval, all: &Attempts<'_>) -> Option<Stall> {
         let Attempts { noun, failed, .. } = all;
         let (calls, within) = (self.calls, period.clip(gap)?);
         let is_attempt = |call: &&Call| {
@@ -114,7 +114,7 @@ impl<'a> Progress<'a> {
             none if none.is_empty() => "with no fault active".to_owned(),
             nodes => format!("with all nodes but {nodes} healthy and connected"),
         };
-        Some(Lapse {
+        Some(Stall {
             from_ns: from,
             lasted_ns,
             summary: format!("no {noun} was served for {seconds} s {state}"),

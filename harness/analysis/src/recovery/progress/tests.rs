@@ -180,17 +180,17 @@ impl Story {
         read(&Assessment::new(Run { plan, record, history, crashes, checks }))
     }
 
-    /// Returns the standing of the guarantee, followed by the findings and the excuses of caveats.
+    /// Returns the status of the guarantee, followed by the findings and the excuses of caveats.
     fn outcome(self) -> String {
         self.assess(|run| {
             let row = run.guarantees.iter().find(|row| row.guarantee == Guarantee::Progress);
-            let mut words = vec![row.map_or("no row", |row| row.standing.as_str()).to_owned()];
+            let mut words = vec![row.map_or("no row", |row| row.status.as_str()).to_owned()];
             let expected = if words[0] == "violated" { Verdict::Invalid } else { Verdict::Valid };
             assert_eq!(run.verdict(), expected, "{:?}", run.gaps);
             words.extend(run.findings.iter().map(|it| format!("{} {}", it.count, it.kind)));
             for caveat in run.caveats() {
-                if let Caveat::Lapse(lapse) = caveat {
-                    words.push(format!("{:?}", lapse.excuse.unwrap()));
+                if let Caveat::Stall(stall) = caveat {
+                    words.push(format!("{:?}", stall.excuse.unwrap()));
                 }
             }
             words.join(", ")
@@ -215,7 +215,7 @@ fn a_stall_is_a_violation_only_if_it_is_long_and_recurs() {
 }
 
 #[test]
-fn reads_that_stall_while_writes_go_on_are_a_lapse_too() {
+fn reads_that_stall_while_writes_go_on_are_a_stall_too() {
     let stuck = |story: Story| story.bounce("n1").read(OpType::Fail, 20).read(OpType::Ok, 1);
     assert_eq!(Story::new().read(OpType::Ok, 1).twice(stuck).outcome(), "violated, 2 no-progress");
     let mut slow = Story::new().read(OpType::Ok, 1).twice(stuck);

@@ -12,6 +12,7 @@ records=$state/services/$name
 # one, moves a child of `su` into another cgroup.
 list() {
     locate
+    ! is_gone || return 0
     {
         # Every fault lists the processes several times, so the usual case starts few programs.
         set -- "$cgroup"/*/cgroup.procs
@@ -46,6 +47,14 @@ list() {
         }'
 }
 
+# Succeeds if the service certainly has no process, which it finds out without starting any program.
+is_gone() {
+    set -- "$cgroup"/*/cgroup.procs
+    [ -n "$cgroup" ] && [ ! -e "$1" ] && [ ! -e "/proc/${main:-none}" ] && ! has_member
+}
+
+has_member() { read -r _ <"$cgroup/cgroup.procs"; } 2>/dev/null
+
 # Prints "listens SOCKET /proc/PID/fd" for those of the pids $@ that listen on a port of the service.
 servers() {
     sockets=$(for port in $ports; do listeners "$port"; done)
@@ -75,7 +84,14 @@ status() {
 
 running() { [ -n "$(list)" ]; }
 
-listening() { [ -n "$(listeners "$1")" ] || die "nothing listens on port $1"; }
+# To list TCP sockets in /proc, the kernel walks its whole table of connections. `ss` asks for listeners only.
+listening() {
+    case $1 in
+        */*) sockets=$(listeners "$1") ;;
+        *) sockets=$(ss -Hltn "sport = :$1" 2>/dev/null) || sockets=$(listeners "$1") ;;
+    esac
+    [ -n "$sockets" ] || die "nothing listens on port $1"
+}
 
 kill_all() {
     rounds=0

@@ -14,10 +14,11 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{sleep, timeout};
 
-use super::cast::{Cast, POLL_INTERVAL, POSITION_TIMEOUT};
+use super::assignment::{POLL_INTERVAL, POSITION_TIMEOUT, RoleAssignment};
 use super::injection::{Handle, Stage};
-use super::progress::{Tolerance, until_caught_up, until_quiet};
+use super::progress::{Tolerance, until_caught_up, until_quiet, until_replicas_agree};
 use crate::schedule::coordinator::Coordinator;
+use crate::schedule::driver::TRIGGER_POLL_INTERVAL;
 
 /// The function of the event that records a change of the load.
 const LOAD_EVENT: &str = "client-load";
@@ -33,26 +34,24 @@ enum Obstacle {
 }
 
 /// The state of a scenario while it runs.
-pub(super) struct Director<'a> {
+pub(super) struct Sequencer<'a> {
     scenario: &'a Scenario,
     run: &'a Coordinator,
     /// The injections of each step that has any, by its position.
     injections: BTreeMap<usize, Vec<Handle>>,
     events: EventSender,
     load: LoadControl,
-    cast: Cast<'a>,
+    assignment: RoleAssignment<'a>,
     /// The leader that a failover has to replace.
     incumbent: Option<String>,
     tolerance: Tolerance,
     /// Whether the last wait for `progress` ran out.
     is_stuck: bool,
-    /// Whether a trigger has found no untried crash point since the last such wait.
-    has_run_out_of_points: bool,
     /// The fewest log lines that ended a wait for `quiet`, or `u64::MAX` before the first.
     least_lines: AtomicU64,
 }
 
-impl<'a> Director<'a> {
+impl<'a> Sequencer<'a> {
     pub(super) fn new(
         scenario: &'a Scenario,
         run: &'a Coordinator,
@@ -61,7 +60,8 @@ impl<'a> Director<'a> {
         load: LoadControl,
         rng: ChaCha8Rng,
     ) -> Self {
-        let cast = Cast::new(run, events.clone(), rng, scenario.victim, scenario.walk);
+        let assignment =
+            RoleAssignment::new(run, events.clone(), rng, scenario.victim, scenario.walk);
         let (tolerance, least_lines) = (Tolerance::default(), u64::MAX.into());
         Self {
             scenario,
@@ -69,19 +69,18 @@ impl<'a> Director<'a> {
             injections,
             events,
             load,
-            cast,
+            assignment,
             incumbent: None,
             tolerance,
             is_stuck: false,
-            has_run_out_of_points: false,
             least_lines,
         }
     }
 
     /// Takes all steps, or as many as it can, and then has the remaining faults healed.
-    pub(super) async fn direct(mut self, mut stop: Stop) {
+    pub(super) async fn take_steps(mut self, mut stop: Stop) {
         let Scenario { steps, walk, name, .. } = self.scenario;
-        self.incumbent = self.cast.await_leaders(&[]).await.into_iter().next();
+        self.incumbent = self.assignment.await_leaders(&[]).await.into_iter().next();
         if self.scenario.sync_first {
             self.sync_data().await;
         }
@@ -123,7 +122,7 @@ impl<'a> Director<'a> {
     }
 
     async fn sync_data(&self) {
-        for remote in self.cast.free_remotes(&[]) {
+        for remote in self.assignment.free_remotes(&[]) {
             let services = self.run.cx.system.services(remote.node());
             for data in services.into_iter().filter_map(|service| service.data) {
                 let sync = Command::new(format!("sync -f {}", quote(&data))).idempotent();
@@ -159,8 +158,8 @@ impl<'a> Director<'a> {
             Step::Wait { any, within } => self.wait(any, *within, position).await,
             Step::Load(load) => self.set_load(*load).await,
             Step::Victim(rule) => {
-                let chosen = self.cast.recast(*rule, &self.holding()).await;
-                self.incumbent = self.cast.last_leader().cloned();
+                let chosen = self.assignment.reassign(*rule, &self.holding()).await;
+                self.incumbent = self.assignment.last_leader().cloned();
                 chosen.map_err(Obstacle::Skipped)
             }
             Step::Lead { role, within } => self.lead(*role, *within, position).await,
@@ -178,23 +177,19 @@ impl<'a> Director<'a> {
             return Ok(());
         }
         for &role in &roles {
-            self.cast.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
+            self.assignment.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
         }
         let primaries = match roles.is_empty() && !self.scenario.walk || names_primaries {
-            true => self.cast.await_leaders(&holding).await,
+            true => self.assignment.await_leaders(&holding).await,
             false => Vec::new(),
         };
         let injection = &self.injections[&position][index];
         if self.handles().any(|other| other.blocks(injection)) {
             return Err(Obstacle::Skipped("it conflicts with an active fault".into()));
         }
-        // A link of a chain follows a crash, and a phase is repeated only while it has new points.
-        let has_missed = self.has_run_out_of_points || self.handles().any(Handle::is_still_armed);
-        if self.scenario.walk && injection.is_exploring && has_missed {
-            return Err(Obstacle::Skipped("the trigger before it has not fired".into()));
-        }
         let (nodes, removed) = (self.run.cx.node_names(), self.run.removed.nodes());
-        let (available, roles) = (injection.available(&nodes, &removed), self.cast.roles.clone());
+        let (available, roles) =
+            (injection.available(&nodes, &removed), self.assignment.roles.clone());
         let view =
             ClusterView { nodes, available, removed, primaries, roles, ..ClusterView::default() };
         injection.orders.send_modify(|orders| orders.begin = Some(view));
@@ -205,13 +200,12 @@ impl<'a> Director<'a> {
     async fn heal(&mut self, position: usize, index: usize) {
         let injection = &self.injections[&position][index];
         let held = injection.holding();
-        self.has_run_out_of_points |= injection.is_still_armed();
         for pause in Vec::from_iter(self.handles().filter(|it| it.holds_up(injection))) {
             pause.end().await;
         }
         injection.end().await;
         if !held.is_empty() {
-            self.cast.returned = held;
+            self.assignment.returned = held;
         }
     }
 
@@ -223,11 +217,12 @@ impl<'a> Director<'a> {
         within: Option<Duration>,
         position: usize,
     ) -> Result<(), Obstacle> {
-        self.cast.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;
-        let wanted = self.cast.roles.nodes(role).to_vec();
+        self.assignment.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;
+        let wanted = self.assignment.roles.nodes(role).to_vec();
         let within = within.unwrap_or(self.run.timing.failover_limit);
         for round in 0..self.injections[&position].len() {
-            self.incumbent = self.cast.await_leaders(&self.holding()).await.into_iter().next();
+            self.incumbent =
+                self.assignment.await_leaders(&self.holding()).await.into_iter().next();
             if self.incumbent.as_ref().is_none_or(|leader| wanted.contains(leader)) {
                 break;
             }
@@ -245,11 +240,11 @@ impl<'a> Director<'a> {
 
     async fn set_load(&mut self, load: Load) -> Result<(), Obstacle> {
         let holding = self.holding();
-        let free = self.cast.free_remotes(&holding);
+        let free = self.assignment.free_remotes(&holding);
         let nodes = match load {
             Load::Burst(role) => {
-                self.cast.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
-                Some(self.cast.roles.nodes(role).to_vec())
+                self.assignment.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
+                Some(self.assignment.roles.nodes(role).to_vec())
             }
             Load::Writes(_) => Some(free.iter().map(|it| it.node().name.to_string()).collect()),
             _ => None,
@@ -282,7 +277,7 @@ impl<'a> Director<'a> {
         }
         for condition in any {
             if let Some(role) = condition.role() {
-                self.cast.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;
+                self.assignment.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;
             }
         }
         let conditions = any.iter().map(|condition| Box::pin(self.until(condition, position)));
@@ -297,7 +292,7 @@ impl<'a> Director<'a> {
         };
         drop(failures);
         if let Some(successor) = successor {
-            self.cast.note_leader(&successor);
+            self.assignment.note_leader(&successor);
             self.incumbent = Some(successor);
         }
         Ok(())
@@ -325,7 +320,6 @@ impl<'a> Director<'a> {
         within: Option<Duration>,
         position: usize,
     ) -> Result<(), Obstacle> {
-        self.has_run_out_of_points = false;
         let is_offered =
             matches!(self.load.order().load, Load::Normal | Load::Full | Load::Writes(_));
         let leader = self.incumbent.as_ref();
@@ -381,14 +375,14 @@ impl<'a> Director<'a> {
             Condition::Snapshot => writes(self.snapshot_after()).await,
             Condition::Drained => self.load.drained().await,
             Condition::Failover => loop {
-                let mut leaders = self.cast.leaders(&self.holding()).await.into_iter();
+                let mut leaders = self.assignment.leaders(&self.holding()).await.into_iter();
                 match leaders.next().filter(|leader| self.incumbent.as_ref() != Some(leader)) {
                     None => sleep(POLL_INTERVAL).await,
                     successor => return Ok(successor),
                 }
             },
             Condition::Ready(role) => {
-                let nodes = self.cast.roles.nodes(*role).iter();
+                let nodes = self.assignment.roles.nodes(*role).iter();
                 let waiting = Vec::from_iter(nodes.map(|node| self.until_ready(node)));
                 join_all(waiting).await.into_iter().collect::<Result<(), _>>()?;
             }
@@ -399,14 +393,20 @@ impl<'a> Director<'a> {
                 }
             }
             Condition::CaughtUp(role) => {
-                let (remotes, nodes) =
-                    (self.cast.free_remotes(&self.holding()), self.cast.roles.nodes(*role));
+                let (remotes, nodes) = (
+                    self.assignment.free_remotes(&self.holding()),
+                    self.assignment.roles.nodes(*role),
+                );
                 until_caught_up(&self.run.cx, &self.events, remotes, nodes, !self.scenario.walk)
                     .await;
             }
+            Condition::Compared => {
+                let remotes = self.assignment.free_remotes(&self.holding());
+                until_replicas_agree(&self.run.cx, &self.events, remotes).await;
+            }
             Condition::Quiet => {
                 let least = Some(self.least_lines.load(Ordering::Relaxed));
-                let remotes = self.cast.free_remotes(&self.holding());
+                let remotes = self.assignment.free_remotes(&self.holding());
                 let quiet = until_quiet(&self.run.cx, remotes, least.filter(|&it| it < u64::MAX));
                 self.least_lines.fetch_min(quiet.await, Ordering::Relaxed);
             }
@@ -420,6 +420,10 @@ impl<'a> Director<'a> {
         let Coordinator { cx, locks, .. } = self.run;
         let Some(remote) = cx.cluster.remote(node) else { return Ok(()) };
         loop {
+            // A restart polls the node itself.
+            while locks.is_restarting(node) {
+                sleep(TRIGGER_POLL_INTERVAL).await;
+            }
             let was_undisturbed = locks.is_empty();
             match cx.system.ready(&**remote).await {
                 Ok(()) if self.run.removed.nodes().iter().all(|out| out != node) => return Ok(()),

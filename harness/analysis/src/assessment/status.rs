@@ -1,4 +1,4 @@
-//! The standing of one guarantee after a run.
+//! The status of one guarantee after a run.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +16,15 @@ pub(crate) const NOT_PROMISED: &str = "the store does not promise it under this 
 pub struct GuaranteeResult {
     /// The guarantee.
     pub guarantee: Guarantee,
-    /// Its standing in the run.
+    /// Its status in the run.
     #[serde(flatten)]
-    pub standing: Standing,
+    pub status: GuaranteeStatus,
 }
 
-/// The standing of one guarantee in a run.
+/// The status of one guarantee in a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
-pub enum Standing {
+pub enum GuaranteeStatus {
     /// A store without the guarantee would have been caught, and nothing broke it.
     Held {
         /// The ids of the injections that challenged it, by fault. Empty in a run without faults.
@@ -64,7 +64,7 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl GuaranteeStatus {
     /// Returns the best verdict that a run with this result can have.
     pub const fn verdict(&self) -> Verdict {
         match self {

@@ -15,7 +15,7 @@ const MIN_DURATION_MS: u64 = 500;
 
 /// The parts of a plan that differ between the trials of a validation or of a reduction.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Recipe {
+pub(crate) struct TrialConfig {
     pub(crate) workloads: Vec<String>,
     /// The system options that the search may change.
     pub(crate) settings: BTreeMap<String, String>,
@@ -31,7 +31,7 @@ pub(crate) struct Recipe {
     pub(crate) time: Duration,
 }
 
-impl Recipe {
+impl TrialConfig {
     /// Counts the injections.
     pub(crate) fn injections(&self) -> usize {
         self.schedule().len() + self.faults.scenario.iter().flat_map(Scenario::faults).count()
@@ -51,7 +51,7 @@ impl Recipe {
         Self { faults, ..self.clone() }
     }
 
-    /// Returns the recipes that lack some of the faults or have shorter ones, the boldest first. For a
+    /// Returns the configurations that lack some of the faults or have shorter ones, the boldest first. For a
     /// schedule this is delta debugging (Zeller and Hildebrandt, 2002).
     pub(super) fn with_simpler_faults(&self) -> Vec<Self> {
         if let Some(scenario) = &self.faults.scenario {

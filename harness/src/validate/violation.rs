@@ -16,7 +16,7 @@ use super::trial::Record;
 
 /// A violation, with the precision of the workload that showed it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Symptom<'a> {
+pub(super) struct Violation<'a> {
     pub(super) violation: &'a FindingRecord,
     /// The workload whose operations show it, if any do.
     workload: Option<&'a String>,
@@ -36,7 +36,7 @@ const ROWS: &[&[Guarantee]] = &[
     &[Fencing],
 ];
 
-impl<'a> Symptom<'a> {
+impl<'a> Violation<'a> {
     /// Returns the violations of a trial.
     pub(super) fn all_in(record: &'a Record, store: &Store) -> Vec<Self> {
         let symptom = |violation: &'a FindingRecord| {
@@ -60,7 +60,7 @@ impl<'a> Symptom<'a> {
 
     /// Whether another is the same symptom, or may follow from this one: it breaks the same guarantee,
     /// or shows in the same operations. `is_beside` says whether the other's trial has this symptom too.
-    pub(super) fn accounts_for(self, other: Symptom<'_>, is_beside: bool) -> bool {
+    pub(super) fn accounts_for(self, other: Violation<'_>, is_beside: bool) -> bool {
         if self.violation.signature.has_symptom_of(&other.violation.signature) {
             return true;
         }
@@ -74,7 +74,7 @@ impl<'a> Symptom<'a> {
     }
 
     /// Whether another is the same symptom.
-    pub(super) fn is_like(self, other: Symptom<'_>) -> bool {
+    pub(super) fn is_like(self, other: Violation<'_>) -> bool {
         self.violation.signature.has_symptom_of(&other.violation.signature)
     }
 

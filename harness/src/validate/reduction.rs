@@ -10,10 +10,10 @@ pub(super) const REPEATS: usize = 3;
 
 /// The state of the search for a finding's cause.
 pub(super) struct Investigation<'a> {
-    /// A trial with the simplest recipe that is known to reproduce the finding.
+    /// A trial with the simplest configuration that is known to reproduce the finding.
     pub(super) simplest: &'a Record,
     pub(super) reduction: Reduction,
-    /// The number of follow-ups so far.
+    /// The number of reduction trials so far.
     pub(super) trials: usize,
     /// The next trial, unless the investigation is complete or waits for a running one.
     pub(super) next: Option<Trial>,
@@ -21,41 +21,41 @@ pub(super) struct Investigation<'a> {
     pub(super) confirmation: Option<Trial>,
 }
 
-/// Evaluates the follow-ups of a finding.
+/// Evaluates the reduction trials of a finding.
 pub(super) fn investigate<'a>(
     finding: &FindingGroup<'a>,
     records: &'a [Record],
     store: &Store,
 ) -> Investigation<'a> {
-    let (first, purpose) = (finding.first, Purpose::FollowUp { finding: finding.key() });
+    let (first, purpose) = (finding.first, Purpose::Reduction { finding: finding.key() });
     let own = Vec::from_iter(records.iter().filter(|record| record.trial.purpose == purpose));
     let mut ended = own.clone();
     ended.retain(|record| record.end().is_some_and(|end| *end != End::CutOff));
     let attempts = Vec::from_iter(ended.iter().map(|record| Attempt {
-        recipe: &record.trial.recipe,
+        config: &record.trial.config,
         hit: record.verdict().map(|_| finding.recurs_in(record)),
     }));
-    let mut sizes = Vec::from_iter(store.layouts.iter().map(|layout| layout.nodes));
+    let mut sizes = Vec::from_iter(store.clusters.iter().map(|cluster| cluster.nodes));
     sizes.sort_unstable();
     let is_idle = own.iter().all(|record| record.outcome.is_some());
-    let from = |sighting: &'a Record, violation| {
-        let (recipe, played) = (&sighting.trial.recipe, sighting.played());
-        let origin = Origin { recipe, violation, played, sizes: sizes.clone(), repeats: REPEATS };
+    let from = |occurrence: &'a Record, violation| {
+        let (config, played) = (&occurrence.trial.config, occurrence.played());
+        let origin = Origin { config, violation, played, sizes: sizes.clone(), repeats: REPEATS };
         let reduction = origin.reduce(&attempts);
-        let [next, confirmation] = [&reduction.next, &reduction.confirmation].map(|recipe| {
-            let recipe = recipe.as_ref().filter(|_| is_idle)?;
-            Some(Trial::new(purpose, recipe.clone(), origin.estimate(recipe, sighting.cost())))
+        let [next, confirmation] = [&reduction.next, &reduction.confirmation].map(|config| {
+            let config = config.as_ref().filter(|_| is_idle)?;
+            Some(Trial::new(purpose, config.clone(), origin.estimate(config, occurrence.cost())))
         });
-        let simplest = reduction.simplest.map_or(sighting, |position| ended[position]);
+        let simplest = reduction.simplest.map_or(occurrence, |position| ended[position]);
         Investigation { simplest, reduction, trials: own.len(), next, confirmation }
     };
     let known = from(first, finding.main);
     if known.reduction.repeats.hits > 0 || known.reduction.next.is_some() {
         return known;
     }
-    // The first sighting was luck. A later one may have a trigger that is easier to repeat.
-    for (sighting, violation) in finding.later_sightings() {
-        let other = from(sighting, violation);
+    // The first occurrence was luck. A later one may have a trigger that is easier to repeat.
+    for (occurrence, violation) in finding.later_occurrences() {
+        let other = from(occurrence, violation);
         if other.reduction.repeats.hits > 0 {
             return other;
         }

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use deposed_analysis::validation::Column;
 use deposed_core::scenario::{Role, Scenario, Step, Victim};
-use deposed_core::{FaultFamily, FaultPlan, Operation};
-use deposed_nemeses::{NemesisKind, Usage};
+use deposed_core::{FaultFamily, FaultPlan, Operation, PointCall};
+use deposed_nemeses::{AT_CRASH_POINTS, NemesisKind, Usage};
 
 use super::timers::Skew;
+use super::trial::Record;
 use crate::plan::Test;
 
 /// The store on a cluster of one size.
 #[derive(Debug, Clone)]
-pub(super) struct Layout {
+pub(super) struct SizedCluster {
     pub(super) nodes: usize,
     /// The number of nodes that run the store itself.
     pub(super) replicas: usize,
@@ -23,17 +24,17 @@ pub(super) struct Layout {
     pub(super) progress_bound: Option<Duration>,
     /// As [`deposed_checkers::Guarantees::survives_amnesia`].
     pub(super) survives_amnesia: bool,
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<UsableFault>,
 }
 
 /// A kind of fault that can be used on one cluster.
 #[derive(Debug, Clone)]
-pub(super) struct Fault {
+pub(super) struct UsableFault {
     pub(super) name: String,
     pub(super) family: FaultFamily,
     pub(super) usage: Usage,
     /// The targets that it accepts there.
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Vec<TargetRule>,
     /// Whether it is a single event, which ends by itself.
     pub(super) is_event: bool,
     /// The kind of administrative operation that it is, if it is one.
@@ -41,13 +42,15 @@ pub(super) struct Fault {
     /// The directions and sizes that it can have, if it is a clock fault.
     pub(super) skews: Vec<Skew>,
     pub(super) at_crash_points: bool,
+    /// The kinds of call at which it can strike then.
+    pub(super) calls: Vec<PointCall>,
     /// Whether that includes those of a node's very first start.
     pub(super) at_first_start: bool,
 }
 
 /// The nodes that a fault hits, by their role at that moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum TargetRule {
     /// One node that no fault holds. It becomes the victim.
     Node(Victim),
     /// The victim of the fault before, while that is still active.
@@ -67,14 +70,14 @@ pub(super) enum Target {
     Default,
 }
 
-impl Layout {
+impl SizedCluster {
     /// Finds the faults that a test's cluster allows. Each of the others gets an entry in `left_out`.
     pub(super) fn new(test: &Test, left_out: &mut BTreeMap<String, Vec<String>>) -> Self {
         let Test { plan, system, registry, .. } = test;
         let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
         let mut faults = Vec::new();
         for kind in registry.nemeses.kinds_for(&**system) {
-            match Fault::new(&kind, test, replicas) {
+            match UsableFault::new(&kind, test, replicas) {
                 Ok(fault) => faults.extend(fault),
                 Err(reason) => left_out.entry(reason).or_default().push(kind.name),
             }
@@ -89,6 +92,20 @@ impl Layout {
         }
     }
 
+    /// Returns the cluster without the faults that some trial has found not to work on its nodes.
+    pub(super) fn usable(&self, records: &[Record]) -> Self {
+        let own = records.iter().filter(|record| record.trial.config.nodes == self.nodes);
+        let outcomes = own.filter_map(|record| record.outcome.as_ref());
+        let unsupported = BTreeSet::from_iter(outcomes.flat_map(|it| it.unsupported.keys()));
+        let mut cluster = self.clone();
+        cluster.faults.retain(|fault| !unsupported.contains(&fault.name));
+        for fault in &mut cluster.faults {
+            fault.at_crash_points &=
+                !unsupported.contains(&format!("{}{AT_CRASH_POINTS}", fault.name));
+        }
+        cluster
+    }
+
     /// Returns the columns of a scorecard in which the faults count.
     pub(super) fn columns(&self) -> BTreeSet<Column> {
         let mut columns = BTreeSet::from([Column::Mixes]);
@@ -101,12 +118,12 @@ impl Layout {
     }
 
     /// Returns the first fault of a family that can hit any one node.
-    pub(super) fn plain(&self, family: FaultFamily) -> Option<&Fault> {
+    pub(super) fn plain(&self, family: FaultFamily) -> Option<&UsableFault> {
         self.faults.iter().find(|fault| fault.is_plain() && fault.family == family)
     }
 }
 
-impl Fault {
+impl UsableFault {
     /// Tries the specifications that a walk would use. The error is the reason why none is accepted.
     fn new(kind: &NemesisKind, test: &Test, replicas: usize) -> Result<Option<Self>, String> {
         let Test { plan, system, registry, .. } = test;
@@ -121,7 +138,7 @@ impl Fault {
             })
         };
         let takes = |arguments: &str| check(&format!("{}:{arguments}", kind.name), None);
-        let accepts = |target: &Target| check(&target.spec(&kind.name), target.victim());
+        let accepts = |target: &TargetRule| check(&target.spec(&kind.name), target.victim());
         let own = system.custom_faults().iter().find(|fault| fault.name == kind.name);
         let mut targets = match own {
             Some(own) if own.target.as_deref() == Some("primaries") && replicas == 1 => {
@@ -130,15 +147,19 @@ impl Fault {
             Some(own) if own.destructive && replicas == 1 => {
                 return Err("a lone node has the only copy of the data".into());
             }
-            Some(own) if own.target.as_deref() == Some("primaries") => vec![Target::LEADER],
-            Some(own) if own.scripts.len() < replicas => vec![Target::Default],
-            _ => Target::all_for(kind.usage, replicas),
+            Some(own) if own.target.as_deref() == Some("primaries") => vec![TargetRule::LEADER],
+            Some(own) if own.scripts.len() < replicas => vec![TargetRule::Default],
+            _ => TargetRule::all_for(kind.usage, replicas),
         };
         let operation = own.and_then(|own| own.operation).filter(|_| kind.instantaneous);
-        if operation.is_some() && targets.contains(&Target::FOLLOWER) {
-            targets.push(Target::SameNode);
+        if operation.is_some() && targets.contains(&TargetRule::FOLLOWER) {
+            targets.push(TargetRule::SameNode);
         }
-        let at_crash_points = takes("victim after untried any");
+        let at_crash_points = takes("victim before write *");
+        let mut calls = Vec::from(PointCall::ALL);
+        calls.retain(|call| {
+            at_crash_points.is_ok() && takes(&format!("victim before {} *", call.as_str())).is_ok()
+        });
         match kind.usage {
             Usage::NoFault => return Ok(None),
             Usage::Damage | Usage::Erasure(_) if !plan.system.guarantees.damage => {
@@ -163,18 +184,25 @@ impl Fault {
             operation,
             skews: if takes_skew { Skew::ALL.into() } else { Vec::new() },
             at_crash_points: at_crash_points.is_ok(),
-            at_first_start: takes("first-start after untried any").is_ok(),
+            calls,
+            at_first_start: takes("first-start before write *").is_ok(),
         }))
     }
 
-    /// The name of this fault's move on a target in the ledger: `kill on leader`.
-    pub(super) fn move_name(&self, target: Target) -> String {
+    /// The name of this fault's move on a target in the coverage: `kill on leader`.
+    pub(super) fn move_name(&self, target: TargetRule) -> String {
         format!("{} on {}", self.name, target.name())
     }
 
     /// Whether the fault can hit any nodes, whatever else happens to them.
     pub(super) const fn is_plain(&self) -> bool {
         matches!(self.usage, Usage::AnyNodes | Usage::Links(_))
+    }
+
+    /// Whether the fault puts what a node stores at risk, and can be healed at any moment.
+    pub(super) fn strikes_storage(&self) -> bool {
+        matches!(self.family, FaultFamily::Disk | FaultFamily::PowerLoss)
+            && self.leaves_machine_up()
     }
 
     /// Whether the fault needs the network for itself. Its healing is proven with pings, which a
@@ -194,7 +222,7 @@ impl Fault {
     }
 }
 
-impl Target {
+impl TargetRule {
     pub(super) const LEADER: Self = Self::Node(Victim::Leader);
     pub(super) const FOLLOWER: Self = Self::Node(Victim::Follower);
 
@@ -257,7 +285,7 @@ impl Target {
         }
     }
 
-    /// The target's name in the ledger.
+    /// The target's name in the coverage.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Node(Victim::Leader) => "leader",

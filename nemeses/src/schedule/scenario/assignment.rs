@@ -20,7 +20,7 @@ pub(super) const POSITION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The roles of a running scenario. Every method takes the nodes that faults are `holding` out of
 /// service. Those are not asked anything, since they would keep the scenario waiting.
-pub(super) struct Cast<'a> {
+pub(super) struct RoleAssignment<'a> {
     run: &'a Coordinator,
     events: EventSender,
     rng: ChaCha8Rng,
@@ -35,7 +35,7 @@ pub(super) struct Cast<'a> {
     pub(super) returned: Vec<String>,
 }
 
-impl<'a> Cast<'a> {
+impl<'a> RoleAssignment<'a> {
     pub(super) fn new(
         run: &'a Coordinator,
         events: EventSender,
@@ -49,7 +49,11 @@ impl<'a> Cast<'a> {
     }
 
     /// Forgets all roles, and chooses a victim by a new rule.
-    pub(super) async fn recast(&mut self, rule: Victim, holding: &[String]) -> Result<(), String> {
+    pub(super) async fn reassign(
+        &mut self,
+        rule: Victim,
+        holding: &[String],
+    ) -> Result<(), String> {
         (self.rule, self.roles) = (rule, Roles::default());
         self.assign(Role::Victim, holding).await
     }

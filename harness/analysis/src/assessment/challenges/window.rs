@@ -4,6 +4,7 @@ use deposed_core::FaultFamily;
 use deposed_history::Injection;
 use deposed_history::disturbance::Disk;
 
+use super::ending::Endings;
 use crate::{Assessment, Interval, SECOND};
 
 /// The time before a fault in which a store may not yet have synced or replicated a write.
@@ -38,7 +39,7 @@ pub(super) enum State {
 }
 
 /// A proven injection, or a whole run regardless of its faults. Times are in nanoseconds.
-pub(super) struct Situation<'a> {
+pub(super) struct FaultWindow<'a> {
     /// `None` for the whole run.
     pub(super) fault: Option<&'a Injection>,
     pub(super) family: FaultFamily,
@@ -49,6 +50,10 @@ pub(super) struct Situation<'a> {
     pub(super) hit_majority: bool,
     /// Whether it left the leader in office and a majority with it, so that little was at stake.
     pub(super) spared_leader: bool,
+    /// Whether it put what its nodes have stored at risk, without damaging it on purpose.
+    pub(super) strikes_storage: bool,
+    /// For such a fault, the time from which reads depend on those nodes' disks, or else what is missing.
+    pub(super) disk_decides_from: Result<u64, &'static str>,
     /// The time just before it, up to the moment at which it had certainly struck.
     pub(super) before: Interval,
     /// The time for which it lasted.
@@ -57,7 +62,7 @@ pub(super) struct Situation<'a> {
     pub(super) end: u64,
 }
 
-impl<'a> Situation<'a> {
+impl<'a> FaultWindow<'a> {
     /// The whole run, in which the operations that a challenge needs must at least occur.
     pub(super) const WHOLE_RUN: Self = Self {
         fault: None,
@@ -66,12 +71,18 @@ impl<'a> Situation<'a> {
         hit: Vec::new(),
         hit_majority: true,
         spared_leader: false,
+        strikes_storage: false,
+        disk_decides_from: Ok(0),
         before: Interval { from: 0, to: 0 },
         during: Interval { from: 0, to: u64::MAX },
         end: u64::MAX,
     };
 
-    pub(super) fn new(assessment: &Assessment<'_>, fault: &'a Injection) -> Self {
+    pub(super) fn new(
+        assessment: &Assessment<'_>,
+        endings: &Endings<'_>,
+        fault: &'a Injection,
+    ) -> Self {
         use FaultFamily::{Damage, Membership, Operation, Other, Partition, Pause, Upgrade};
         let plan = assessment.run.plan;
         let family = FaultFamily::of_injection(fault);
@@ -107,17 +118,25 @@ impl<'a> Situation<'a> {
             terms.iter().any(|it| it.time.overlaps(before) && hit.contains(&&*it.node));
         // These change the cluster as a whole, whichever node they begin with.
         let is_general = matches!(family, Membership | Damage | Operation | Upgrade | Other);
-        Self {
+        let is_crash_point = stops && !fault.hits().is_empty();
+        let mut window = Self {
             fault: Some(fault),
             family,
             state,
             hit,
             hit_majority,
             spared_leader: !(terms.is_empty() || hit_leader || hit_majority || is_general),
+            strikes_storage: is_crash_point
+                || matches!(family, FaultFamily::Disk | FaultFamily::PowerLoss),
+            disk_decides_from: Ok(0),
             before,
             during: Interval { from, to },
             end: healed.saturating_add(failover_time.max(RIGHT_AFTER)),
+        };
+        if window.strikes_storage {
+            window.disk_decides_from = endings.disk_decides_from(&window);
         }
+        window
     }
 
     /// Returns whether it hit a node.

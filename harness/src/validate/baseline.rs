@@ -1,0 +1,203 @@
+//! The baseline: the experiments that every validation plays before anything else.
+//!
+//! A fault that ends before any timer runs out tests little. So each family strikes the leader and a
+//! follower for [longer than all timers](Timers::long), whatever the seed. And each fault of storage
+//! strikes a node that every write needs.
+
+use std::time::Duration;
+
+use deposed_core::FaultFamily::{self, Clock, Damage, Partition, Pause, PowerLoss};
+
+use super::cluster::{SizedCluster, TargetRule, UsableFault};
+use super::store::{Store, Variant};
+use super::timers::{Skew, Timers};
+
+/// The baseline comes before everything else in the first of this many parts of the budget.
+pub(super) const BASELINE_PARTS: u32 = 3;
+/// The default budget, unless the baseline needs more.
+const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
+/// The most experiments in one trial, so that several workers can share the baseline.
+const FAULTS_PER_TRIAL: usize = 4;
+/// The time that the clients work before a fault, and that injecting and healing it is expected to take.
+const RECOVERY: Duration = Duration::from_secs(4);
+/// The time that a trial is expected to take for its setup, its final reads and its checks.
+const TRIAL_OVERHEAD: Duration = Duration::from_secs(10);
+
+/// A fault's family and, for a clock fault, its skew.
+pub(super) type Part = (FaultFamily, Option<Skew>);
+
+/// The faults after which an old leader may still act as one. Every setup meets them.
+const DEPOSING: [Part; 4] = [
+    (Pause, None),
+    (Partition, None),
+    (Clock, Some(Skew::LargeJumpBack)),
+    (Clock, Some(Skew::LargeJumpAhead)),
+];
+const OTHER_SKEWS: [Skew; 4] = [Skew::SmallJumpBack, Skew::SmallJumpAhead, Skew::Slow, Skew::Fast];
+/// The pairs in which a clock hides from its node for how long that has been away.
+const PAIRS: [[Part; 2]; 5] = [
+    [(Clock, Some(Skew::SmallJumpBack)), (Partition, None)],
+    [(Clock, Some(Skew::LargeJumpBack)), (Partition, None)],
+    [(Partition, None), (Clock, Some(Skew::LargeJumpBack))],
+    [(Clock, Some(Skew::Slow)), (Partition, None)],
+    [(Clock, Some(Skew::Slow)), (Pause, None)],
+];
+
+/// One experiment of the baseline.
+#[derive(Debug, Clone)]
+pub(super) enum Experiment {
+    Long(LongFault),
+    /// The fault of storage with this name, while every write needs its node.
+    Storage {
+        fault: String,
+        target: TargetRule,
+    },
+}
+
+impl Experiment {
+    /// The name in the coverage.
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Long(long) => long.name(),
+            Self::Storage { fault, target } => format!("{fault} on a needed {}", target.name()),
+        }
+    }
+
+    /// The time that it is expected to take, with its ending.
+    pub(super) fn time(&self, timers: Timers) -> Duration {
+        match self {
+            Self::Long(_) => LongFault::time(timers),
+            Self::Storage { .. } => timers.failover + RECOVERY + timers.ending(),
+        }
+    }
+}
+
+/// One or two faults that stay on their nodes for longer than every timer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct LongFault {
+    pub(super) target: TargetRule,
+    /// The faults, in the order of their injection.
+    pub(super) parts: Vec<Part>,
+}
+
+impl LongFault {
+    /// Returns those that a cluster allows, the most telling first.
+    pub(super) fn all(cluster: &SizedCluster) -> Vec<Self> {
+        let mut basic = Vec::from(DEPOSING);
+        for family in cluster.faults.iter().map(|fault| fault.family) {
+            if basic.iter().all(|part| part.0 != family) {
+                basic.push((family, None));
+            }
+        }
+        let first = if cluster.can_move_leader { TargetRule::LEADER } else { TargetRule::FOLLOWER };
+        let alone = |target| move |&part: &Part| Self { target, parts: vec![part] };
+        let mut all = Vec::from_iter(basic.iter().map(alone(first)));
+        // What only a minority loses, the others replace.
+        all.push(Self { target: TargetRule::All, parts: vec![(PowerLoss, None)] });
+        all.extend(OTHER_SKEWS.map(|skew| (Clock, Some(skew))).iter().map(alone(first)));
+        all.extend(PAIRS.map(|pair| Self { target: first, parts: pair.into() }));
+        if cluster.can_move_leader {
+            all.extend(basic.iter().map(alone(TargetRule::FOLLOWER)));
+        }
+        let exists = |long: &Self, part| cluster.faults.iter().any(|it| long.can_use(it, part));
+        all.retain(|long| long.parts.iter().all(|&part| exists(long, part)));
+        all
+    }
+
+    /// Whether a fault can be one of the parts. Damage is done at once, and operations end by themselves.
+    pub(super) fn can_use(&self, fault: &UsableFault, (family, skew): Part) -> bool {
+        let can_last = !fault.is_event && family != Damage && fault.targets.contains(&self.target);
+        can_last && fault.family == family && skew.is_none_or(|it| fault.skews.contains(&it))
+    }
+
+    /// Whether it puts a clock off by more than a store may declare as its bound.
+    fn has_large_skew(&self) -> bool {
+        self.parts.iter().any(|part| part.1.is_some_and(|skew| !skew.is_small()))
+    }
+
+    /// The name in the coverage: `Clock Slow and Pause on leader`.
+    pub(super) fn name(&self) -> String {
+        let name = |(family, skew): &Part| match skew {
+            Some(skew) => format!("{family:?} {skew:?}"),
+            None => format!("{family:?}"),
+        };
+        let parts = Vec::from_iter(self.parts.iter().map(name));
+        format!("{} on {}", parts.join(" and "), self.target.name())
+    }
+
+    /// The time that one is expected to take, with the calm after it and its ending.
+    pub(super) fn time(timers: Timers) -> Duration {
+        timers.long() + timers.calm() + RECOVERY + timers.ending()
+    }
+}
+
+/// Returns the baseline of a store in order, divided into trials. `cluster` has the faults that work.
+pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec<Experiment>)> {
+    let (all, variants) = (LongFault::all(cluster), store.variants());
+    let is_deposing = |long: &&LongFault| {
+        long.target == all[0].target && matches!(long.parts[..], [only] if DEPOSING.contains(&only))
+    };
+    let (deposing, others) = all.split_at(all.iter().take_while(is_deposing).count());
+    let in_one_trial = |faults: &[LongFault]| {
+        let mut faults = faults.to_vec();
+        // A clock beyond the store's bound excuses what follows it for a while, so it comes last.
+        faults.sort_by_key(LongFault::has_large_skew);
+        Vec::from_iter(faults.into_iter().map(Experiment::Long))
+    };
+    let mut trials = Vec::from_iter(variants.iter().map(|it| (it.clone(), in_one_trial(deposing))));
+    if let Some(main) = variants.first() {
+        let storage = storage_experiments(cluster);
+        trials.extend(storage.chunks(FAULTS_PER_TRIAL).map(|some| (main.clone(), some.to_vec())));
+        trials
+            .extend(others.chunks(FAULTS_PER_TRIAL).map(|some| (main.clone(), in_one_trial(some))));
+    }
+    trials.retain(|(_, experiments)| !experiments.is_empty());
+    trials
+}
+
+fn storage_experiments(cluster: &SizedCluster) -> Vec<Experiment> {
+    let mut experiments = Vec::new();
+    for target in [TargetRule::FOLLOWER, TargetRule::LEADER] {
+        let has_role = target == TargetRule::FOLLOWER || cluster.can_move_leader;
+        let faults = cluster.faults.iter().filter(|fault| has_role && fault.strikes_storage());
+        let usable = faults.filter(|fault| fault.targets.contains(&target));
+        experiments.extend(usable.map(|it| Experiment::Storage { fault: it.name.clone(), target }));
+    }
+    experiments
+}
+
+/// The size of a store's baseline.
+pub(crate) struct Estimate {
+    pub(crate) experiments: usize,
+    /// The length of a long fault.
+    pub(crate) length: Duration,
+    /// The time until all workers together have played them.
+    pub(crate) time: Duration,
+}
+
+impl Estimate {
+    /// The least budget, in whole minutes, whose first part has room for the baseline.
+    pub(crate) fn budget(&self) -> Duration {
+        Duration::from_secs((self.time * BASELINE_PARTS).as_secs().next_multiple_of(60))
+    }
+
+    /// The budget of a validation for which the user gives none.
+    pub(crate) fn default_budget(&self) -> Duration {
+        self.budget().max(DEFAULT_BUDGET)
+    }
+}
+
+/// Estimates the baseline of a store for a number of workers.
+pub(crate) fn estimate(store: &Store, jobs: usize) -> Estimate {
+    let (trials, mut busy) = (trials(store, &store.clusters[0]), vec![Duration::ZERO; jobs.max(1)]);
+    for (_, experiments) in &trials {
+        busy.sort_unstable();
+        busy[0] +=
+            experiments.iter().map(|it| it.time(store.timers)).sum::<Duration>() + TRIAL_OVERHEAD;
+    }
+    Estimate {
+        experiments: trials.iter().map(|(_, experiments)| experiments.len()).sum(),
+        length: store.timers.long(),
+        time: busy.into_iter().max().unwrap_or_default(),
+    }
+}

@@ -1,0 +1,95 @@
+//! Chooses the surveys and rows of the next trial from the [table](crate::validate::crash_points).
+
+use std::time::Duration;
+
+use deposed_analysis::validation::Column;
+use deposed_core::ChaCha8Rng;
+
+use super::{Search, fit};
+use crate::shrink::TrialConfig;
+use crate::validate::avoidance::Avoidance;
+use crate::validate::cluster::SizedCluster;
+use crate::validate::coverage::Coverage;
+use crate::validate::crash_points::{self, Row, Site};
+use crate::validate::trial::{Entry, Focus, Purpose, Trial};
+use crate::validate::walk;
+
+/// The longest trial, unless one row takes longer. Many short ones divide evenly among the workers, and
+/// each can begin with a row in the first start.
+const TRIAL_TIME: Duration = Duration::from_secs(60);
+
+impl Search<'_> {
+    /// A trial with the surveys that are missing, or else with the next rows.
+    pub(super) fn crash_points(
+        &self,
+        avoided: &Avoidance,
+        most: Duration,
+        rng: &mut ChaCha8Rng,
+    ) -> Option<Trial> {
+        let (cluster, timers) = (&self.store.clusters[0].usable(self.records), self.store.timers);
+        let (coverage, room) = (&self.earlier.clone().with(self.records), most.min(TRIAL_TIME));
+        let variant = self.store.variants().into_iter().next()?;
+        let (mut surveys, mut rows) = (self.missing_surveys(cluster, coverage), Vec::new());
+        let estimate = if surveys.is_empty() {
+            rows = self.next_rows(cluster, coverage, avoided);
+            fit(&mut rows, |row| row.time, room, most)?
+        } else {
+            fit(&mut surveys, |site| site.time(coverage, timers), room, most)?
+        };
+        let config = TrialConfig {
+            workloads: self.filtered(variant.workloads, &avoided.workloads, rng),
+            settings: variant.settings,
+            // A guess at the time of a survey may be far too low, as for a catch-up.
+            ..self.fixed_steps(estimate.max(room), most, rng)
+        };
+        let walk = walk::table(cluster, timers, (&surveys, &rows), &avoided.families, rng);
+        let config = TrialConfig { faults: walk.faults, ..config };
+        Some(Trial { entries: walk.entries, ..Trial::new(Purpose::CrashPoints, config, estimate) })
+    }
+
+    /// Returns the sites that no trial has surveyed or is surveying, with the first start first.
+    fn missing_surveys<'c>(&self, cluster: &'c SizedCluster, coverage: &Coverage) -> Vec<Site<'c>> {
+        let mut sites = Site::all(cluster);
+        sites.retain(|site| {
+            let entry = Entry::Survey { site: site.name() };
+            coverage.attempts(&site.name()).is_open()
+                && self.running_entries().all(|it| *it != entry)
+        });
+        sites.sort_by_key(|site| !site.is_first_start());
+        sites
+    }
+
+    /// Returns the rows that no trial is playing, in the order for one trial. Once none is open, a search
+    /// goes through the table again.
+    fn next_rows<'c>(
+        &self,
+        cluster: &'c SizedCluster,
+        coverage: &Coverage,
+        avoided: &Avoidance,
+    ) -> Vec<Row<'c>> {
+        let is_running = |row: &Row<'_>| {
+            let is_row =
+                |entry: &Entry| matches!(entry, Entry::Row { name, .. } if *name == row.name);
+            self.running_entries().any(is_row)
+        };
+        let is_open = |row: &Row<'_>| coverage.attempts(&row.name).is_open();
+        let mut rows = crash_points::rows(cluster, coverage, self.store.timers);
+        let only_open = self.focus == Some(Focus::CrashPoints) || rows.iter().any(is_open);
+        rows.retain(|row| !is_running(row) && (is_open(row) || !only_open));
+        rows.sort_by_key(|row| avoided.at_crash_points.contains(&row.action.fault.name));
+
+        // Only a fault amid the clients' writes challenges most guarantees.
+        let cells = self.open_cells(cluster, coverage);
+        let lacks_challenge =
+            cells.iter().any(|it| it.column == Column::CrashPoints && it.challenges == 0);
+        let writing = Site::taking_writes(cluster).name();
+        if let Some(at) = rows.iter().position(|row| lacks_challenge && row.site.name() == writing)
+        {
+            rows[..=at].rotate_right(1);
+        }
+        // A trial has only one first start.
+        let (first_starts, others): (Vec<_>, Vec<_>) =
+            rows.into_iter().partition(|row| row.site.is_first_start());
+        first_starts.into_iter().take(1).chain(others).collect()
+    }
+}
