@@ -149,8 +149,10 @@ fn report_effect(
     let guarantees = facts.guarantees;
     // An unfenced resource may take an old leader's write, and its log shows whether that is lost.
     let is_barred = guarantees.durability && (guarantees.fencing || old.resource.log.is_empty());
-    let is_violation = guarantees.checks_leases()
-        || if old.is_read { guarantees.linearizable_reads } else { is_barred };
+    // An old leader may read through to a shared resource, whose log shows whether the result is stale.
+    let may_be_stale = guarantees.linearizable_reads && old.resource.log.is_empty();
+    let is_violation =
+        guarantees.checks_leases() || if old.is_read { may_be_stale } else { is_barred };
     let late_ns = old.span.begin_ns.saturating_sub(new.span.end_ns);
     findings.note(DualLeaderEffect, is_violation, Some(late_ns), || {
         let (from, to) = (new.span.invocation, old.span.invocation);

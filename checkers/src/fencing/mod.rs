@@ -163,11 +163,14 @@ impl Fencing {
             UseAfterRelease | StaleTokenAfterNewerGrant => return None,
             LostAckedWrite => "durability",
             DualLeaderEffect if !self.guarantees.durability => "durability",
-            DualLeaderEffect if self.guarantees.linearizable_reads => "fencing",
-            DualLeaderEffect | StaleRead | StaleReadUnderLease => "linearizable_reads",
+            DualLeaderEffect if !self.guarantees.linearizable_reads => "linearizable_reads",
+            DualLeaderEffect if !self.guarantees.fencing => "fencing",
+            StaleRead | StaleReadUnderLease => "linearizable_reads",
             DuplicateApply => "writes_once",
             MutualExclusion => "mutex",
-            DualLeader | LeaseOverlap | OverclaimedLease | LostNotification => "lease",
+            DualLeader | DualLeaderEffect | LeaseOverlap | OverclaimedLease | LostNotification => {
+                "lease"
+            }
             _ => "fencing",
         })
     }

@@ -401,6 +401,21 @@ fn two_leaders_at_once_are_measured_by_what_they_served() {
 }
 
 #[test]
+fn an_old_leader_without_a_lease_may_read_through_to_a_resource_with_a_log() {
+    let verdict = |seen| {
+        let script = start()
+            .on(R)
+            .append(1, (0, 2), "a", leader("n1", 5))
+            .line(1, 1, 5, "a", true)
+            .append(2, (10, 12), "b", leader("n2", 6))
+            .line(11, 2, 6, "b", true)
+            .read(3, (20, 22), Seen::Last(Some(seen)), Some(leader("n1", 5)));
+        script.check(Guarantees { lease: Some(false), ..Guarantees::default() }).verdict
+    };
+    assert_eq!([verdict("b"), verdict("a")], [Verdict::Valid, Verdict::Invalid]);
+}
+
+#[test]
 fn logged_leader_terms_may_not_overlap() {
     let led = |node, epoch, from: u64, to: u64, error: u64| LogEvent::LeaderPeriod {
         node,

@@ -686,7 +686,7 @@ fn count_leaders(
     guarantees: &Guarantees,
 ) -> Vec<((&'static str, bool), usize)> {
     let (mut contested, mut deposed) = (BTreeSet::new(), Vec::new());
-    let mut unfenced = 0;
+    let (mut unfenced, mut logged_reads) = (0, 0);
     for resource in resources.values() {
         let served = || resource.calls.iter().filter_map(|c| Some((c, c.leader()?)));
         for (call, by) in served() {
@@ -698,6 +698,7 @@ fn count_leaders(
                 deposed.push((call, by));
                 let takes_any_write = !guarantees.fencing && !resource.lines.is_empty();
                 unfenced += usize::from(takes_any_write && call.f != "read");
+                logged_reads += usize::from(!resource.lines.is_empty() && call.f == "read");
             }
         }
     }
@@ -707,9 +708,9 @@ fn count_leaders(
     vec![
         (("dual-leader", one_leader(guarantees)), contested.len()),
         (("dual-leader", lease), windows.len()),
-        (("dual-leader-effect", lease || guarantees.linearizable_reads), reads),
+        (("dual-leader-effect", lease || guarantees.linearizable_reads), reads - logged_reads),
         (("dual-leader-effect", lease || guarantees.durability), deposed.len() - reads - unfenced),
-        (("dual-leader-effect", lease), unfenced),
+        (("dual-leader-effect", lease), unfenced + logged_reads),
     ]
 }
 

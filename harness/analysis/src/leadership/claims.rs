@@ -61,7 +61,8 @@ impl DoubleClaim {
         let (mut counts, mut active, mut is_named) = (Vec::new(), Vec::new(), true);
         for node in &nodes {
             let own = writes[first..last].iter().filter(|w| w.node == node && w.time.to <= time.to);
-            let own: Vec<_> = own.collect();
+            // The checker of locks judges what a late renewal has done.
+            let own = Vec::from_iter(own.filter(|write| !write.is_renewal));
             counts.extend((!own.is_empty()).then(|| (node.clone(), own.len() as u64)));
             is_named &= own.iter().all(|write| write.primary.is_some());
             let from = own.iter().map(|write| write.time.to).min();

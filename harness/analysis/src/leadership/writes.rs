@@ -1,5 +1,6 @@
 //! The writes that the store acknowledged, and the nodes that they went through.
 
+use deposed_core::Function;
 use deposed_history::{Call, Effect, Failover, History, Injection, Server};
 
 use crate::{Interval, is_progress, is_write, split};
@@ -13,6 +14,8 @@ pub(crate) struct AcknowledgedWrite<'h> {
     pub(crate) primary: Option<Server<'h>>,
     /// That primary, or else the client's node.
     pub(crate) node: &'h str,
+    /// Whether it only extends a lease, which a leader may do without its peers.
+    pub(crate) is_renewal: bool,
 }
 
 impl AcknowledgedWrite<'_> {
@@ -34,7 +37,9 @@ pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_
         let primary = Server::of(history.op(call.completion()?)).filter(|server| server.leader);
         let node = primary.map(|primary| primary.node).or(history.op(call.invocation()).node());
         let time = Interval::of_operation(history, call);
-        Some(AcknowledgedWrite { call: *call, time, primary, node: node.unwrap_or_default() })
+        let (node, is_renewal) =
+            (node.unwrap_or_default(), Function::of(history, call) == Some(Function::Renew));
+        Some(AcknowledgedWrite { call: *call, time, primary, node, is_renewal })
     };
     let calls = history.calls().iter();
     calls

@@ -215,6 +215,7 @@ mod tests {
                 ("lead:a lead:a+b via:a via:b lead:b", "their clients had 1 and 1"),
                 ("lead:a w:a lead:a+b fail:a w:b lead:b via:a", ""),
                 ("lead:a/x+b/y w:a w:b w:a", ""),
+                ("lead:a lead:a+b renew:a via:b lead:b", ""),
             ],
         );
         let mut waived = plan(false);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_checkers::Guarantee;
 use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, OpType, Outcome, PRECONDITION, leadership};
+use deposed_history::{Call, Effect, OpType, Outcome, PRECONDITION, leadership};
 
 use super::{Gap, too_little};
 use crate::{Assessment, Ending, GapCause, Interval, Run, Symptom, is_write};
@@ -16,7 +16,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     if run.record.ending != Ending::Normal {
         return Vec::new();
     }
-    only_after_healing(run.history).into_iter().chain(unserved_nodes(run)).collect()
+    only_after_healing(assessment).into_iter().chain(unserved_nodes(run)).collect()
 }
 
 /// Reports the replies that a client could not parse, although no fault had cut them off.
@@ -36,7 +36,9 @@ pub(super) fn unparsed_replies(Assessment { run, excuses, .. }: &Assessment<'_>)
 }
 
 /// Reports a kind of write that succeeded only in the final phase, where nothing puts it to the test.
-fn only_after_healing(history: &History) -> Option<Gap> {
+fn only_after_healing(Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Gap> {
+    let history = run.history;
+    let failover_ns = run.plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
     let (start, calls) = (final_phase(history)?, history.calls());
     let (load, finals) = calls.split_at(calls.partition_point(|call| call.invocation() < start));
     let f = |call: &Call| history.op(call.invocation()).f();
@@ -44,12 +46,19 @@ fn only_after_healing(history: &History) -> Option<Gap> {
         calls.iter().filter(|c| c.outcome() == Outcome::Ok && is_write(history, c)).map(f).collect()
     };
     let late = &written(finals) - &written(load);
-    let last = load.iter().rfind(|call| is_write(history, call) && late.contains(f(call)))?;
+    let mut failed = load.iter().filter(|call| is_write(history, call) && late.contains(f(call)));
+    // A store has done nothing wrong if it declines, as with a lock that is held, or fails under a fault.
+    let is_unexplained = |call: &&Call| {
+        let failed_at = history.op(call.last_event()).time();
+        let mut applied = faults.iter().filter(|fault| fault.effect() != Effect::Skipped);
+        Answer::of(history, call) != Answer::Declined
+            && applied.all(|fault| Interval::of_fault(fault).distance(failed_at) > failover_ns)
+    };
+    let unexplained = failed.clone().rfind(is_unexplained);
+    let last = unexplained.or_else(|| failed.next_back())?;
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
     let reason = format!("no {} succeeded under load; the last error was: {error}", f(last));
-    // A store that declines, as with a lock that is held, has done nothing wrong.
-    let was_declined = Answer::of(history, last) == Answer::Declined;
-    Some(if was_declined { too_little(reason) } else { Gap::new(reason) })
+    Some(if unexplained.is_some() { Gap::new(reason) } else { too_little(reason) })
 }
 
 /// Reports the nodes on which no operation succeeded.

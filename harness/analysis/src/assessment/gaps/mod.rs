@@ -143,6 +143,18 @@ mod tests {
     }
 
     #[test]
+    fn writes_that_succeed_only_in_the_end_cast_doubt_unless_they_failed_under_a_fault() {
+        for (load, doubts) in
+            [("kill:n1 refuse-write:n1 heal:n1", 0), ("kill:n1 heal:n1 refuse-write:n1", 1)]
+        {
+            let history = &history(&format!("ok:n1 ok:n2 {load} final: ok-write:n1 ok:n1 ok:n2"));
+            let (plan, record, crashes) = (&plan(), &RunRecord::default(), &Crashes::default());
+            let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
+            assert_eq!(assessment.unjudged().len(), doubts, "{load}");
+        }
+    }
+
+    #[test]
     fn a_healing_that_failed_is_made_up_for_unless_the_store_could_not_start() {
         let impacts = |found| {
             let (plan, history) = (&plan(), &history("ok-write:n1 ok:n2 kill:n1"));

@@ -14,6 +14,7 @@ use crate::SECOND;
 /// | `lead:a1/x+b`    | a poll in which a leads group x in epoch 1, and b also leads     |
 /// | `w:a1@k`         | a write to key k whose reply names a in epoch 1                  |
 /// | `via:a`          | a write by a client of a, whose reply names no node              |
+/// | `renew:a`        | the same for a renewal                                           |
 /// | `fail:a@k`       | a write that fails                                               |
 /// | `pause:a heal:a` | a proven pause                                                   |
 pub(crate) fn history(script: &str) -> History {
@@ -55,11 +56,12 @@ pub(crate) fn history(script: &str) -> History {
             continue;
         }
         let end = if word == "fail" { OpType::Fail } else { OpType::Ok };
+        let f = if word == "renew" { "renew" } else { "write" };
         let server = (word == "w").then_some(Server { node, epoch: *epoch, leader: true });
         ops.extend([OpType::Invoke, end].map(|kind| Op {
             node: Some(node.as_str().into()),
             server: server.map(Server::to_value).into(),
-            ..Op::new(kind, Process::Client(0), "write", Value::pair(key, 1))
+            ..Op::new(kind, Process::Client(0), f, Value::pair(key, 1))
         }));
     }
     (0..).zip(&mut ops).for_each(|(index, op)| (op.index, op.time) = (index, index * SECOND / 4));
