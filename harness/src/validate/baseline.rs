@@ -26,7 +26,7 @@ const TRIAL_OVERHEAD: Duration = Duration::from_secs(10);
 /// A fault's family and, for a clock fault, its skew.
 pub(super) type Part = (FaultFamily, Option<Skew>);
 
-/// The faults after which an old leader may still act as one. Every setup meets them.
+/// The faults after which an old leader may still act as one. Every variant meets them.
 const DEPOSING: [Part; 4] = [
     (Pause, None),
     (Partition, None),

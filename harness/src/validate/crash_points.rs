@@ -31,7 +31,7 @@ pub(super) struct Site<'a> {
     pub(super) role: TargetRule,
 }
 
-/// What happens at a crash point.
+/// The fault that strikes at a crash point.
 #[derive(Clone, Copy)]
 pub(super) struct Action<'a> {
     pub(super) fault: &'a UsableFault,

@@ -22,7 +22,7 @@ pub(crate) struct Trial {
     /// The expected duration of its workload.
     #[serde(with = "humantime_serde")]
     pub(crate) estimate: Duration,
-    /// What its steps add to the coverage, each entry with the step's position.
+    /// The entries for the coverage, each with the position of its step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) entries: Vec<(usize, Entry)>,
     /// Whether it goes on after a violation, which would probably be a known one.
@@ -58,7 +58,7 @@ pub(crate) enum Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Topic {
-    /// A long fault of the baseline, in one setup.
+    /// A long fault of the baseline, in one variant.
     Baseline,
     /// A row of the table of situations.
     Situation,

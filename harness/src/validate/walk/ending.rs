@@ -84,7 +84,7 @@ pub(super) fn compare(p: &mut Planner<'_>) {
     }
 }
 
-/// What an interrupted operation has left behind may show only in the next one, and at the start after it.
+/// Runs the victim's maintenance and restarts it. The leftovers of an interrupted operation may show only then.
 fn maintain_and_restart(p: &mut Planner<'_>, struck: &PlannedFault<'_>) {
     if !p.avoided.contains(&FaultFamily::Operation) {
         p.run_operations(Operation::Delete, Role::Victim);
