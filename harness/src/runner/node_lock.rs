@@ -8,20 +8,22 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use deposed_core::{Cluster, Command, Remote, RemoteError, quote};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::deployment::{all, on_each};
 use crate::Failure;
 
 /// Seconds until a lock expires unless it is renewed.
 const TTL_S: u64 = 20;
-const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+/// A lock outlasts two renewals that fail.
+const RENEW_INTERVAL: Duration = Duration::from_secs(6);
 
 /// Runs a script under `flock`, with the lock's state in `$holder` and `$expiry`.
 async fn with_lock(remote: &dyn Remote, me: &str, script: &str) -> Result<String, RemoteError> {
     let script = format!(
         "# lock the node\nfile=/run/deposed/claim me={} holder= expiry=0\n\
-         mkdir -p /run/deposed && exec 9>$file.lock && flock 9 && IFS=. read -r now _ </proc/uptime || exit 1\n\
+         [ -d /run/deposed ] || mkdir -p /run/deposed\n\
+         exec 9>$file.lock && flock 9 && IFS=. read -r now _ </proc/uptime || exit 1\n\
          [ ! -s $file ] || read -r holder expiry <$file\n\
          take() {{ echo \"$me $((now + {TTL_S}))\" >$file; }}\n{script}",
         quote(me)
@@ -87,8 +89,10 @@ pub(super) async fn live_holder(remote: &dyn Remote) -> Option<String> {
         state.ok().filter(|state| !state.is_empty())
     };
     let first = read().await?;
-    for _ in 0..12 {
-        sleep(RENEW_INTERVAL / 4).await;
+    // On a busy node, a renewal may be late.
+    let deadline = Instant::now() + RENEW_INTERVAL + Duration::from_secs(4);
+    while Instant::now() < deadline {
+        sleep(Duration::from_millis(500)).await;
         let state = read().await?;
         if state != first {
             return state.split(' ').next().map(Into::into);

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use deposed_analysis::validation::{Cell, Column, Injected};
+use deposed_analysis::validation::{CellResult, Column, Injected};
 use deposed_analysis::{FindingRecord, GuaranteeResult, GuaranteeStatus, Severity, Signature};
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::scenario::{Condition, Step};
@@ -713,7 +713,7 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
         let blamed = families.map(|family| {
             let title = Column::Family(family).title();
             match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
-                Some(Cell::Violated { findings }) => findings.iter().cloned().collect::<String>(),
+                Some(CellResult::Violated { findings }) => findings.iter().cloned().collect::<String>(),
                 other => panic!("{title}: {other:?}"),
             }
         });

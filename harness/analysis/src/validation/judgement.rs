@@ -7,7 +7,7 @@ use deposed_core::FaultFamily;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use super::{Cell, Column, GuaranteeTable, Injected, Row};
+use super::{CellResult, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
 use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, Unjudged};
 
@@ -46,18 +46,18 @@ impl Scope {
                 && !self.guarantees.contains(&guarantee)
                 && !cells
                     .iter()
-                    .any(|cell| matches!(cell, Cell::Held { .. } | Cell::Violated { .. }));
+                    .any(|cell| matches!(cell, CellResult::Held { .. } | CellResult::Violated { .. }));
             let why = cells.into_iter().find_map(|cell| match cell {
-                Cell::NotChallenged { why } => why,
+                CellResult::NotChallenged { why } => why,
                 _ => None,
             });
             for &column in columns {
                 if !self.applies(guarantee, column) {
-                    table.record(guarantee, column, Cell::NotApplicable { why: None });
+                    table.record(guarantee, column, CellResult::NotApplicable { why: None });
                 } else if self.waived.contains(&guarantee) {
-                    table.record(guarantee, column, Cell::Waived { anomalies: 0 });
+                    table.record(guarantee, column, CellResult::Waived { anomalies: 0 });
                 } else if is_hidden {
-                    table.record(guarantee, column, Cell::NotApplicable { why: why.clone() });
+                    table.record(guarantee, column, CellResult::NotApplicable { why: why.clone() });
                 }
             }
         }
@@ -136,7 +136,7 @@ impl Judgement {
     pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {
         let mut table = GuaranteeTable::new(scope.columns.iter().copied());
         for &guarantee in &scope.guarantees {
-            table.record(guarantee, Column::NoFaults, Cell::NotChallenged { why: None });
+            table.record(guarantee, Column::NoFaults, CellResult::NotChallenged { why: None });
         }
         let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
         for trial in trials {
@@ -178,7 +178,7 @@ impl Judgement {
     /// and any doubt about something milder than `fail_on`.
     pub fn verdict_apart_from_findings(&self, fail_on: FailOn) -> Verdict {
         let has_evidence =
-            self.guarantees.cells().any(|(.., cell)| matches!(cell, Cell::Held { .. }));
+            self.guarantees.cells().any(|(.., cell)| matches!(cell, CellResult::Held { .. }));
         let is_complete = self.interrupted.is_none()
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
@@ -190,7 +190,7 @@ impl Judgement {
     /// of its column, and what was missing.
     pub fn unchallenged(&self) -> impl Iterator<Item = (Guarantee, &str, Option<&str>)> {
         self.guarantees.cells().filter_map(|(guarantee, family, cell)| match cell {
-            Cell::NotChallenged { why } => Some((guarantee, family, why.as_deref())),
+            CellResult::NotChallenged { why } => Some((guarantee, family, why.as_deref())),
             _ => None,
         })
     }
@@ -213,11 +213,11 @@ impl TrialResult<'_> {
             let outcome = match status {
                 GuaranteeStatus::Violated { anomalies } => {
                     let violations = self.among(anomalies).filter(|(it, _)| it.is_violation());
-                    Cell::Violated { findings: violations.map(|(_, id)| id.clone()).collect() }
+                    CellResult::Violated { findings: violations.map(|(_, id)| id.clone()).collect() }
                 }
                 GuaranteeStatus::Waived { anomalies } if !anomalies.is_empty() => {
                     let count: u64 = self.among(anomalies).map(|(found, _)| found.count).sum();
-                    Cell::Waived { anomalies: count.max(1) }
+                    CellResult::Waived { anomalies: count.max(1) }
                 }
                 _ => continue,
             };
@@ -235,7 +235,7 @@ impl TrialResult<'_> {
             let rows = guarantee.map_or(Vec::from_iter(rows), |only| vec![only]);
             for row in rows.into_iter().filter(|row| !scope.waived.contains(row)) {
                 for &column in columns.iter().filter(|&&column| scope.applies(row, column)) {
-                    table.record(row, column, Cell::InDoubt { trials: [self.number].into() });
+                    table.record(row, column, CellResult::InDoubt { trials: [self.number].into() });
                 }
             }
         }
@@ -255,24 +255,24 @@ impl TrialResult<'_> {
                 *challenges.entry(injection.fault.clone()).or_default() += 1;
             }
             let outcome = match status {
-                _ if !scope.applies(*guarantee, column) => Cell::NotApplicable { why: None },
+                _ if !scope.applies(*guarantee, column) => CellResult::NotApplicable { why: None },
                 GuaranteeStatus::Held { .. }
                     if !challenges.is_empty() || column == Column::NoFaults =>
                 {
-                    Cell::Held { trials: 1, challenges }
+                    CellResult::Held { trials: 1, challenges }
                 }
                 GuaranteeStatus::Held { missed, .. }
                 | GuaranteeStatus::NotChallenged { missed, .. } => {
                     let why = injections.iter().find_map(|it| missed.get(&it.fault));
                     match why.cloned() {
-                        why if why.as_deref() == Some(NOT_PROMISED) => Cell::NotApplicable { why },
-                        why => Cell::NotChallenged { why },
+                        why if why.as_deref() == Some(NOT_PROMISED) => CellResult::NotApplicable { why },
+                        why => CellResult::NotChallenged { why },
                     }
                 }
                 GuaranteeStatus::NotTested { reason, .. } => {
-                    Cell::NotChallenged { why: Some(reason.clone()) }
+                    CellResult::NotChallenged { why: Some(reason.clone()) }
                 }
-                GuaranteeStatus::Waived { .. } => Cell::NotChallenged {
+                GuaranteeStatus::Waived { .. } => CellResult::NotChallenged {
                     why: Some("a fault or a setting excused the store".into()),
                 },
                 GuaranteeStatus::Violated { .. } => continue,

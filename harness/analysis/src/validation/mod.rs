@@ -14,4 +14,4 @@ pub use crate::column::Column;
 pub use injected::Injected;
 pub use judgement::{Judgement, Scope, Suspicion, TrialResult, verdict_of_trial};
 pub use needs::FaultsNeeded;
-pub use table::{Cell, GuaranteeTable, Row};
+pub use table::{CellResult, GuaranteeTable, Row};

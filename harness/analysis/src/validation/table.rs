@@ -22,13 +22,13 @@ pub struct Row {
     /// The guarantee.
     pub guarantee: Guarantee,
     /// One cell for each of the table's families.
-    pub cells: Vec<Cell>,
+    pub cells: Vec<CellResult>,
 }
 
 /// The outcome for one guarantee under one family of faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
-pub enum Cell {
+pub enum CellResult {
     /// Some trials challenged the guarantee, and it survived.
     Held {
         /// The number of those trials.
@@ -63,9 +63,9 @@ pub enum Cell {
     },
 }
 
-const UNTESTED: Cell = Cell::NotChallenged { why: None };
+const UNTESTED: CellResult = CellResult::NotChallenged { why: None };
 
-impl Cell {
+impl CellResult {
     /// Orders outcomes so that the greater one is shown: bad news, then good news, then none.
     const fn rank(&self) -> u8 {
         match self {
@@ -132,7 +132,7 @@ impl GuaranteeTable {
     }
 
     /// Merges an outcome into its cell, adding the row and the column if they are new.
-    pub fn record(&mut self, guarantee: Guarantee, column: Column, outcome: Cell) {
+    pub fn record(&mut self, guarantee: Guarantee, column: Column, outcome: CellResult) {
         let known = self.families.iter().position(|title| title == column.title());
         let column = known.unwrap_or_else(|| {
             self.families.push(column.title().into());
@@ -150,19 +150,19 @@ impl GuaranteeTable {
     /// it may need. Until it is reduced, any one of them may be enough.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
         let has_it =
-            |cell: &Cell| matches!(cell, Cell::Violated { findings } if findings.contains(finding));
+            |cell: &CellResult| matches!(cell, CellResult::Violated { findings } if findings.contains(finding));
         for row in self.rows.iter_mut().filter(|row| row.cells.iter().any(has_it)) {
             for (title, cell) in self.families.iter().zip(&mut row.cells) {
                 let is_suspect = columns.iter().any(|column| column.title() == title);
-                if is_suspect && matches!(cell, Cell::Held { .. }) {
-                    *cell = Cell::InDoubt { trials: [trial].into() };
+                if is_suspect && matches!(cell, CellResult::Held { .. }) {
+                    *cell = CellResult::InDoubt { trials: [trial].into() };
                 }
             }
         }
     }
 
     /// Returns every cell with its guarantee and its column's heading, row by row.
-    pub fn cells(&self) -> impl Iterator<Item = (Guarantee, &str, &Cell)> {
+    pub fn cells(&self) -> impl Iterator<Item = (Guarantee, &str, &CellResult)> {
         self.rows.iter().flat_map(|row| {
             let cells = self.families.iter().zip(&row.cells);
             cells.map(|(family, cell)| (row.guarantee, family.as_str(), cell))
@@ -170,7 +170,7 @@ impl GuaranteeTable {
     }
 
     /// Returns the cell of a guarantee under a heading, if the table has both.
-    pub fn cell(&self, guarantee: Guarantee, family: &str) -> Option<&Cell> {
+    pub fn cell(&self, guarantee: Guarantee, family: &str) -> Option<&CellResult> {
         self.cells().find(|cell| (cell.0, cell.1) == (guarantee, family)).map(|cell| cell.2)
     }
 }

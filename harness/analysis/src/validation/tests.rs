@@ -117,13 +117,13 @@ fn complete() -> Vec<Trial> {
 }
 
 fn label(judgement: &Judgement, guarantee: Guarantee, family: &str) -> &'static str {
-    judgement.guarantees.cell(guarantee, family).map_or("no cell", Cell::label)
+    judgement.guarantees.cell(guarantee, family).map_or("no cell", CellResult::label)
 }
 
 #[test]
 fn a_cell_names_its_faults_and_counts_their_challenges() {
     let judgement = judge(&[complete(), complete()].concat());
-    let expected = Cell::Held { trials: 2, challenges: [("crash".into(), 4)].into() };
+    let expected = CellResult::Held { trials: 2, challenges: [("crash".into(), 4)].into() };
     assert_eq!(judgement.guarantees.cell(Durability, "crashes"), Some(&expected));
     assert_eq!(judgement.verdict(), Verdict::Valid);
     let interrupted = Judgement { interrupted: Some("SIGINT".into()), ..judgement };
@@ -233,14 +233,14 @@ fn a_violation_outranks_held_in_the_column_of_the_faults_that_its_trial_had() {
 }
 
 /// Orders cells from worst to best, and those that held by their evidence.
-fn merit(cell: Option<&Cell>) -> u64 {
+fn merit(cell: Option<&CellResult>) -> u64 {
     match cell {
-        Some(Cell::Violated { .. }) => 0,
-        Some(Cell::InDoubt { .. }) => 1,
-        Some(Cell::Waived { anomalies: 1.. }) => 2,
-        Some(Cell::Waived { .. } | Cell::NotChallenged { .. } | Cell::NotApplicable { .. })
+        Some(CellResult::Violated { .. }) => 0,
+        Some(CellResult::InDoubt { .. }) => 1,
+        Some(CellResult::Waived { anomalies: 1.. }) => 2,
+        Some(CellResult::Waived { .. } | CellResult::NotChallenged { .. } | CellResult::NotApplicable { .. })
         | None => 3,
-        Some(held @ Cell::Held { trials, .. }) => 3 + trials + held.challenges(),
+        Some(held @ CellResult::Held { trials, .. }) => 3 + trials + held.challenges(),
     }
 }
 
@@ -317,9 +317,9 @@ fn nothing_has_held_under_a_fault_that_an_unreduced_finding_may_need() {
     let [pauses, crashes] = [FaultFamily::Pause, FaultFamily::Crash].map(Column::Family);
     let mut table = super::GuaranteeTable::new([pauses, crashes, Column::Mixes]);
     for (guarantee, column) in [(Fencing, pauses), (Fencing, crashes), (Durability, pauses)] {
-        table.record(guarantee, column, Cell::Held { trials: 1, challenges: [].into() });
+        table.record(guarantee, column, CellResult::Held { trials: 1, challenges: [].into() });
     }
-    table.record(Fencing, Column::Mixes, Cell::Violated { findings: ["a1".into()].into() });
+    table.record(Fencing, Column::Mixes, CellResult::Violated { findings: ["a1".into()].into() });
     table.suspect("a1", &[pauses].into(), 7);
     let label = |guarantee, column: Column| table.cell(guarantee, column.title()).unwrap().label();
     assert_eq!(label(Fencing, pauses), "in doubt");

@@ -1,7 +1,7 @@
 //! The page of a scorecard.
 
 use deposed_analysis::Impact;
-use deposed_analysis::validation::Cell;
+use deposed_analysis::validation::CellResult;
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Color, Document, Entry, Style, Text, Tile};
@@ -42,7 +42,7 @@ fn badge(card: &Scorecard) -> (Color, &'static str) {
     match card.verdict() {
         Verdict::Invalid => Color::badge(card.worst_impact().unwrap_or_default()),
         Verdict::Unknown => (Color::Verdict(Verdict::Unknown), "Unknown"),
-        _ if cells.any(|(.., cell)| matches!(cell, Cell::Waived { anomalies: 1.., .. })) => {
+        _ if cells.any(|(.., cell)| matches!(cell, CellResult::Waived { anomalies: 1.., .. })) => {
             (Color::Verdict(Verdict::Unknown), "Valid, with waived anomalies")
         }
         Verdict::Valid => (Color::Verdict(Verdict::Valid), "Valid"),
@@ -88,8 +88,8 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
     let mut untested: Vec<(&str, &str, Vec<&str>)> = Vec::new();
     for (guarantee, family, cell) in table.cells() {
         let why = match cell {
-            Cell::NotChallenged { why } => why.as_deref().unwrap_or(NO_TRIAL),
-            Cell::NotApplicable { why: Some(why) } => why,
+            CellResult::NotChallenged { why } => why.as_deref().unwrap_or(NO_TRIAL),
+            CellResult::NotApplicable { why: Some(why) } => why,
             _ => continue,
         };
         let guarantee = guarantee.title();
@@ -99,7 +99,7 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
         }
     }
     let held = table.cells().filter_map(|(guarantee, family, cell)| {
-        let Cell::Held { trials, challenges } = cell else { return None };
+        let CellResult::Held { trials, challenges } = cell else { return None };
         let faults = Vec::from_iter(challenges.iter().map(|(fault, n)| format!("{n} {fault}")));
         let [guarantee, family] = [guarantee.title(), family].map(String::from);
         Some([guarantee, family, count(*trials), faults.join(", ")])
@@ -127,20 +127,20 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
     ]
 }
 
-fn entry(card: &Scorecard, cell: &Cell) -> Entry {
+fn entry(card: &Scorecard, cell: &CellResult) -> Entry {
     let (color, detail) = match cell {
-        Cell::Held { trials, .. } => match cell.challenges() {
+        CellResult::Held { trials, .. } => match cell.challenges() {
             0 => (Some(Verdict::Valid), counted(*trials, "trial").into()),
             n => (
                 (n >= FEW_CHALLENGES).then_some(Verdict::Valid),
                 format!("{}\u{a0}×", count(n)).into(),
             ),
         },
-        Cell::InDoubt { trials } => {
+        CellResult::InDoubt { trials } => {
             let numbers = Vec::from_iter(trials.iter().map(ToString::to_string));
             (Some(Verdict::Unknown), format!("trial {}", numbers.join(", ")).into())
         }
-        Cell::Violated { findings, .. } => {
+        CellResult::Violated { findings, .. } => {
             let mut numbers = Vec::from_iter(findings.iter().filter_map(|id| card.number_of(id)));
             numbers.sort_unstable();
             let noun = ["", "finding", "findings"][numbers.len().min(2)];
@@ -152,10 +152,10 @@ fn entry(card: &Scorecard, cell: &Cell) -> Entry {
             let color = Some(Color::Impact(worst.unwrap_or_default()));
             return Entry { color, label: cell.label(), detail: links };
         }
-        Cell::Waived { anomalies: 0, .. } => (None, Text::default()),
-        Cell::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
-        Cell::NotChallenged { .. } => (Some(Verdict::Unknown), Text::default()),
-        Cell::NotApplicable { .. } => (None, Text::default()),
+        CellResult::Waived { anomalies: 0, .. } => (None, Text::default()),
+        CellResult::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
+        CellResult::NotChallenged { .. } => (Some(Verdict::Unknown), Text::default()),
+        CellResult::NotApplicable { .. } => (None, Text::default()),
     };
     Entry { color: color.map(Color::Verdict), label: cell.label(), detail }
 }

@@ -13,4 +13,4 @@ pub use card::{
     CrashPointTable, Depth, Failovers, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard,
     ScorecardFinding,
 };
-use deposed_analysis::validation::Cell;
+use deposed_analysis::validation::CellResult;

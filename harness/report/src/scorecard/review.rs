@@ -1,7 +1,7 @@
 //! The answers that a design review asks of a scorecard, in the words that all its formats share.
 
 use deposed_analysis::Impact;
-use deposed_analysis::validation::{Cell, Column};
+use deposed_analysis::validation::{CellResult, Column};
 use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily;
 
@@ -42,17 +42,17 @@ impl Scorecard {
 
     /// One fault challenges many guarantees, so a sum over a column would count it many times.
     fn challenges_in(&self, family: &str) -> u64 {
-        self.safety_cells(family).map(Cell::challenges).max().unwrap_or(0)
+        self.safety_cells(family).map(CellResult::challenges).max().unwrap_or(0)
     }
 
-    fn safety_cells<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a Cell> {
+    fn safety_cells<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a CellResult> {
         let cells = self.judgement.guarantees.cells().filter(move |cell| cell.1 == family);
         cells.filter(|cell| Impact::is_safety(cell.0)).map(|cell| cell.2)
     }
 
     /// Returns the guarantees whose anomalies were seen, but waived.
     pub(super) fn waived_and_broken(&self) -> impl Iterator<Item = Guarantee> {
-        let is_broken = |cell: &Cell| matches!(cell, Cell::Waived { anomalies: 1.. });
+        let is_broken = |cell: &CellResult| matches!(cell, CellResult::Waived { anomalies: 1.. });
         let rows = self.judgement.guarantees.rows.iter();
         rows.filter(move |row| row.cells.iter().any(is_broken)).map(|row| row.guarantee)
     }
@@ -67,7 +67,7 @@ impl Scorecard {
             let has_bad_news = self.safety_cells(family).any(|cell| {
                 matches!(
                     cell,
-                    Cell::Violated { .. } | Cell::InDoubt { .. } | Cell::Waived { anomalies: 1.. }
+                    CellResult::Violated { .. } | CellResult::InDoubt { .. } | CellResult::Waived { anomalies: 1.. }
                 )
             });
             if challenges > 0 && !is_suspect && !has_bad_news {
@@ -136,22 +136,22 @@ impl Scorecard {
         };
         let is_suspect = self.judgement.guarantees.cells().any(|(own, _, cell)| {
             own == guarantee
-                && matches!(cell, Cell::Violated { findings } if findings.iter().any(may_be_cause))
+                && matches!(cell, CellResult::Violated { findings } if findings.iter().any(may_be_cause))
         });
         match self.judgement.guarantees.cell(guarantee, family) {
-            Some(Cell::Violated { .. }) => "seen".into(),
-            Some(Cell::Waived { anomalies: 1.. }) => "seen, and waived".into(),
+            Some(CellResult::Violated { .. }) => "seen".into(),
+            Some(CellResult::Waived { anomalies: 1.. }) => "seen, and waived".into(),
             _ if is_suspect => "perhaps: see the findings".into(),
-            Some(Cell::InDoubt { .. }) => "in doubt".into(),
-            Some(held @ Cell::Held { .. }) => {
+            Some(CellResult::InDoubt { .. }) => "in doubt".into(),
+            Some(held @ CellResult::Held { .. }) => {
                 format!("not in {}", counted(held.challenges(), "challenge"))
             }
-            Some(Cell::Waived { .. }) if self.waived_and_broken().any(|it| it == guarantee) => {
+            Some(CellResult::Waived { .. }) if self.waived_and_broken().any(|it| it == guarantee) => {
                 "waived; seen under other or mixed faults".into()
             }
-            Some(Cell::Waived { .. }) => "waived".into(),
-            Some(Cell::NotApplicable { .. }) => "does not apply".into(),
-            Some(Cell::NotChallenged { .. }) | None => "not challenged".into(),
+            Some(CellResult::Waived { .. }) => "waived".into(),
+            Some(CellResult::NotApplicable { .. }) => "does not apply".into(),
+            Some(CellResult::NotChallenged { .. }) | None => "not challenged".into(),
         }
     }
 }

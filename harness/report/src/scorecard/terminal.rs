@@ -1,6 +1,6 @@
 //! The short form of a scorecard for a terminal of 80 columns.
 
-use super::{Cell, Scorecard};
+use super::{CellResult, Scorecard};
 use crate::text::{COLUMNS, clean, cut, with_full_stop, wrap};
 
 /// The width of the column of labels.
@@ -51,16 +51,16 @@ impl Scorecard {
             let line = format!(" {:GUARANTEE$} {}{family}", "", "| ".repeat(column));
             text += &(cut(&line, COLUMNS) + "\n");
         }
-        let mark = |cell: &Cell| match cell {
-            Cell::Held { .. } if (1..10).contains(&cell.challenges()) => {
+        let mark = |cell: &CellResult| match cell {
+            CellResult::Held { .. } if (1..10).contains(&cell.challenges()) => {
                 format!(" {}", cell.challenges())
             }
-            Cell::Held { .. } => " +".into(),
-            Cell::InDoubt { .. } => " ?".into(),
-            Cell::Violated { .. } => " X".into(),
-            Cell::Waived { .. } => " w".into(),
-            Cell::NotChallenged { .. } => " !".into(),
-            Cell::NotApplicable { .. } => " .".into(),
+            CellResult::Held { .. } => " +".into(),
+            CellResult::InDoubt { .. } => " ?".into(),
+            CellResult::Violated { .. } => " X".into(),
+            CellResult::Waived { .. } => " w".into(),
+            CellResult::NotChallenged { .. } => " !".into(),
+            CellResult::NotApplicable { .. } => " .".into(),
         };
         for row in &table.rows {
             let marks = String::from_iter(row.cells.iter().map(mark));

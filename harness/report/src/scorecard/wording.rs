@@ -6,7 +6,7 @@ use deposed_analysis::validation::{Column, Judgement, Suspicion};
 use deposed_checkers::Verdict;
 
 use super::title::failure;
-use super::{Cell, CrashPointTable, Depth, Scorecard, ScorecardFinding};
+use super::{CellResult, CrashPointTable, Depth, Scorecard, ScorecardFinding};
 use crate::text::{count, counted, list};
 
 const DOUBTS_SHOWN: usize = 3;
@@ -109,9 +109,9 @@ impl Scorecard {
         if let more @ 1.. = stalls.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("scorecard.json lists {more} more stalls of progress."));
         }
-        let is_mixed = |(_, family, cell): (_, &str, &Cell)| {
+        let is_mixed = |(_, family, cell): (_, &str, &CellResult)| {
             family == Column::Mixes.title()
-                && matches!(cell, Cell::Violated { .. } | Cell::InDoubt { .. })
+                && matches!(cell, CellResult::Violated { .. } | CellResult::InDoubt { .. })
         };
         if self.judgement.guarantees.cells().any(is_mixed) {
             sentences.push(

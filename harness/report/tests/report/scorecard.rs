@@ -1,6 +1,6 @@
 //! The scorecard: its table and its formats.
 
-use deposed_analysis::validation::{Cell, Column, FaultsNeeded, GuaranteeTable, Judgement};
+use deposed_analysis::validation::{CellResult, Column, FaultsNeeded, GuaranteeTable, Judgement};
 use deposed_analysis::{FailOn, Impact, Signature};
 use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
 use deposed_checkers::Verdict;
@@ -14,15 +14,15 @@ const HOSTILE: &str = "\"'></script></title>|<img src=http://x.invalid onerror=a
 const PARTITIONS: Column = Column::Family(FaultFamily::Partition);
 const POWER_LOSS: Column = Column::Family(FaultFamily::PowerLoss);
 
-fn held(challenges: u64) -> Cell {
-    Cell::Held { trials: 1, challenges: [("fault".into(), challenges)].into() }
+fn held(challenges: u64) -> CellResult {
+    CellResult::Held { trials: 1, challenges: [("fault".into(), challenges)].into() }
 }
 
-fn violated(finding: &ScorecardFinding) -> Cell {
-    Cell::Violated { findings: [finding.id()].into() }
+fn violated(finding: &ScorecardFinding) -> CellResult {
+    CellResult::Violated { findings: [finding.id()].into() }
 }
 
-fn card(cells: &[(Guarantee, Column, Cell)], findings: &[ScorecardFinding]) -> Scorecard {
+fn card(cells: &[(Guarantee, Column, CellResult)], findings: &[ScorecardFinding]) -> Scorecard {
     let mut guarantees = GuaranteeTable::new([Column::NoFaults, PARTITIONS, POWER_LOSS]);
     for (guarantee, column, cell) in cells {
         guarantees.record(*guarantee, *column, cell.clone());
@@ -109,7 +109,7 @@ fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
     };
     let columns = [Column::NoFaults, PARTITIONS, POWER_LOSS];
     let mut cells = Vec::from(columns.map(|column| (NoCrash, column, violated(&crash))));
-    let held = Cell::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
+    let held = CellResult::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
     cells.extend(columns.map(|column| (Durability, column, held.clone())));
     let complete = card(&cells, std::slice::from_ref(&crash));
     assert_eq!(
@@ -135,7 +135,7 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
         reduced: false,
         ..loss()
     };
-    let held = Cell::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
+    let held = CellResult::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
     let cells = [
         (MutualExclusion, PARTITIONS, held.clone()),
         (MutualExclusion, POWER_LOSS, held),

@@ -290,7 +290,8 @@ fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
 /// `read` and GNU `head -c` consume no more input than they need. `timeout` kills the command's
 /// process group even if the connection is gone. The directory is in memory where possible, so that
 /// commands work on a full disk. Signals are trapped, not ignored, because commands would inherit
-/// that. Scripts near the 128 KiB argument limit go through a file.
+/// that. Scripts near the 128 KiB argument limit go through a file. Starting programs is most of
+/// the cost of a command, so its files are emptied at once, and removed with those of others.
 const SERVE: &str = r#"
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 LC_ALL=C
@@ -311,6 +312,7 @@ done
 trap 'rm -rf "$dir"' EXIT
 trap 'exit 1' HUP PIPE TERM
 echo "@TOKEN@ $dir"
+commands=0
 while IFS= read -r line; do
     eval "set -- $line"
     if [ "$#" = 1 ]; then
@@ -334,17 +336,22 @@ while IFS= read -r line; do
         printf '%s\n' "$4" >"$dir/script"
         set -- "$1" "$2" "$3" ". '$dir/script'"
     fi
+    files=$dir/$1
     timeout -s KILL "$2" /bin/sh -c "echo \$PPID >'$dir/pid'; $4" \
-        <"$stdin" >"$dir/out" 2>"$dir/err"
+        <"$stdin" >"$files.out" 2>"$files.err"
     status=$?
     out=0
     err=0
-    [ -s "$dir/out" ] && out=$(wc -c <"$dir/out")
-    [ -s "$dir/err" ] && err=$(wc -c <"$dir/err")
+    [ -s "$files.out" ] && out=$(wc -c <"$files.out")
+    [ -s "$files.err" ] && err=$(wc -c <"$files.err")
     echo "@TOKEN@ $1 $status $out $err"
-    [ "$out" = 0 ] || head -c "$out" "$dir/out"
-    [ "$err" = 0 ] || head -c "$err" "$dir/err"
-    rm -f "$dir/in" "$dir/out" "$dir/err" "$dir/pid" "$dir/script"
+    [ "$out" = 0 ] || head -c "$out" "$files.out"
+    [ "$err" = 0 ] || head -c "$err" "$files.err"
+    true >"$files.out" >"$files.err" >"$dir/pid"
+    commands=$((commands + 1))
+    if [ "$3" != 0 ] || [ -e "$dir/script" ] || [ $((commands % 32)) = 0 ]; then
+        rm -f "$dir"/*
+    fi
 done
 "#;
 

@@ -8,7 +8,7 @@ mod walks;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_analysis::validation::{Cell, Column};
+use deposed_analysis::validation::{CellResult, Column};
 use deposed_checkers::Verdict;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::seq::IteratorRandom;
@@ -254,7 +254,7 @@ impl<'a> Search<'a> {
                 || it
                     .guarantees
                     .iter()
-                    .any(|it| matches!(cell(it), Some(Cell::NotChallenged { .. })))
+                    .any(|it| matches!(cell(it), Some(CellResult::NotChallenged { .. })))
         };
         let open = self.store.workloads.iter().filter(is_open).choose(rng);
         let open = open.filter(|_| last.is_none_or(|it| it.config.concurrency > 0));

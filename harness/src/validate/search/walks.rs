@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_analysis::validation::{Cell, Column};
+use deposed_analysis::validation::{CellResult, Column};
 use deposed_checkers::Guarantee;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use deposed_nemeses::Usage;
@@ -151,7 +151,7 @@ impl<'a> Search<'a> {
         let scope = scorecard::scope(self.store, cluster.columns(), coverage);
         let mut open = Vec::new();
         for (guarantee, title, cell) in scorecard::table(self.store, &scope, self.records).cells() {
-            if matches!(cell, Cell::NotChallenged { .. } | Cell::Held { .. })
+            if matches!(cell, CellResult::NotChallenged { .. } | CellResult::Held { .. })
                 && let Some(&column) = scope.columns.iter().find(|column| column.title() == title)
             {
                 open.push(OpenCell { guarantee, column, challenges: cell.challenges() });

@@ -54,13 +54,13 @@ impl Setting {
 
 /// A cell, open for writing. There is one writer.
 #[derive(Debug)]
-pub struct Cell {
+pub struct ClockCell {
     file: File,
     path: PathBuf,
     slot: u8,
 }
 
-impl Cell {
+impl ClockCell {
     /// Creates a neutral cell. It is world-readable, because patched processes open it themselves.
     ///
     /// # Errors
@@ -133,15 +133,15 @@ mod tests {
     fn latest_setting_is_visible_to_other_readers() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cell");
-        let mut cell = Cell::create(&path).unwrap();
+        let mut cell = ClockCell::create(&path).unwrap();
         assert_eq!(cell.setting().unwrap(), Setting::default());
         for round in 0..300 {
             let setting = Setting { offset_ns: -round, base_ns: round * 7, rate: round << 20 };
             cell.set(setting).unwrap();
-            assert_eq!(Cell::open(&path).unwrap().setting().unwrap(), setting);
+            assert_eq!(ClockCell::open(&path).unwrap().setting().unwrap(), setting);
         }
         assert_eq!(std::fs::metadata(&path).unwrap().len(), SIZE as u64);
-        assert!(Cell::create(&path).is_err(), "a cell in use must not be replaced");
+        assert!(ClockCell::create(&path).is_err(), "a cell in use must not be replaced");
     }
 
     #[test]

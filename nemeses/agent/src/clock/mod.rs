@@ -6,6 +6,6 @@ mod process;
 pub(crate) mod system;
 pub mod vdso;
 
-pub use cell::{Cell, Setting, now_ns};
+pub use cell::{ClockCell, Setting, now_ns};
 pub use change::ClockChange;
 pub use process::Clock;

@@ -1,6 +1,6 @@
 //! Clock skew for selected processes, on nodes whose system clock must not be changed.
 //!
-//! The processes are patched (see [`vdso`]) to add the offset in a shared [`Cell`] to the kernel's
+//! The processes are patched (see [`vdso`]) to add the offset in a shared [`ClockCell`] to the kernel's
 //! time. The holder sets the cell and patches new processes. Undoing resets the cell,
 //! which corrects all clocks at once, and then unpatches every process that maps it.
 
@@ -15,7 +15,7 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::cell::{Cell, Setting, now_ns};
+use super::cell::{ClockCell, Setting, now_ns};
 use super::change::ClockChange;
 use super::vdso::{self, Reading};
 use crate::sys::process_tree::{self, Member};
@@ -125,7 +125,7 @@ impl Primitive for Clock {
             permissions.set_mode(permissions.mode() | 0o111);
             fs::set_permissions(dir, permissions).map_err(failed(&action))?;
         }
-        Cell::create(&undo.cell).map_err(failed(&action))?;
+        ClockCell::create(&undo.cell).map_err(failed(&action))?;
         File::create(undo.trace_lock()).map_err(failed(&action))?;
         let mut patched = BTreeSet::new();
         while patch_new(undo, &mut patched)? > 0 {}
@@ -134,7 +134,7 @@ impl Primitive for Clock {
 
     fn hold(&self, undo: &ClockUndo, ready: &Path) -> Result<()> {
         let setting = format!("set {}", undo.cell.display());
-        let mut cell = Cell::open(&undo.cell).map_err(failed(&setting))?;
+        let mut cell = ClockCell::open(&undo.cell).map_err(failed(&setting))?;
         cell.set(self.change.setting(now_ns())).map_err(failed(&setting))?;
         File::create(ready).map_err(failed("signal readiness"))?;
         let mut known = BTreeSet::new();
@@ -198,7 +198,7 @@ impl Primitive for Clock {
 
     fn undo(undo: &ClockUndo) -> Result<()> {
         let removing = format!("reset {}", undo.cell.display());
-        match Cell::open(&undo.cell) {
+        match ClockCell::open(&undo.cell) {
             Ok(mut cell) => cell.set(Setting::default()).map_err(failed(&removing))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed(&removing)(error)),
@@ -287,7 +287,7 @@ impl Verified {
 
 /// Reads the clock of each target process and compares it with the cell.
 fn check(undo: &ClockUndo) -> Result<Vec<std::result::Result<Verified, String>>> {
-    let setting = Cell::open(&undo.cell).and_then(|cell| cell.setting());
+    let setting = ClockCell::open(&undo.cell).and_then(|cell| cell.setting());
     let setting = setting.map_err(failed(&format!("read {}", undo.cell.display())))?;
     // A process can have only one tracer.
     let _lock = undo.lock_tracing();

@@ -159,7 +159,7 @@ fn reset_clock_fails_verification() {
         .map(|entry| entry.unwrap().path())
         .find(|path| path.extension().is_some_and(|extension| extension == "cell"))
         .unwrap();
-    deposed_agent::clock::Cell::open(&cell).unwrap().set(Default::default()).unwrap();
+    deposed_agent::clock::ClockCell::open(&cell).unwrap().set(Default::default()).unwrap();
     let seen = node.prove();
     assert!(!seen.holds && seen.summary.contains("no offset is set"), "{}", seen.summary);
     node.undo();

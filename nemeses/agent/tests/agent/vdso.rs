@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use deposed_agent::clock::{Cell, Setting, now_ns};
+use deposed_agent::clock::{ClockCell, Setting, now_ns};
 use deposed_agent::vdso;
 use nix::time::{ClockId, clock_gettime};
 
@@ -79,10 +79,10 @@ impl Drop for Watch {
     }
 }
 
-fn cell() -> (tempfile::TempDir, PathBuf, Cell) {
+fn cell() -> (tempfile::TempDir, PathBuf, ClockCell) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("cell");
-    let cell = Cell::create(&path).unwrap();
+    let cell = ClockCell::create(&path).unwrap();
     (dir, path, cell)
 }
 

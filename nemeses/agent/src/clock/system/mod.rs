@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::clock::vdso::Reading;
-use crate::clock::{Cell, ClockChange, Setting, now_ns};
+use crate::clock::{ClockCell, ClockChange, Setting, now_ns};
 use crate::process::stop::stop;
 use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 use machine::{Clocks, Discipline, Machine, RealMachine};
@@ -110,7 +110,7 @@ impl Baseline {
 
     /// Returns a reading, the requested setting and any discrepancy between them.
     fn check(&self, machine: &impl Machine) -> Result<(Reading, Setting, Option<String>)> {
-        let setting = Cell::open(&self.cell).and_then(|cell| cell.setting());
+        let setting = ClockCell::open(&self.cell).and_then(|cell| cell.setting());
         let setting = setting.map_err(AgentError::at("read", &self.cell))?;
         let (reading, discipline) = (self.read(machine)?, machine.discipline()?);
         let asked = setting.offset_at(reading.at_ns);
@@ -147,7 +147,7 @@ impl Primitive for SystemClock {
     fn apply(&self, undo: &Baseline) -> Result<()> {
         let machine = RealMachine::exclusive(&self.others)?;
         let created = undo.cell.parent().map_or(Ok(()), fs::create_dir_all);
-        let cell = created.and_then(|()| Cell::create(&undo.cell));
+        let cell = created.and_then(|()| ClockCell::create(&undo.cell));
         let mut cell = cell.map_err(AgentError::at("make", &undo.cell))?;
         stop(&undo.daemons)?;
         let setting = self.change.setting(undo.read(&machine)?.at_ns);
@@ -309,7 +309,7 @@ mod tests {
             let machine = SimulatedClock::new();
             let (before, dir) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
             let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
-            let mut cell = Cell::create(&baseline.cell).unwrap();
+            let mut cell = ClockCell::create(&baseline.cell).unwrap();
             machine.pass(S);
             let setting = change.setting(baseline.read(&machine).unwrap().at_ns);
             cell.set(setting).unwrap();
@@ -334,7 +334,7 @@ mod tests {
     fn outside_changes_are_detected() {
         let (machine, dir) = (SimulatedClock::new(), tempfile::tempdir().unwrap());
         let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
-        let mut cell = Cell::create(&baseline.cell).unwrap();
+        let mut cell = ClockCell::create(&baseline.cell).unwrap();
         let drift = ClockChange::Drift { rate_ppm: -100_000.0 + 500.0 };
         let setting = drift.setting(baseline.read(&machine).unwrap().at_ns);
         cell.set(setting).unwrap();

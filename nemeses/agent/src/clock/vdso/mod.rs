@@ -1,7 +1,7 @@
 //! Changing the time that another process sees, by patching its vDSO through ptrace.
 //!
 //! The first bytes of `clock_gettime`, `gettimeofday` and `time` are replaced by a jump to code
-//! that makes the system call and adds the offset in a shared [`Cell`](crate::clock::Cell). This
+//! that makes the system call and adds the offset in a shared [`ClockCell`](crate::clock::ClockCell). This
 //! covers C libraries, Go and language VMs. `CLOCK_MONOTONIC` is unchanged, as in a real clock
 //! jump.
 //!
