@@ -582,6 +582,15 @@ fn whichever_node_is_paused_a_lock_is_kept_and_contended_throughout() {
 }
 
 #[test]
+fn a_key_that_is_gone_is_still_read_once_after_the_end_of_its_lease() {
+    let ops = run("lease-expiry", 600, |op| Ok(op.value.clone()));
+    let key = ops[0].value.as_list().unwrap()[0].clone();
+    let of_key = Vec::from_iter(ops.iter().filter(|op| op.value.as_list().unwrap()[0] == key));
+    let [_, granted, .., last_read, _] = of_key[..] else { panic!("{of_key:?}") };
+    assert!(last_read.time > granted.time + 3_000_000_000, "{granted:?} {last_read:?}");
+}
+
+#[test]
 fn lease_expiry_finds_early_and_late_expiry() {
     // A key is read every 400 ms from halfway through its lease.
     use Verdict::{Invalid, Valid};
