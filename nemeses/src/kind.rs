@@ -166,7 +166,7 @@ impl Exclusion {
 pub struct FaultArgs<'a> {
     /// The text between the first `:` and the `@`.
     pub argument: Option<&'a str>,
-    /// The text after the `@`: service names, or a port for partitions.
+    /// The text after the `@`: service names, or also ports for partitions.
     pub qualifier: Option<&'a str>,
     /// The trigger, if the kind takes one.
     pub trigger: Option<&'a Trigger>,

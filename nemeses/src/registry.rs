@@ -271,14 +271,14 @@ impl Nemeses {
             return Err("this fault can destroy the data of the attached store; pass --allow-data-loss to consent".into());
         }
         let is_node = |word: &str| nodes.iter().any(|node| *node.name == *word);
-        let names_nodes = words().any(is_node);
+        let named_nodes = words().filter(|word| is_node(word)).map(Into::into).collect();
         let roles = words().filter(|word| !is_node(word)).filter_map(|word| word.parse().ok());
         let roles = roles.collect();
         Ok(Fault {
             spec: spec.to_owned(),
             kind,
             nemesis,
-            names_nodes,
+            named_nodes,
             names_primaries,
             is_partial: qualifier.is_some(),
             roles,
@@ -289,7 +289,7 @@ impl Nemeses {
 /// Draws the order in which faults take turns. A list that names nodes is a script, and keeps its
 /// order.
 fn shuffle_turns(faults: &mut [Fault], seed: u64) {
-    if faults.iter().all(|fault| !fault.names_nodes) {
+    if faults.iter().all(|fault| fault.named_nodes.is_empty()) {
         faults.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
     }
 }

@@ -6,6 +6,7 @@ mod packets;
 mod partition;
 pub(crate) mod sockets;
 mod topology;
+mod traffic;
 
 use deposed_history::disturbance::Links;
 use firewall::Mode;
@@ -32,7 +33,7 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
     vec![
         partition(
             "partition",
-            "drop packets between nodes, or on one port (@tcp/2380)",
+            "drop packets between nodes, or only those of some ports or services",
             Mode::Drop,
         ),
         partition("reject", "reset connections between nodes", Mode::Reject),

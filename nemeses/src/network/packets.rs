@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use deposed_agent::{Degrade, Protocol, Shape, Spec};
+use deposed_agent::{Degrade, Shape, Spec};
 use deposed_core::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, TargetBias,
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, ServicePort,
+    TargetBias,
 };
 use futures_util::future::join_all;
 use rand::RngExt;
@@ -221,10 +222,9 @@ impl Nemesis for Packets {
         let Self { topology, agents, .. } = &*self;
         on_nodes(&choice.nodes, |node| check_delay(cx, node, &fault)).await?;
         // Only TCP has connections to show which links the store uses.
-        if topology.store_protocols.is_empty()
-            && topology.store_ports.iter().all(|port| port.protocol == Protocol::Tcp)
-        {
-            let connections = connections_on(cx, &choice.nodes, &topology.store_ports).await?;
+        let traffic = &topology.store_traffic;
+        if traffic.0.iter().all(|port| matches!(port, ServicePort::Tcp(_))) {
+            let connections = connections_on(cx, &choice.nodes, &traffic.ports()).await?;
             let connected = |a: &str, b: &str| {
                 connections
                     .get(a)

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_agent::{BlockAction, Cut, Delay, Port, Protocol, Spec};
+use deposed_agent::{BlockAction, Cut, Delay, Spec};
 use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
 use deposed_history::Disturbance;
 use rand_chacha::ChaCha8Rng;
@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use super::firewall::{Mode, blocked_packets};
 use super::grudge::{Grudge, Partition, Shape};
 use super::topology::{Topology, connections_on};
+use super::traffic::Traffic;
 use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes, sh};
@@ -37,10 +38,7 @@ pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
     Ok(Box::new(Partitioner {
         mode,
         shape: shape.map(|text| Shape::parse(text, &args.node_names())).transpose()?,
-        port: args
-            .qualifier
-            .map(|text| parse_port(text).ok_or("expected a port after @, such as tcp/2380"))
-            .transpose()?,
+        only: args.qualifier.map(|text| Traffic::parse(text, args)).transpose()?,
         agents: args.shared.agents.clone(),
         topology: Topology::default(),
         pingable: BTreeMap::new(),
@@ -49,18 +47,12 @@ pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
     }))
 }
 
-fn parse_port(text: &str) -> Option<Port> {
-    let (name, number) = text.split_once('/')?;
-    let protocol = [Protocol::Tcp, Protocol::Udp].into_iter().find(|p| p.as_str() == name)?;
-    Some(Port { protocol, number: number.parse().ok().filter(|number| *number > 0)? })
-}
-
 struct Partitioner {
     mode: Mode,
     /// The shape of every partition, or `None` to draw one each time.
     shape: Option<Shape>,
-    /// The only port to cut.
-    port: Option<Port>,
+    /// The only traffic to cut.
+    only: Option<Traffic>,
     agents: Agents,
     topology: Topology,
     /// The peers that each node could ping before any fault.
@@ -71,8 +63,9 @@ struct Partitioner {
 }
 
 impl Partitioner {
-    fn ports(&self) -> BTreeSet<Port> {
-        self.port.map_or_else(|| self.topology.store_ports.clone(), |port| [port].into())
+    /// Returns the traffic whose packets are the evidence.
+    fn traffic(&self) -> &Traffic {
+        self.only.as_ref().unwrap_or(&self.topology.store_traffic)
     }
 
     fn spec(&self, receiver: &str, grudge: &Grudge) -> Spec {
@@ -89,12 +82,9 @@ impl Partitioner {
             sources: sources.filter(|ip| ip.is_ipv4() || host.filters_ipv6).collect(),
             roaming,
             action: if self.mode == Mode::Reject { BlockAction::Reject } else { BlockAction::Drop },
-            ports: self.ports(),
-            ip_protocols: match self.port {
-                None => topology.store_protocols.clone(),
-                Some(_) => BTreeSet::new(),
-            },
-            all_traffic: self.port.is_none(),
+            ports: self.traffic().ports(),
+            ip_protocols: self.traffic().ip_protocols(),
+            all_traffic: self.only.is_none(),
         };
         match self.mode {
             Mode::Drop | Mode::Reject => Spec::Cut(cut),
@@ -121,7 +111,7 @@ impl Partitioner {
             total += packets;
             figures[receiver]["dropped"][sender] = packets.into();
         }
-        if self.port.is_none() {
+        if self.only.is_none() {
             for node in &receivers {
                 let cut = |peer: &String| grudge.drops(node, peer) && grudge.drops(peer, node);
                 if cx.node_names().iter().all(|peer| peer == node || cut(peer)) {
@@ -141,7 +131,7 @@ impl Partitioner {
         grudge: &Grudge,
     ) -> Result<Option<String>> {
         let window = self.applied_at.elapsed().saturating_sub(IN_FLIGHT);
-        let connections = connections_on(cx, nodes, &self.ports()).await?;
+        let connections = connections_on(cx, nodes, &self.traffic().ports()).await?;
         Ok(grudge.links().find_map(|link @ (receiver, sender)| {
             let ends = connections.get(receiver)?.iter();
             let mut active = ends.filter(|end| end.last_received.is_some_and(|age| age < window));
@@ -174,11 +164,10 @@ impl Nemesis for Partitioner {
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
         self.topology.discover_store_ports(cx).await?;
-        let known = &self.topology.store_ports;
-        if let Some(port) = self.port.filter(|port| !known.contains(port)) {
-            let known = Vec::from_iter(known.iter().map(Port::to_string)).join(", ");
+        let known = &self.topology.store_traffic;
+        if let Some(unused) = self.traffic().without(known) {
             return Err(FaultError::Unsupported(format!(
-                "the store does not use {port}; its ports are {known}"
+                "the store does not use {unused}; its ports are {known}"
             )));
         }
         let nodes = cx.node_names();
@@ -241,7 +230,7 @@ impl Nemesis for Partitioner {
 
     async fn verify(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
         let Partition { grudge, mut cut, .. } = Partition::deserialize(&choice.parameters)?;
-        cut.extend(self.port.map(|port| format!(" on {port}")));
+        cut.extend(self.only.as_ref().map(|traffic| format!(" on {traffic}")));
         let wait = TRAFFIC_WAIT.saturating_sub(self.applied_at.elapsed());
         let blocked = eventually(wait, || self.count_blocked(cx, &grudge)).await;
         if self.leak.is_none() {

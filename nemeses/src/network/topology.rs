@@ -7,6 +7,7 @@ use deposed_agent::{Mac, Port, Protocol, Roaming, SshExemption};
 use deposed_core::{FaultContext, FaultError, ServicePort};
 
 use super::sockets::{self, Connection, parse_ip};
+use super::traffic::Traffic;
 use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{on_nodes, sh};
@@ -47,10 +48,8 @@ pub(super) struct Host {
 #[derive(Default)]
 pub(super) struct Topology {
     pub(super) hosts: BTreeMap<String, Host>,
-    /// The ports that identify the store's traffic.
-    pub(super) store_ports: BTreeSet<Port>,
-    /// The store's IP protocols without ports, by number.
-    pub(super) store_protocols: BTreeSet<u8>,
+    /// The ports and IP protocols that identify the store's traffic.
+    pub(super) store_traffic: Traffic,
     /// Every address that a node has been seen with, other than the one that identifies it.
     secondary_addresses: BTreeSet<IpAddr>,
 }
@@ -129,15 +128,8 @@ impl Topology {
         ports.dedup();
         ports.truncate(MAX_DISCOVERED_PORTS);
         let services = cx.cluster.nodes().flat_map(|node| cx.system.services(node));
-        (self.store_ports, self.store_protocols) = Default::default();
-        for port in services.flat_map(|service| service.ports).chain(ports).chain(protocols) {
-            let with = |protocol| Port { protocol, number: port.number() };
-            match port {
-                ServicePort::Tcp(_) => self.store_ports.insert(with(Protocol::Tcp)),
-                ServicePort::Udp(_) => self.store_ports.insert(with(Protocol::Udp)),
-                ServicePort::Ip(number) => self.store_protocols.insert(number),
-            };
-        }
+        let declared = services.flat_map(|service| service.ports);
+        self.store_traffic = Traffic(declared.chain(ports).chain(protocols).collect());
         Ok(())
     }
 

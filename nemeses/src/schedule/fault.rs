@@ -11,10 +11,10 @@ pub(crate) struct Fault {
     pub(crate) spec: String,
     pub(crate) kind: NemesisKind,
     pub(crate) nemesis: Box<dyn Nemesis>,
-    /// Whether the specification names nodes. A replay does not replace those.
-    pub(crate) names_nodes: bool,
+    /// The nodes that the specification names. A replay does not replace those.
+    pub(crate) named_nodes: Vec<String>,
     pub(crate) names_primaries: bool,
-    /// Whether the specification limits the fault to some services, or to a port.
+    /// Whether the specification limits the fault to some services, or to some ports.
     pub(crate) is_partial: bool,
     /// The roles of a scenario that the specification names.
     pub(crate) roles: Vec<Role>,

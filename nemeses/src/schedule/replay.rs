@@ -68,10 +68,11 @@ fn choose_again(
     recorded: &ScheduledInjection,
 ) -> Result<Choice> {
     let fault = &lane.driver.fault;
-    if lane.is_series() || fault.names_nodes && fault.names_primaries {
+    let names_nodes = !fault.named_nodes.is_empty();
+    if lane.is_series() || names_nodes && fault.names_primaries {
         return lane.driver.fault.nemesis.choose(view, &mut lane.driver.rng);
     }
-    if fault.names_nodes {
+    if names_nodes {
         return Ok(recorded.choice.clone());
     }
     if view.primaries.is_empty() && !recorded.primaries.is_empty() {

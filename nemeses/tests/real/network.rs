@@ -161,7 +161,11 @@ async fn ssh_survives_when_the_controller_runs_on_an_isolated_node() {
 #[tokio::test]
 async fn reject_and_single_ports_behave_as_described() {
     let (net, cx) = cluster(2).await;
-    for (spec, store_port) in [("reject:n1", "refused"), ("partition:n1@tcp/7000", "timeout")] {
+    for (spec, store_port) in [
+        ("reject:n1", "refused"),
+        ("partition:n1@tcp/7000", "timeout"),
+        ("partition:n1@main", "timeout"),
+    ] {
         let mut fault = Fault::proven(spec, &cx).await;
         assert_connection(&net, 1, 2, 7000, store_port);
         assert_connection(&net, 2, 1, 7001, "refused");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use deposed_core::{FaultPlan, Node};
 use deposed_nemeses::{Nemeses, NemesisKind};
+use serde_json::json;
 
 use crate::assert_fails;
 use crate::store::Store;
@@ -69,6 +70,8 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("partition:majorities-ring", "at least 4 nodes"),
         ("partition:n1+n2+n3", "same side"),
         ("partition:one@2380", "such as tcp/2380"),
+        ("partition:one@main+sidcar", "did you mean `sidecar`?"),
+        ("partition:one@sidecar", "declares no `ports`"),
         ("clock:jmp", "did you mean `jump`?"),
         ("clock:jump=600", "expected an offset"),
         ("clock:jump=nans", "expected an offset"),
@@ -116,4 +119,29 @@ fn a_registered_kind_receives_its_arguments() {
         Err(format!("{:?}", args.argument.zip(args.qualifier)).into())
     }));
     assert_fails(validate_with(&registry, &Store::new(1), "own:a:b@c"), r#"("a:b", "c")"#);
+}
+
+#[test]
+fn a_scenario_is_refused_if_its_faults_are_sure_to_conflict() {
+    let nodes = Vec::from_iter((1..=3).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())));
+    let validate = |steps: &[(&str, &str)]| {
+        let steps = Vec::from_iter(steps.iter().map(|&(key, value)| json!({ key: value })));
+        let scenario = serde_json::from_value(json!({ "steps": steps })).unwrap();
+        let plan = FaultPlan { scenario: Some(scenario), ..FaultPlan::default() };
+        let limit = Duration::from_secs(60);
+        let validated = Nemeses::builtin().validate(&plan, &nodes, &Store::new(3), limit);
+        validated.map_err(|error| error.messages().join("\n"))
+    };
+    for (first, second, do_conflict) in [
+        ("partition:n1@tcp/7000", "reject:n2", true),
+        ("pause:n1+n2", "clock:n2", true),
+        ("pause:victim", "clock:victim", true),
+        ("pause:n1", "clock:n2", false),
+        ("pause:victim", "clock:others", false),
+        ("partition:n1", "kill:n1", false),
+    ] {
+        let together = validate(&[("inject", first), ("inject", second)]);
+        assert_eq!(together.is_err(), do_conflict, "{first}, {second}: {together:?}");
+        validate(&[("inject", first), ("heal", first), ("inject", second)]).unwrap();
+    }
 }

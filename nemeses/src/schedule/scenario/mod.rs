@@ -5,6 +5,7 @@
 //! to begin and when to heal. The `assignment` finds the nodes of the roles.
 
 mod assignment;
+mod conflicts;
 mod first_start;
 mod injection;
 mod progress;
@@ -208,6 +209,7 @@ pub(crate) fn errors(
     }
     let (mut errors, size) = (scenario.errors(), replicas(nodes, system).len());
     errors.extend(first_start::errors(faults, nodes, system));
+    errors.extend(conflicts::errors(scenario, faults));
     for role in Role::ALL.into_iter().filter(|role| roles.contains(role)) {
         needs_leader |= matches!(role, Role::Leader | Role::Successor | Role::FormerLeader);
         if size < role.min_nodes() {

@@ -1,0 +1,76 @@
+//! The ports and IP protocols by which a fault recognizes the store's packets, or some of them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use deposed_agent::{Port, Protocol};
+use deposed_core::{Service, ServicePort};
+
+use crate::kind::FaultArgs;
+use crate::syntax::unknown;
+
+/// A set of ports, and of IP protocols without ports.
+#[derive(Default)]
+pub(super) struct Traffic(pub(super) BTreeSet<ServicePort>);
+
+impl Traffic {
+    /// Parses ports and names of services, joined by `+`. A service stands for the ports that it declares.
+    pub(super) fn parse(text: &str, args: &FaultArgs<'_>) -> Result<Self, String> {
+        let services = args.nodes.iter().flat_map(|node| args.system.services(node));
+        let services = Vec::from_iter(services);
+        let mut ports = BTreeSet::new();
+        for word in text.split('+') {
+            if word.contains('/') {
+                ports.insert(word.parse::<ServicePort>().map_err(|error| error.to_string())?);
+            } else {
+                ports.extend(ports_of(word, &services)?);
+            }
+        }
+        Ok(Self(ports))
+    }
+
+    pub(super) fn ports(&self) -> BTreeSet<Port> {
+        let port = |port: &ServicePort| match *port {
+            ServicePort::Tcp(number) => Some(Port { protocol: Protocol::Tcp, number }),
+            ServicePort::Udp(number) => Some(Port { protocol: Protocol::Udp, number }),
+            ServicePort::Ip(_) => None,
+        };
+        self.0.iter().filter_map(port).collect()
+    }
+
+    pub(super) fn ip_protocols(&self) -> BTreeSet<u8> {
+        let protocol = |port: &ServicePort| match *port {
+            ServicePort::Ip(number) => Some(number),
+            ServicePort::Tcp(_) | ServicePort::Udp(_) => None,
+        };
+        self.0.iter().filter_map(protocol).collect()
+    }
+
+    /// Returns the part that is not in `other`, if there is any.
+    pub(super) fn without(&self, other: &Self) -> Option<Self> {
+        Some(Self(&self.0 - &other.0)).filter(|rest| !rest.0.is_empty())
+    }
+}
+
+/// Returns the ports that the service `name` declares on any node.
+fn ports_of(name: &str, services: &[Service]) -> Result<Vec<ServicePort>, String> {
+    let names = BTreeSet::from_iter(services.iter().map(|service| &*service.name));
+    if !names.contains(name) {
+        return Err(format!("{}, or a port such as tcp/2380", unknown("service", name, names)));
+    }
+    let named = services.iter().filter(|service| service.name == name);
+    let ports = Vec::from_iter(named.flat_map(|service| service.ports.clone()));
+    if ports.is_empty() {
+        return Err(format!("the service {name} declares no `ports`"));
+    }
+    Ok(ports)
+}
+
+impl fmt::Display for Traffic {
+    /// `tcp/2379+tcp/2380`, as in a fault's specification.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ports = self.ports().into_iter().map(|port| port.to_string());
+        let protocols = self.ip_protocols().into_iter().map(|number| format!("ip/{number}"));
+        f.write_str(&Vec::from_iter(ports.chain(protocols)).join("+"))
+    }
+}
