@@ -713,7 +713,9 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
         let blamed = families.map(|family| {
             let title = Column::Family(family).title();
             match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
-                Some(CellResult::Violated { findings }) => findings.iter().cloned().collect::<String>(),
+                Some(CellResult::Violated { findings }) => {
+                    findings.iter().cloned().collect::<String>()
+                }
                 other => panic!("{title}: {other:?}"),
             }
         });

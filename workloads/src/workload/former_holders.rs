@@ -53,7 +53,7 @@ pub(super) struct FormerHolder {
 
 impl FormerHolder {
     /// Creates one of the cases. Any twelve consecutive numbers give them all.
-    pub(super) fn new(case: usize, ids: Sequence) -> Self {
+    pub(super) fn new(case: usize, ids: Sequence, has_resource: bool) -> Self {
         use Action::{Acquire, AcquireAndStop, AwaitExpiry, Release, Renew, Request, Write};
         let late_use = [Write, Renew, Release][case % 3];
         let (has_expired, is_held) = (case / 3 % 2 == 1, case / 6 % 2 == 1);
@@ -69,6 +69,7 @@ impl FormerHolder {
             steps.extend([(FORMER, late_use)].into_iter().chain(takeover).chain([(FORMER, Write)]));
         }
         steps.extend([(RIVAL, Write), (RIVAL, Release), (FORMER, Release)]);
+        steps.retain(|&(_, action)| has_resource || action != Write);
         let (tokens, lease_ns, requests, idle_until) = Default::default();
         Self { steps: steps.into(), tokens, ids, lease_ns, requests, idle_until }
     }
@@ -135,8 +136,9 @@ mod tests {
 
     #[test]
     fn twelve_cases_differ_and_each_asks_for_the_lock_after_the_late_use() {
-        let cases =
-            Vec::from_iter((5..17).map(|it| FormerHolder::new(it, Sequence::default()).steps));
+        let cases = Vec::from_iter(
+            (5..17).map(|it| FormerHolder::new(it, Sequence::default(), true).steps),
+        );
         assert_eq!(BTreeSet::from_iter(cases.iter().map(|it| format!("{it:?}"))).len(), 12);
         for steps in cases {
             let asks =

@@ -7,6 +7,8 @@
 //! - [`Keepers`] hold one for as long as they can, like an elected leader. A fault comes without
 //!   warning, and only such a lock is sure to be held when it begins and contended when it ends.
 //! - [`FormerHolder`]s use their grants again in every possible way, if there are clients to spare.
+//!
+//! Most lock services guard no resource. Their clients lack `fenced-write`, and only mutual exclusion is tested.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -57,7 +59,7 @@ pub(super) const LOCK: Definition = Definition {
     name: "lock",
     about: "a lock must have one holder, and a suspended holder must be fenced off",
     options: &[CLIENTS, OPS_PER_KEY, WRITES, SUSPEND_ONE_IN, SUSPEND_MS],
-    requires: &["acquire", "renew", "release", "fenced-write"],
+    requires: &["acquire", "renew", "release"],
     properties: &[Keyed, ThreeClientsPerNode],
     generators,
     guarantees: |_| vec![Guarantee::MutualExclusion, Guarantee::Fencing],
@@ -65,12 +67,12 @@ pub(super) const LOCK: Definition = Definition {
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
-    let ids = Sequence::default();
+    let (ids, has_resource) = (Sequence::default(), has_resource(options));
     let contenders = Contenders::new(options, ids.clone());
     let passed = independent(options.get(CLIENTS), numbered_keys("lock-"), move |_| {
         contenders.clone().boxed()
     });
-    let keepers = Keepers { ids: ids.clone(), failed_requests: 0 };
+    let keepers = Keepers { ids: ids.clone(), has_resource, failed_requests: 0 };
     let kept = independent(2, numbered_keys("lock-kept-"), move |_| {
         PerThread::new(keepers.clone()).boxed()
     });
@@ -79,7 +81,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let keeping = 2 * options.nodes.min(options.concurrency.saturating_sub(2) / 2);
     let (mut cases, former_ids) = (0.., ids.clone());
     let former = independent(2, numbered_keys("lock-former-"), move |_| {
-        FormerHolder::new(cases.next().unwrap_or(0), former_ids.clone()).boxed()
+        FormerHolder::new(cases.next().unwrap_or(0), former_ids.clone(), has_resource).boxed()
     });
     // Two thirds of the clients beyond two groups of contenders. Half of the cases suspend a holder.
     let spare = options.concurrency.saturating_sub(keeping + 2 * options.get(CLIENTS));
@@ -93,14 +95,18 @@ fn generators(options: &WorkloadOptions) -> Generators {
         let (name, argument) = match done.len() {
             0 => ("acquire", json!(null)),
             1 => ("renew", json!({ "token": token()? })),
-            2 => ("fenced-write", guarded_write(token()?, ids.next())),
-            3 => ("release", json!({ "token": token()? })),
-            _ => return None,
+            2 if has_resource => ("fenced-write", guarded_write(token()?, ids.next())),
+            _ if &*done.last()?.f == "release" => return None,
+            _ => ("release", json!({ "token": token()? })),
         };
         Some(Invocation::new(name, Value::pair(script_key(done, &mut locks)?, argument)))
     };
     let timed_threads = (0..keeping).collect();
     Generators { timed_threads, ..with_final_phase(options, main, script, None) }
+}
+
+fn has_resource(options: &WorkloadOptions) -> bool {
+    options.supports.contains("fenced-write")
 }
 
 pub(super) fn guarded_write(token: i64, n: i64) -> serde_json::Value {
@@ -117,6 +123,7 @@ pub(super) fn lease_ns(grant: &Op) -> u64 {
 #[derive(Clone)]
 struct Keepers {
     ids: Sequence,
+    has_resource: bool,
     /// The requests for the lock that have failed since it was last granted or renewed.
     failed_requests: usize,
 }
@@ -130,6 +137,13 @@ struct Keeper {
     /// The start and the length of its latest lease.
     leased_at: u64,
     lease_ns: u64,
+}
+
+impl Keeper {
+    /// Returns the time from `now` until a third of the lease has passed.
+    const fn until_renewal(&self, now: u64) -> u64 {
+        (self.leased_at + self.lease_ns / 3).saturating_sub(now)
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -164,16 +178,19 @@ impl Script for Keepers {
                 client.token = int_field(event, "token").unwrap_or(client.token);
                 (client.leased_at, client.lease_ns) = (client.invoked_at, lease_ns(event));
                 self.failed_requests = 0;
-                (Step::Write, 0)
+                if self.has_resource {
+                    (Step::Write, 0)
+                } else {
+                    (Step::Renew, client.until_renewal(time))
+                }
             }
             (Step::Acquire, _) => {
                 self.failed_requests += 1;
                 (Step::Acquire, RIVAL_NS)
             }
-            (Step::Write, _) => {
-                (Step::Renew, (client.leased_at + client.lease_ns / 3).saturating_sub(time))
-            }
-            (Step::Renew, OpType::Fail) if is_lost => (Step::LastWrite, 0),
+            (Step::Write, _) => (Step::Renew, client.until_renewal(time)),
+            (Step::Renew, OpType::Fail) if is_lost && self.has_resource => (Step::LastWrite, 0),
+            (Step::Renew, OpType::Fail) if is_lost => (Step::Acquire, RIVAL_NS),
             // A new leader may extend every lease, so a timeout is no reason to give up. Trying again
             // also keeps a request waiting at a node that is suspended.
             (Step::Renew, _) | (Step::LastWrite, OpType::Info) => (client.next, RETRY_NS),
@@ -191,7 +208,7 @@ impl Script for Keepers {
 /// The time for which a holder is suspended, from the moment of its grant.
 #[derive(Clone, Copy, PartialEq)]
 enum Suspension {
-    /// Until another client has been granted the lock and has written to the resource, so that the
+    /// Until another client has been granted the lock and has used it, so that the
     /// holder's token is certainly stale. A store may free a lock long after its lease has ended.
     UntilSuperseded,
     /// For a number of leases, so that the holder wakes at any stage of the handover.
@@ -276,6 +293,9 @@ impl Contenders {
             return Invocation::new("renew", json!({ "token": token }).into());
         }
         client.writes_left -= 1;
+        if !has_resource(&self.options) {
+            return Invocation::new("renew", json!({ "token": token }).into());
+        }
         let mut write = guarded_write(token, self.ids.next());
         if cx.time < client.valid_until {
             write["believed_valid"] = true.into();
@@ -283,8 +303,22 @@ impl Contenders {
         Invocation::new("fenced-write", write.into())
     }
 
+    /// Ends the suspension of the earlier holders that have waited for `thread` to supersede them.
+    fn wake_predecessors(&mut self, thread: Thread, time: u64) {
+        let granted_at = self.clients.entry(thread).or_default().granted_at;
+        for other in self.clients.values_mut() {
+            if other.awaits_successor() && other.granted_at < granted_at {
+                other.idle_until = time;
+            }
+        }
+    }
+
     /// Handles a completion and returns the time for which the client then stays idle.
     fn complete(&mut self, time: u64, thread: Thread, event: &Op) -> u64 {
+        let use_of_lock = if has_resource(&self.options) { "fenced-write" } else { "renew" };
+        if &*event.f == use_of_lock && event.kind == OpType::Ok {
+            self.wake_predecessors(thread, time);
+        }
         let client = self.clients.entry(thread).or_default();
         if &*event.f != "acquire" {
             client.suspension = None;
@@ -305,15 +339,7 @@ impl Contenders {
                     (Some(Suspension::Timed { .. }), ms) => ms as u64 * MS,
                 }
             }
-            ("fenced-write", OpType::Ok) => {
-                let granted_at = client.granted_at;
-                for other in self.clients.values_mut() {
-                    if other.awaits_successor() && other.granted_at < granted_at {
-                        other.idle_until = time;
-                    }
-                }
-                0
-            }
+            ("fenced-write", OpType::Ok) => 0,
             // A rejected holder no longer trusts its lease, but still tries its remaining writes.
             ("fenced-write", OpType::Fail) => {
                 client.valid_until = 0;

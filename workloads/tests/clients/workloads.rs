@@ -32,7 +32,7 @@ async fn run_program(name: &str, source: &str) -> Vec<Op> {
 fn function_count(name: &str) -> usize {
     let required = workload(name).unwrap().requires().len();
     match name {
-        "overwrite" | "watch" => required + 1,
+        "lock" | "overwrite" | "watch" => required + 1,
         "replica-reads" => required - 1,
         _ => required,
     }
@@ -516,9 +516,11 @@ fn a_suspended_holder_outlasts_a_lock_that_is_freed_long_after_its_lease() {
 
 /// Simulates `lock` on three nodes, of which `victim` is suspended from 10 s to 20 s. The others
 /// answer nothing for the first two of those seconds, and then extend every lease.
-fn locks_under_a_pause(victim: usize, seed: u64) -> Vec<Op> {
+fn locks_under_a_pause(victim: usize, seed: u64, supports: &[&str]) -> Vec<Op> {
     const SECOND: u64 = 1_000_000_000;
-    let options = WorkloadOptions { concurrency: 9, nodes: 3, ..WorkloadOptions::default() };
+    let supports = supports.iter().map(|&name| name.into()).collect();
+    let options =
+        WorkloadOptions { concurrency: 9, nodes: 3, supports, ..WorkloadOptions::default() };
     let mut main =
         workload("lock").unwrap().generators(&options).main.time_limit(Duration::from_secs(23));
     let (mut locks, mut tokens) = (BTreeMap::<Value, (i64, u64)>::new(), 0);
@@ -559,8 +561,11 @@ fn locks_under_a_pause(victim: usize, seed: u64) -> Vec<Op> {
 #[test]
 fn whichever_node_is_paused_a_lock_is_kept_and_contended_throughout() {
     let mut stale_writes = 0;
-    for (victim, seed) in [(0, 1), (1, 2), (2, 3), (0, 4), (1, 5), (2, 6)] {
-        let ops = locks_under_a_pause(victim, seed);
+    for (victim, seed) in (0..9).map(|seed| (seed % 3, seed as u64 + 1)) {
+        let has_resource = seed <= 6;
+        let supports: &[&str] = if has_resource { &["fenced-write"] } else { &[] };
+        let ops = locks_under_a_pause(victim, seed, supports);
+        assert_eq!(ops.iter().any(|op| &*op.f == "fenced-write"), has_resource);
         // The locks, with the tokens in the requests, of some operations that ended in one second.
         let seen = |second: u64, f: &str, kind| {
             let is_match =
@@ -584,8 +589,8 @@ fn whichever_node_is_paused_a_lock_is_kept_and_contended_throughout() {
 #[test]
 fn a_key_that_is_gone_is_still_read_once_after_the_end_of_its_lease() {
     let ops = run("lease-expiry", 600, |op| Ok(op.value.clone()));
-    let key = ops[0].value.as_list().unwrap()[0].clone();
-    let of_key = Vec::from_iter(ops.iter().filter(|op| op.value.as_list().unwrap()[0] == key));
+    let key = |op: &Op| op.value.as_list().map(|pair| pair[0].clone());
+    let of_key = Vec::from_iter(ops.iter().filter(|op| key(op) == key(&ops[0])));
     let [_, granted, .., last_read, _] = of_key[..] else { panic!("{of_key:?}") };
     assert!(last_read.time > granted.time + 3_000_000_000, "{granted:?} {last_read:?}");
 }

@@ -44,9 +44,9 @@ impl Scope {
             // Many stores show neither their replicas' data nor their leader.
             let is_hidden = matches!(guarantee, Guarantee::Convergence | Guarantee::OneLeader)
                 && !self.guarantees.contains(&guarantee)
-                && !cells
-                    .iter()
-                    .any(|cell| matches!(cell, CellResult::Held { .. } | CellResult::Violated { .. }));
+                && !cells.iter().any(|cell| {
+                    matches!(cell, CellResult::Held { .. } | CellResult::Violated { .. })
+                });
             let why = cells.into_iter().find_map(|cell| match cell {
                 CellResult::NotChallenged { why } => why,
                 _ => None,
@@ -213,7 +213,9 @@ impl TrialResult<'_> {
             let outcome = match status {
                 GuaranteeStatus::Violated { anomalies } => {
                     let violations = self.among(anomalies).filter(|(it, _)| it.is_violation());
-                    CellResult::Violated { findings: violations.map(|(_, id)| id.clone()).collect() }
+                    CellResult::Violated {
+                        findings: violations.map(|(_, id)| id.clone()).collect(),
+                    }
                 }
                 GuaranteeStatus::Waived { anomalies } if !anomalies.is_empty() => {
                     let count: u64 = self.among(anomalies).map(|(found, _)| found.count).sum();
@@ -265,7 +267,9 @@ impl TrialResult<'_> {
                 | GuaranteeStatus::NotChallenged { missed, .. } => {
                     let why = injections.iter().find_map(|it| missed.get(&it.fault));
                     match why.cloned() {
-                        why if why.as_deref() == Some(NOT_PROMISED) => CellResult::NotApplicable { why },
+                        why if why.as_deref() == Some(NOT_PROMISED) => {
+                            CellResult::NotApplicable { why }
+                        }
                         why => CellResult::NotChallenged { why },
                     }
                 }

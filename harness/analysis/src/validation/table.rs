@@ -149,8 +149,7 @@ impl GuaranteeTable {
     /// Withdraws "held" from the guarantees that a finding breaks, in the columns of the faults that
     /// it may need. Until it is reduced, any one of them may be enough.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
-        let has_it =
-            |cell: &CellResult| matches!(cell, CellResult::Violated { findings } if findings.contains(finding));
+        let has_it = |cell: &CellResult| matches!(cell, CellResult::Violated { findings } if findings.contains(finding));
         for row in self.rows.iter_mut().filter(|row| row.cells.iter().any(has_it)) {
             for (title, cell) in self.families.iter().zip(&mut row.cells) {
                 let is_suspect = columns.iter().any(|column| column.title() == title);

@@ -238,7 +238,11 @@ fn merit(cell: Option<&CellResult>) -> u64 {
         Some(CellResult::Violated { .. }) => 0,
         Some(CellResult::InDoubt { .. }) => 1,
         Some(CellResult::Waived { anomalies: 1.. }) => 2,
-        Some(CellResult::Waived { .. } | CellResult::NotChallenged { .. } | CellResult::NotApplicable { .. })
+        Some(
+            CellResult::Waived { .. }
+            | CellResult::NotChallenged { .. }
+            | CellResult::NotApplicable { .. },
+        )
         | None => 3,
         Some(held @ CellResult::Held { trials, .. }) => 3 + trials + held.challenges(),
     }

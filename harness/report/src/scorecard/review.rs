@@ -6,6 +6,7 @@ use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily;
 
 use super::{Failovers, Scorecard};
+use crate::summary::guarantees::UNFENCED_LOCK;
 use crate::text::{count, counted, duration, list};
 
 /// The faults under which a leader or a lock's holder can be replaced without knowing it.
@@ -67,7 +68,9 @@ impl Scorecard {
             let has_bad_news = self.safety_cells(family).any(|cell| {
                 matches!(
                     cell,
-                    CellResult::Violated { .. } | CellResult::InDoubt { .. } | CellResult::Waived { anomalies: 1.. }
+                    CellResult::Violated { .. }
+                        | CellResult::InDoubt { .. }
+                        | CellResult::Waived { anomalies: 1.. }
                 )
             });
             if challenges > 0 && !is_suspect && !has_bad_news {
@@ -98,6 +101,9 @@ impl Scorecard {
             [] => "No guarantee is waived.".to_owned(),
             waived => format!("Waived: {}.", list(waived)),
         }];
+        if !declared.fencing && self.has_row(Guarantee::MutualExclusion) {
+            sentences.push(format!("Without fencing, {UNFENCED_LOCK}."));
+        }
         sentences.extend(
             declared.consistency.iter().map(|it| format!("Transactions are held to {it}.")),
         );
@@ -114,15 +120,17 @@ impl Scorecard {
     /// Returns, for a store with a leader or locks, each harm that an old leader or holder might do
     /// and what was seen of it under each of the [`DEPOSING`] faults.
     pub(crate) fn old_leader(&self) -> Vec<(&'static str, [String; 3])> {
-        let has_row =
-            |guarantee| self.judgement.guarantees.rows.iter().any(|it| it.guarantee == guarantee);
-        if !has_row(Guarantee::OneLeader) && !has_row(Guarantee::MutualExclusion) {
+        if !self.has_row(Guarantee::OneLeader) && !self.has_row(Guarantee::MutualExclusion) {
             return Vec::new();
         }
-        let harms = HARMS.into_iter().filter(|(guarantee, _)| has_row(*guarantee));
+        let harms = HARMS.into_iter().filter(|(guarantee, _)| self.has_row(*guarantee));
         harms
             .map(|(guarantee, harm)| (harm, DEPOSING.map(|it| self.seen(guarantee, it.title()))))
             .collect()
+    }
+
+    fn has_row(&self, guarantee: Guarantee) -> bool {
+        self.judgement.guarantees.rows.iter().any(|row| row.guarantee == guarantee)
     }
 
     /// Says whether a guarantee was seen to break under a family of faults.
@@ -146,7 +154,9 @@ impl Scorecard {
             Some(held @ CellResult::Held { .. }) => {
                 format!("not in {}", counted(held.challenges(), "challenge"))
             }
-            Some(CellResult::Waived { .. }) if self.waived_and_broken().any(|it| it == guarantee) => {
+            Some(CellResult::Waived { .. })
+                if self.waived_and_broken().any(|it| it == guarantee) =>
+            {
                 "waived; seen under other or mixed faults".into()
             }
             Some(CellResult::Waived { .. }) => "waived".into(),

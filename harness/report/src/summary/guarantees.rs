@@ -7,6 +7,10 @@ use super::Report;
 use super::headline::phrase;
 use crate::text::{self, counted};
 
+/// The consequence of a lock whose tokens nothing checks, as a clause.
+pub(crate) const UNFENCED_LOCK: &str =
+    "a holder that is paused beyond its lease may still write to a resource behind the lock";
+
 impl Report<'_> {
     /// States a guarantee, with the consistency levels at which it was checked if it has any.
     pub(crate) fn guarantee_title(&self, guarantee: Guarantee) -> String {
@@ -28,7 +32,9 @@ impl Report<'_> {
     }
 
     /// Describes what a result rests on: `5 challenges: 2 kill and 3 partition`.
-    pub(crate) fn basis(&self, GuaranteeResult { status, .. }: &GuaranteeResult) -> String {
+    pub(crate) fn basis(&self, result: &GuaranteeResult) -> String {
+        let GuaranteeResult { guarantee, status } = result;
+        let has_locks = self.run.plan.workload.guarantees.contains(&Guarantee::MutualExclusion);
         let extent = |kinds: &[AnomalyKind]| {
             let first = |kind| self.findings.iter().find(|finding| finding.kind == kind);
             text::list(&Vec::from_iter(kinds.iter().filter_map(first).map(phrase)))
@@ -49,7 +55,8 @@ impl Report<'_> {
             }
             GuaranteeStatus::NotChallenged { reason, .. } => reason.clone(),
             GuaranteeStatus::Waived { anomalies } if anomalies.is_empty() => {
-                "no anomaly was seen".into()
+                let is_unfenced_lock = *guarantee == Guarantee::Fencing && has_locks;
+                if is_unfenced_lock { UNFENCED_LOCK } else { "no anomaly was seen" }.into()
             }
             GuaranteeStatus::Violated { anomalies } | GuaranteeStatus::Waived { anomalies } => {
                 extent(anomalies)

@@ -205,6 +205,10 @@ fn render_shared(
         let count = text.trim().parse().map_err(|_| format!("`{text}` is not a number of writes"));
         info.snapshot_after = r.check("snapshot_after", template, count);
     }
+    // Locks that guard no resource cannot fence anybody.
+    if info.supports.contains("acquire") && !info.supports.contains("fenced-write") {
+        guarantees.fencing = false;
+    }
     for (name, value) in &file.guarantees {
         let field = format!("guarantees.{name}");
         let text = r.scalar(&field, value);
