@@ -66,7 +66,8 @@ impl PowerLoss {
     }
 }
 
-/// Mounts the disk briefly at `point`, which replays its journal, and inspects the canary files.
+/// Mounts the disk briefly at `point`, which replays its journal, and inspects the canary files. The
+/// disk may be busy for a moment afterwards.
 pub(crate) fn measure(device: &Path, point: &Path) -> Result<Loss, LabError> {
     let failed = |error: nix::errno::Errno| LabError::path("inspect the disk", device, error);
     fs::create_dir_all(point).map_err(|error| LabError::path("create", point, error))?;
@@ -81,6 +82,8 @@ pub(crate) fn measure(device: &Path, point: &Path) -> Result<Loss, LabError> {
     for name in [SYNCED, UNSYNCED] {
         let _ = fs::remove_file(point.join(name));
     }
-    umount2(point, MntFlags::empty()).map_err(failed)?;
+    // A program that another thread is starting holds copies of our open files until it executes, which
+    // keeps the file system busy for a moment.
+    umount2(point, MntFlags::MNT_DETACH).map_err(failed)?;
     Ok(loss)
 }
