@@ -24,16 +24,31 @@ const LAB_SSH_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(crate) fn kind() -> NemesisKind {
     let about = "power machines off, losing unsynced writes, then boot them";
-    NemesisKind::new("power-off", about, |args| adapt(PowerOff, args, args.argument))
-        .causing(Disturbance { processes: Processes::PoweredOff, ..Disk::LosesUnsynced.into() })
-        .used_as(Usage::Alone)
-        .excluding(Exclusion::Machines)
-        .destructive()
+    power_off("power-off", about, true)
 }
 
-struct PowerOff;
+/// Returns the same outage, as a store asks for it. Other faults may still need the services down when
+/// the machine boots, so they are not started with it.
+pub(crate) fn fence() -> NemesisKind {
+    power_off("fence", "the store powers a node off", false)
+}
 
-fn control(remote: &dyn Remote) -> Result<&dyn MachineControl> {
+fn power_off(name: &str, about: &str, starts_services: bool) -> NemesisKind {
+    NemesisKind::new(name, about, move |args| {
+        adapt(PowerOff { starts_services }, args, args.argument)
+    })
+    .causing(Disturbance { processes: Processes::PoweredOff, ..Disk::LosesUnsynced.into() })
+    .used_as(Usage::Alone)
+    .excluding(Exclusion::Machines)
+    .destructive()
+}
+
+struct PowerOff {
+    /// Whether a lab starts the services when the machine boots.
+    starts_services: bool,
+}
+
+pub(crate) fn control(remote: &dyn Remote) -> Result<&dyn MachineControl> {
     remote.machine_control().ok_or_else(|| {
         FaultError::Unsupported(
             "no machine control; use a lab, or configure power commands in cluster.toml".into(),
@@ -54,7 +69,8 @@ impl NodeFault for PowerOff {
 
     async fn inject(&self, node: &TargetNode, renewal: &mut Self::State) -> Result<()> {
         let (remote, lease) = (node.remote.clone(), node.agent.lease);
-        control(&*remote)?.power_off(lease, node.start_script()).await?;
+        let start = if self.starts_services { node.start_script() } else { String::new() };
+        control(&*remote)?.power_off(lease, start).await?;
         renewal.spawn(async move {
             while let Some(machine) = remote.machine_control() {
                 tokio::time::sleep(lease / 5).await;

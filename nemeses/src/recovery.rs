@@ -6,6 +6,7 @@ use deposed_core::{Cluster, Command, Remote};
 use futures_util::future::join_all;
 
 use crate::Result;
+use crate::agents::PATH;
 use crate::network::firewall::cleanup_script;
 
 /// Heals every node and returns the result for each. Idempotent.
@@ -14,21 +15,39 @@ use crate::network::firewall::cleanup_script;
 /// removes deposed's firewall rules. Every run starts with this: otherwise the expiring lease of a
 /// dead run could restart a service in the middle of the next one.
 pub async fn heal_all(cluster: &Cluster) -> BTreeMap<String, Result<()>> {
-    let healing: Vec<_> = cluster.remotes().iter().map(|remote| heal(&**remote)).collect();
+    let agents = r#"for agent in /var/lib/deposed-agent/agent-*; do
+            [ ! -x "$agent" ] || "$agent" heal || failed=1
+        done"#;
+    heal_with(cluster, agents).await
+}
+
+/// Like [`heal_all`], for a run that goes on. A store keeps the time that its monotonic clock has lost or
+/// gained, since to give that back would be another fault. [`restore_clocks`] must follow.
+pub async fn heal_faults(cluster: &Cluster) -> BTreeMap<String, Result<()>> {
+    heal_with(cluster, &format!("{PATH} heal-faults || failed=1")).await
+}
+
+/// Does what [`heal_faults`] has left out. A node that misses this does so when its lease expires.
+pub async fn restore_clocks(cluster: &Cluster) {
+    let heal = Command::new(format!("{PATH} heal")).idempotent();
+    join_all(cluster.remotes().iter().map(|remote| remote.run(heal.clone()))).await;
+}
+
+/// Heals every node, with a script that calls its agents and sets `failed` if one fails.
+async fn heal_with(cluster: &Cluster, agents: &str) -> BTreeMap<String, Result<()>> {
+    let healing: Vec<_> = cluster.remotes().iter().map(|remote| heal(&**remote, agents)).collect();
     let results = join_all(healing).await;
     cluster.nodes().map(|node| node.name.to_string()).zip(results).collect()
 }
 
-async fn heal(remote: &dyn Remote) -> Result<()> {
+async fn heal(remote: &dyn Remote, agents: &str) -> Result<()> {
     if let Some(machine) = remote.machine_control() {
         machine.release().await?;
     }
     let script = format!(
         r#"# undo all faults
         PATH=$PATH:/usr/sbin:/sbin failed=0
-        for agent in /var/lib/deposed-agent/agent-*; do
-            [ ! -x "$agent" ] || "$agent" heal || failed=1
-        done
+        {agents}
         ({}) && exit $failed"#,
         cleanup_script()
     );

@@ -17,6 +17,7 @@ use crate::kind::{Exclusion, FaultArgs, NemesisKind};
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::fault::Fault;
 use crate::schedule::lane::FaultLane;
+use crate::schedule::own_outages::OwnOutages;
 use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
 use crate::shared::SharedState;
@@ -27,6 +28,14 @@ use crate::{Result, clock, command, disk, machine, membership, network, process}
 #[derive(Clone)]
 pub struct Nemeses {
     kinds: Vec<NemesisKind>,
+}
+
+/// The sources of a run's faults and outages.
+pub struct Lanes {
+    /// The lanes of the faults in the plan.
+    pub faults: Vec<Box<dyn Lane>>,
+    /// The outages that the store brings about itself. They go on after those lanes have stopped.
+    pub own_outages: Arc<OwnOutages>,
 }
 
 impl Default for Nemeses {
@@ -41,7 +50,7 @@ impl Nemeses {
         let kinds = [
             network::kinds(),
             process::kinds(),
-            vec![clock::kind()],
+            clock::kinds(),
             disk::kinds(),
             vec![machine::kind(), membership::kind()],
         ];
@@ -99,7 +108,7 @@ impl Nemeses {
         seed: u64,
         time_limit: Duration,
         run_dir: &Path,
-    ) -> Result<Vec<Box<dyn Lane>>> {
+    ) -> Result<Lanes> {
         let damage = crate::DamageLog::new(plan.corruptions.clone());
         let is_walk = plan.scenario.as_ref().is_some_and(|scenario| scenario.walk);
         let shared = SharedState { damage, is_walk, ..SharedState::default() };
@@ -118,20 +127,21 @@ impl Nemeses {
         let file = std::fs::File::create(&path).map_err(|error| {
             FaultError::Unsupported(format!("cannot create {}: {error}", path.display()))
         })?;
+        let replay = plan.schedule.clone();
         let coordinator =
-            Arc::new(Coordinator::new(cx.clone(), shared, timing, plan.schedule.clone(), file));
+            Arc::new(Coordinator::new(cx.clone(), shared.clone(), timing, replay, file));
+        let own_outages = Arc::new(OwnOutages::new(coordinator.clone(), shared).await?);
         let cx = &crate::memo::memoized(cx);
-        if let Some(scenario) = plan.scenario.clone() {
-            return Ok(vec![Box::new(
-                ScenarioLane::new(scenario, faults, coordinator, seed).await?,
-            )]);
-        }
         let mut lanes: Vec<Box<dyn Lane>> = Vec::new();
-        for (index, mut fault) in (0..).zip(faults) {
-            fault.prepare(cx).await?;
-            lanes.push(Box::new(FaultLane::new(fault, coordinator.clone(), index, seed)));
+        if let Some(scenario) = plan.scenario.clone() {
+            lanes.push(Box::new(ScenarioLane::new(scenario, faults, coordinator, seed).await?));
+        } else {
+            for (index, mut fault) in (0..).zip(faults) {
+                fault.prepare(cx).await?;
+                lanes.push(Box::new(FaultLane::new(fault, coordinator.clone(), index, seed)));
+            }
         }
-        Ok(lanes)
+        Ok(Lanes { faults: lanes, own_outages })
     }
 
     /// Builds and prepares the nemesis for one specification, for use without a lane.

@@ -36,8 +36,9 @@ impl Column {
     /// Returns whether the column's faults can challenge a guarantee. Otherwise the pair does not
     /// apply, although a violation may still be seen in it.
     pub const fn can_challenge(self, guarantee: Guarantee) -> bool {
-        use FaultFamily::{Clock, Crash, Damage, Partition, Pause, PowerLoss};
-        let is_outage = matches!(self, Self::Family(Partition | Crash | Pause | PowerLoss));
+        use FaultFamily::{Clock, Crash, Damage, Partition, Pause, PowerLoss, Suspend};
+        let is_outage =
+            matches!(self, Self::Family(Partition | Crash | Pause | Suspend | PowerLoss));
         match guarantee {
             // These are about what a fault leaves behind.
             Guarantee::Durability | Guarantee::WritesOnce | Guarantee::Recovery => {

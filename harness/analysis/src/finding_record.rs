@@ -15,6 +15,9 @@ pub struct FindingRecord {
     pub signature: Signature,
     /// The effect on the verdict.
     pub severity: Severity,
+    /// Whether it is waived only because a clock was beyond a bound that the system declares.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_beyond_clock_bound: bool,
     /// The harm to the store's users.
     pub impact: Impact,
     /// The number of occurrences.
@@ -47,7 +50,17 @@ impl FindingRecord {
     /// Creates the record of one occurrence, of whose circumstances nothing is known.
     pub fn new(signature: Signature, severity: Severity) -> Self {
         let (impact, faults) = (Impact::of_kind(&signature.anomaly.as_str().into()), Vec::new());
-        Self { signature, severity, impact, count: 1, faults, workload: None, first_ms: None }
+        let (is_beyond_clock_bound, workload, first_ms) = Default::default();
+        Self {
+            signature,
+            severity,
+            is_beyond_clock_bound,
+            impact,
+            count: 1,
+            faults,
+            workload,
+            first_ms,
+        }
     }
 
     /// Returns whether the finding makes its run `invalid`.
@@ -65,7 +78,10 @@ impl Assessment<'_> {
                 (&other.signature, other.severity) == (&record.signature, record.severity)
             };
             match records.iter_mut().find(is_same) {
-                Some(other) => other.count += record.count,
+                Some(other) => {
+                    other.count += record.count;
+                    other.is_beyond_clock_bound |= record.is_beyond_clock_bound;
+                }
                 None => records.push(record),
             }
         }
@@ -91,6 +107,7 @@ impl Assessment<'_> {
                 Status::Waived(_) => Severity::Waived,
                 Status::Permitted => Severity::Permitted,
             },
+            is_beyond_clock_bound: finding.status == Status::BEYOND_CLOCK_BOUND,
             impact: self.impact(finding),
             count: finding.count,
             workload: finding.workload.map(Into::into),

@@ -57,6 +57,9 @@ pub enum Status<'a> {
 }
 
 impl Status<'_> {
+    /// The status of what happened while a clock was beyond a bound that the system declares.
+    pub const BEYOND_CLOCK_BOUND: Self = Self::Waived("clock_error");
+
     /// Returns the reason why the anomaly is waived, as a clause: `durability is waived`.
     pub fn waiver(self) -> Option<String> {
         match self {

@@ -48,7 +48,7 @@ pub use caveats::Caveat;
 pub use checker_result::Check;
 pub use checks::checkers;
 pub use counts::{Counts, Tally};
-pub use crashes::{Crash, Crashes};
+pub use crashes::{Crash, Crashes, SHUTDOWN_NS};
 pub use excuses::{Excuses, Symptom};
 pub use faults::acts_as;
 pub use finding_record::{FindingRecord, Severity};

@@ -27,7 +27,7 @@ pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Ve
 /// Returns the smallest and largest offset, in nanoseconds, that a wrong clock reaches in `for_ns`.
 fn offset_range(clock: Clock, for_ns: u64) -> Option<(i64, i64)> {
     match clock {
-        Clock::True | Clock::Wrong => None,
+        Clock::True | Clock::Wrong | Clock::Stopped => None,
         Clock::JumpMs(ms) => Some((ms.saturating_mul(1_000_000), ms.saturating_mul(1_000_000))),
         Clock::DriftPpm(ppm) => {
             // The cast saturates.

@@ -14,6 +14,8 @@ pub enum FaultFamily {
     Crash,
     /// Processes that stand still, or nearly so.
     Pause,
+    /// Processes that stand still together with their monotonic clock.
+    Suspend,
     /// Processes that die and lose their unsynced writes.
     PowerLoss,
     /// Clocks that jump or drift.
@@ -45,6 +47,7 @@ impl FaultFamily {
             (Disk::LosesUnsynced, ..) => Self::PowerLoss,
             (Disk::Slow | Disk::Failing, ..) => Self::Disk,
             (_, Processes::Stopped | Processes::PoweredOff, ..) => Self::Crash,
+            (.., Clock::Stopped) => Self::Suspend,
             (_, Processes::Held | Processes::Unsupervised | Processes::Paused, ..) => Self::Pause,
             (_, Processes::Operated | Processes::Restarted | Processes::TakenDown, ..) => {
                 Self::Operation
@@ -68,6 +71,7 @@ impl FaultFamily {
             Self::Partition => "partitions",
             Self::Crash => "crashes",
             Self::Pause => "pauses",
+            Self::Suspend => "suspends",
             Self::PowerLoss => "power loss",
             Self::Clock => "clock jumps",
             Self::Packets => "slow network",
@@ -84,7 +88,12 @@ impl FaultFamily {
     pub const fn is_disruptive(self) -> bool {
         matches!(
             self,
-            Self::Partition | Self::Crash | Self::Pause | Self::PowerLoss | Self::Membership
+            Self::Partition
+                | Self::Crash
+                | Self::Pause
+                | Self::Suspend
+                | Self::PowerLoss
+                | Self::Membership
         )
     }
 }

@@ -62,7 +62,7 @@ pub use input_error::InputError;
 pub use lane::{FirstStart, Lane, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
-pub use machine::{Loss, Machine, MachineControl, MachineError};
+pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, Series, TargetBias,
@@ -78,7 +78,7 @@ pub use service::{
     Exit, ExitStatus, NodeState, Package, Process, Readiness, Service, ServicePort, ServiceStatus,
     SystemError, Termination, preflight_services, run_step,
 };
-pub use service::{ImageMount, ServiceImage};
+pub use service::{ImageMount, ServiceImage, timekeeper};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};

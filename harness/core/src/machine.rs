@@ -5,6 +5,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+/// The command on a node by which a store powers off a peer. Its argument is the peer's name.
+pub const POWER_SWITCH: &str = "/var/lib/deposed-agent/power-switch";
+
 /// A machine's status as seen from outside.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {

@@ -152,6 +152,8 @@ pub struct FaultContext {
     pub system: Arc<dyn System>,
     /// The nodes whose system clock the user allows deposed to set.
     pub own_clocks: BTreeSet<String>,
+    /// Whether the clients run on the nodes, and so share their clocks.
+    pub has_clients_on_nodes: bool,
 }
 
 impl FaultContext {

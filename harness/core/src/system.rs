@@ -278,6 +278,8 @@ pub struct SystemInfo {
     pub crash_patterns: Vec<String>,
     /// Regular expressions that announce a stop on purpose, as when a supervisor demotes a primary.
     pub shutdown_patterns: Vec<String>,
+    /// Whether the store fences its peers with deposed's power switch.
+    pub uses_power_switch: bool,
     /// The settings of a run without flags.
     pub defaults: RunDefaults,
     /// The size of the smallest cluster that the store supports, if it is declared.

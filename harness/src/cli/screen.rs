@@ -238,6 +238,8 @@ impl State {
             let target = sides.map_or_else(|| nodes.join(" "), str::to_owned);
             let summary = &evidence.summary;
             let summary = summary.strip_prefix(&format!("{target}: ")).unwrap_or(summary);
+            let cause = choice.get("by").and_then(|by| by.as_str()).filter(|by| *by != target);
+            let target = cause.map_or(target, |by| format!("{} by {by}", nodes.join(" ")));
             let head = format!("{word:<6} {fault:<10} {target:<10}");
             let fits = head.chars().count() + summary.chars().count() + 3 <= TEXT_COLUMNS;
             let text = match fits {

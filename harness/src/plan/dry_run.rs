@@ -103,7 +103,7 @@ fn program(command: &str) -> String {
 }
 
 /// Lists the commands from a host's settings that run on the controller under these `faults`.
-fn controller_steps(host: &NodeSpec, faults: &[NemesisKind]) -> Vec<String> {
+fn controller_steps(host: &NodeSpec, faults: &[NemesisKind], store_fences: bool) -> Vec<String> {
     let (name, mut steps) = (&host.node.name, Vec::new());
     let mut first_hop = &host.ssh;
     while let Some(Proxy::Jump(bastion)) = &first_hop.proxy {
@@ -118,6 +118,11 @@ fn controller_steps(host: &NodeSpec, faults: &[NemesisKind]) -> Vec<String> {
         steps.push(format!(
             "cut the power of {name} with its `power.off`{off} whenever {} selects it",
             fault.name
+        ));
+    }
+    if store_fences {
+        steps.push(format!(
+            "cut the power of {name} with its `power.off`{off} whenever the store fences it"
         ));
     }
     // Healing does this whatever the faults are.
@@ -181,7 +186,8 @@ fn describe(
         }
         here.push("create a lab, whose nodes run as root on this machine's kernel".into());
     }
-    here.extend(hosts.iter().flat_map(|host| controller_steps(host, &faults)));
+    let store_fences = test.system.info().uses_power_switch;
+    here.extend(hosts.iter().flat_map(|host| controller_steps(host, &faults, store_fences)));
     lines.push("\nthis machine".into());
     lines.extend(here.iter().map(|step| entry(step, "")));
     let specs = plan.fault_specs();

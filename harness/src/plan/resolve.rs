@@ -30,7 +30,7 @@ use crate::{Failure, RegisteredSystem, Registry};
 /// The workloads for a system that names none: the first that can run on it.
 const DEFAULT_WORKLOADS: [&str; 2] = ["register", "overwrite"];
 const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
-/// One more in a lab. On real hosts it may set a machine's clock, or stamp data that outlives the run.
+/// One more, except for an attached store, where it may stamp data that outlives the run.
 const DEFAULT_CLOCK_FAULT: &str = "clock:jump";
 const CLIENTS_PER_NODE: usize = 3;
 /// The bounds of the default overtime, which is five times the time of the run.
@@ -295,8 +295,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
         && plan.faults.scenario.is_none()
     {
         plan.faults.faults = if defaults.faults.is_empty() {
-            let is_lab = plan.cluster.nodes.is_empty() || plan.cluster.is_embedded();
-            let clock = (is_lab && !info.attached).then_some(DEFAULT_CLOCK_FAULT);
+            let clock = (!info.attached).then_some(DEFAULT_CLOCK_FAULT);
             DEFAULT_FAULTS.into_iter().chain(clock).map(Into::into).collect()
         } else {
             defaults.faults.clone()

@@ -164,7 +164,8 @@ async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Resu
 /// Removes one node from the cluster and adds it back, as the fault does.
 async fn try_membership(deployment: &Deployment) -> Result<String, FaultError> {
     let Deployment { cluster, system } = deployment.clone();
-    let cx = &FaultContext { cluster, system, own_clocks: BTreeSet::new() };
+    let cx =
+        &FaultContext { cluster, system, own_clocks: BTreeSet::new(), has_clients_on_nodes: false };
     let (name, spec) = (MEMBERSHIP_FAULT, format!("{MEMBERSHIP_FAULT}:one"));
     let mut fault = Nemeses::builtin().prepare(&spec, cx, &SharedState::default()).await?;
     fault.baseline(cx).await?;

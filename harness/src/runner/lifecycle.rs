@@ -1,5 +1,6 @@
 //! The phases of a run, and the cleanup that follows them however they end.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,15 +15,15 @@ use deposed_core::{
     WorkloadOptions,
 };
 use deposed_history::{Header, Process};
-use deposed_nemeses::heal_all;
 use deposed_nemeses::watch::Watcher;
+use deposed_nemeses::{Lanes, OwnOutages, heal_all, heal_faults, restore_clocks};
 use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::clients::StartedClients;
 use super::deployment::{Deployment, all, connect, on_each};
-use super::follower::{Follower, Observed};
+use super::follower::{FollowedNodes, Follower, Observed};
 use super::machines::Machines;
 use super::monitor::Monitor;
 use super::result::{FAIL_FAST, RunResult};
@@ -132,6 +133,7 @@ struct Pending {
     heal: bool,
     collect: bool,
     teardown: bool,
+    clocks: bool,
 }
 
 /// The state of a run on a connected cluster.
@@ -160,6 +162,7 @@ struct Runner<'a> {
 /// The faults and clients of a run that has passed the preflight.
 struct Prepared {
     lanes: Vec<Box<dyn Lane>>,
+    own_outages: Arc<OwnOutages>,
     clients: Arc<dyn ClientFactory>,
     /// The time that a client takes to start, once that has been measured.
     start_time: Duration,
@@ -175,6 +178,9 @@ impl Runner<'_> {
         let mut result =
             result.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
         self.clean_up(&mut result).await;
+        if self.pending.clocks {
+            restore_clocks(&self.deployment.cluster).await;
+        }
         RunResult { unsupported: self.unsupported, ..result }
     }
 
@@ -266,6 +272,7 @@ impl Runner<'_> {
             cluster: cluster.clone(),
             system: Arc::clone(system),
             own_clocks: own_clocks.map(|spec| spec.node.name.to_string()).collect(),
+            has_clients_on_nodes: plan.load.on_nodes,
         };
         let lanes = self.test.registry.nemeses.lanes(
             &plan.faults,
@@ -276,14 +283,14 @@ impl Runner<'_> {
         );
         let lanes = lanes.await;
         self.unsupported = matches!(lanes, Err(FaultError::Unsupported(_)));
-        let lanes = lanes.map_err(infrastructure)?;
+        let Lanes { faults: lanes, own_outages } = lanes.map_err(infrastructure)?;
         let clients: Arc<dyn ClientFactory> = if plan.load.on_nodes {
             system.clients_on_nodes(cluster).await.map_err(infrastructure)?.into()
         } else {
             Arc::new(self.deployment.clone())
         };
         done("");
-        Ok(Prepared { lanes, clients, start_time: Duration::ZERO, groups: 0 })
+        Ok(Prepared { lanes, own_outages, clients, start_time: Duration::ZERO, groups: 0 })
     }
 
     /// Starts the system, and verifies that clients work before any fault is injected.
@@ -298,7 +305,7 @@ impl Runner<'_> {
         for version in [&mut environment.system_version, &mut environment.upgrade_version] {
             *version = version.take().map(|version| self.test.redactor.text(&version));
         }
-        self.follower.start();
+        self.follower.start(prepared.own_outages.exits()).await;
         let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
@@ -373,7 +380,7 @@ impl Runner<'_> {
     /// Runs clients and faults, waits for recovery and performs the final reads.
     async fn run_workload(
         &mut self,
-        Prepared { lanes, clients, start_time, groups }: Prepared,
+        Prepared { lanes, own_outages, clients, start_time, groups }: Prepared,
     ) -> Result<(), Ending> {
         let Test { plan, workload, .. } = self.test;
         let (nodes, concurrency) = (self.deployment.client_nodes(), plan.load.concurrency);
@@ -387,10 +394,9 @@ impl Runner<'_> {
             groups,
         });
         let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
+        let (outages, logs) = (Arc::clone(&own_outages), self.follower.nodes());
         let recovery = async move {
-            // Errors recur in the heal phase, which reports them.
-            heal_all(&deployment.cluster).await;
-            let unready = deployment.await_recovery().await;
+            let unready = recover(&deployment, &outages, &logs).await;
             let down =
                 unready.iter().filter(|(_, error)| matches!(error, SystemError::NotReady { .. }));
             let down = down.map(|(node, _)| node.clone()).collect();
@@ -404,8 +410,8 @@ impl Runner<'_> {
         let services = plan.cluster.nodes.iter().flat_map(|node| self.test.system.services(node));
         let ready_time: Duration = services.map(|service| service.ready_timeout).sum();
         let silences = self.follower.silences.take().expect("a run has one workload");
-        let monitor =
-            Monitor { deployment: self.deployment.clone(), limits: plan.limits, silences };
+        let (deployment, limits) = (self.deployment.clone(), plan.limits);
+        let monitor = Monitor { deployment, limits, silences, own_outages };
         let spec = RunSpec {
             generator: generators.main,
             recovery: Some(Box::pin(recovery)),
@@ -517,9 +523,9 @@ impl Runner<'_> {
 
     /// Heals every node once more, whatever the lanes reported.
     async fn heal(&mut self) {
-        self.pending.heal = false;
+        (self.pending.heal, self.pending.clocks) = (false, true);
         let done = self.events.step("heal");
-        match all(heal_all(&self.deployment.cluster).await.into_values()) {
+        match all(heal_faults(&self.deployment.cluster).await.into_values()) {
             Ok(_) => done("no fault is active"),
             Err(error) => {
                 self.missing(format!("healing failed: {error}; {}", heal_advice(&self.test.plan)))
@@ -617,6 +623,30 @@ impl Runner<'_> {
     fn missing(&mut self, message: String) {
         self.record.missing.push(self.test.redactor.text(&message));
         self.events.warn(message);
+    }
+}
+
+/// Heals every node, and waits until the store is ready. Returns the nodes on which it is not. The store
+/// may still fence a node meanwhile, which then gets a few more chances.
+async fn recover(
+    deployment: &Deployment,
+    own_outages: &OwnOutages,
+    logs: &FollowedNodes,
+) -> BTreeMap<String, SystemError> {
+    const ATTEMPTS: u32 = 3;
+    let mut attempt = 1;
+    loop {
+        let outages = own_outages.settle().await;
+        // Errors recur in the heal phase, which reports them.
+        heal_faults(&deployment.cluster).await;
+        let unready = deployment.await_recovery().await;
+        if !unready.is_empty() {
+            logs.catch_up().await;
+        }
+        if own_outages.settle().await == outages || attempt == ATTEMPTS {
+            return unready;
+        }
+        attempt += 1;
     }
 }
 

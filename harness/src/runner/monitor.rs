@@ -1,24 +1,28 @@
-//! Records leadership, the positions of replicas and unreachable nodes throughout a run.
+//! Records leadership, the positions of replicas, unreachable nodes and the store's own outages
+//! throughout a run.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::plan::Limits;
 use deposed_core::{EventSender, FaultError, Lane, Stop};
 use deposed_history::{HarnessStall, StallCause};
-use futures_util::future::join3;
+use deposed_nemeses::OwnOutages;
+use futures_util::future::{join, join3};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::deployment::Deployment;
 use super::leaders::record_primaries;
 use super::replicas;
 
-/// A lane that injects nothing and only observes.
+/// A lane that injects nothing of its own accord, and lasts until after the final phase.
 pub(super) struct Monitor {
     pub(super) deployment: Deployment,
     pub(super) limits: Limits,
     /// The length of each time in which a node was unreachable, as soon as that is over.
     pub(super) silences: UnboundedReceiver<Duration>,
+    pub(super) own_outages: Arc<OwnOutages>,
 }
 
 #[async_trait::async_trait]
@@ -28,12 +32,14 @@ impl Lane for Monitor {
     }
 
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
-        let Self { deployment, limits, silences } = *self;
+        let Self { deployment, limits, silences, own_outages } = *self;
         let (primaries, stalls) =
             (record_primaries(&deployment, &events), record_silences(silences, &events));
+        let outages = own_outages.serve(events.clone(), stop.clone());
+        let positions = replicas::sample(&deployment, limits.convergence_time(), &events, stop);
         tokio::select! {
             _ = join3(primaries, stalls, pending::<()>()) => {}
-            () = replicas::sample(&deployment, limits.convergence_time(), &events, stop) => {}
+            _ = join(outages, positions) => {}
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use deposed_core::FaultFamily::{self, Clock, Damage, Partition, Pause, PowerLoss};
+use deposed_core::FaultFamily::{self, Clock, Damage, Partition, Pause, PowerLoss, Suspend};
 
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::store::{Store, Variant};
@@ -27,15 +27,17 @@ const TRIAL_OVERHEAD: Duration = Duration::from_secs(10);
 pub(super) type Part = (FaultFamily, Option<Skew>);
 
 /// The faults after which an old leader may still act as one. Every variant meets them.
-const DEPOSING: [Part; 4] = [
+const DEPOSING: [Part; 5] = [
     (Pause, None),
     (Partition, None),
+    (Suspend, None),
     (Clock, Some(Skew::LargeJumpBack)),
     (Clock, Some(Skew::LargeJumpAhead)),
 ];
 const OTHER_SKEWS: [Skew; 4] = [Skew::SmallJumpBack, Skew::SmallJumpAhead, Skew::Slow, Skew::Fast];
 /// The pairs in which a clock hides from its node for how long that has been away.
-const PAIRS: [[Part; 2]; 5] = [
+const PAIRS: [[Part; 2]; 6] = [
+    [(Suspend, None), (Partition, None)],
     [(Clock, Some(Skew::SmallJumpBack)), (Partition, None)],
     [(Clock, Some(Skew::LargeJumpBack)), (Partition, None)],
     [(Partition, None), (Clock, Some(Skew::LargeJumpBack))],

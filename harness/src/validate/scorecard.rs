@@ -65,6 +65,10 @@ impl Validation<'_> {
             judgement,
             findings,
             declared: plan.system.guarantees.clone(),
+            beyond_clock_bounds: (outcomes().flat_map(|outcome| &outcome.findings))
+                .filter(|finding| finding.is_beyond_clock_bound)
+                .map(|finding| finding.signature.anomaly.clone())
+                .collect(),
             failovers: self.failovers(),
             depth: self.depth(),
             left_out: self.left_out(),

@@ -123,7 +123,9 @@ impl Harshness {
             Column::Family(Crash) => Some(Self::Crash),
             Column::Family(PowerLoss | Disk | Damage | Membership | Upgrade)
             | Column::CrashPoints => Some(Self::CrashAndMore),
-            Column::Family(Clock | Operation | Other) | Column::NoFaults | Column::Mixes => None,
+            Column::Family(Clock | Suspend | Operation | Other)
+            | Column::NoFaults
+            | Column::Mixes => None,
         }
     }
 }

@@ -34,7 +34,7 @@ fn clocks_links_and_disks_fail_and_come_back() {
     let specs = "clock:jump=-30s,packets,disk-power-loss:all";
     sandbox.run(&format!("run etcd --time 6s --lab-nodes 3 --faults {specs}")).exits(0).prints(&[
         "valid",
-        " ± ",
+        "wall clock -30.000 s",
         "unsynced bytes gone",
         "cut before a sync of member/",
     ]);
@@ -150,25 +150,4 @@ fn a_damaged_replica_is_compared_with_its_peers_before_it_is_repaired() {
     let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/end_to_end/unverified_journal");
     let run = format!("run {store} --rate 40 --scenario flip.toml --time 5m --recovery-time 5s");
     sandbox.run(&run).exits(1).prints(&["digest"]);
-}
-
-/// The store's own fencing kills a paused leader. The pause must still count as proven and healed.
-#[test]
-fn a_paused_leader_has_its_power_cut() {
-    let sandbox = Sandbox::new();
-    let steps = r#"steps = [
-        { wait = "writes:10" }, { victim = "leader" }, { inject = "pause:victim" }, { wait = "failover" },
-    ]"#;
-    sandbox.write("pause.toml", steps);
-    // The pause has to be proven within a term, after which the leader is gone.
-    let finished = sandbox.run(
-        "run standby --workload fenced-register --set failover=timeout --set fencing=power-off \
-         --set term_ms=3000 --scenario pause.toml --time 5m",
-    );
-    let results = sandbox.json("results.json");
-    let counts = &results["faults"]["pause"];
-    assert!(counts["proven"].as_u64().unwrap() >= 1, "{counts}");
-    assert_eq!(counts["proven"], counts["healed"], "{counts}");
-    assert_eq!(counts["indeterminate"], 0, "{counts}");
-    finished.prints(&["exited since the pause began"]);
 }

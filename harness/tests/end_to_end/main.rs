@@ -14,10 +14,12 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 
 mod bug_search;
+mod clocks;
 mod clusters;
 mod documentation;
 mod errors;
 mod faults;
+mod fencing;
 mod findings;
 mod histories;
 mod images;

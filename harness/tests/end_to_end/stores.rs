@@ -102,3 +102,16 @@ fn a_shard_of_valkey_cluster_keeps_its_writes_in_a_switchover() {
     sandbox.run(&format!("{run} {}", one_switchover())).exits(0).prints(&["(slots-0-5460)"]);
     sandbox.assert_proven_and_healed(&["switchover"]);
 }
+
+#[test]
+fn pacemaker_powers_the_active_node_off_before_it_takes_over() {
+    let steps = json!([
+        { "wait": "writes:10" },
+        { "inject": "partition:leader@corosync" },
+        { "wait": "failover" },
+        { "wait": "writes:10" },
+    ]);
+    let run =
+        format!("run pacemaker --rate 20 --time 10m --scenario {}", json!({ "steps": steps }));
+    Sandbox::new().run(&run).exits(0).prints(&["fence", " by n", "1 failover"]);
+}

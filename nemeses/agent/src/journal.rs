@@ -103,8 +103,14 @@ impl Journal {
 
     /// Tries to undo every fault, newest first, and returns the first error.
     pub(crate) fn undo_all(&self) -> Result<()> {
-        let results: Vec<_> =
-            self.records()?.iter().rev().map(|record| self.undo(record)).collect();
+        self.undo_where(|_| true)
+    }
+
+    /// Like [`Self::undo_all`], for the faults that are `selected`.
+    pub(crate) fn undo_where(&self, selected: impl Fn(&Spec) -> bool) -> Result<()> {
+        let mut records = self.records()?;
+        records.retain(|record| selected(&record.spec));
+        let results: Vec<_> = records.iter().rev().map(|record| self.undo(record)).collect();
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 

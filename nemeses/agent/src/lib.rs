@@ -14,8 +14,8 @@
 //!
 //! To add a fault, implement [`Primitive`] and add a line to `registry.rs`.
 //!
-//! The same program unpacks and enters container [`image`]s, and lets the controller [`watch`]
-//! services and their logs.
+//! The same program unpacks and enters container [`image`]s, lets the controller [`watch`]
+//! services and their logs, and is the store's [`power_switch`].
 
 mod agent;
 pub mod clock;
@@ -26,6 +26,7 @@ pub mod image;
 mod journal;
 mod lease;
 mod network;
+pub mod power_switch;
 mod primitive;
 mod process;
 mod protocol;
@@ -40,7 +41,6 @@ mod watchdog;
 
 pub use agent::Agent;
 pub use clock::system::SystemClock;
-pub use clock::vdso;
 pub use error::{AgentError, Result};
 pub use holder::Holder;
 pub use journal::{Journal, Record};
@@ -59,4 +59,4 @@ pub use serve::serve;
 pub use state_dir::StateDir;
 pub use sys::process::{Process, ProcessStatus};
 pub use undo_script::UndoScript;
-pub use watchdog::{heal, run_watchdog};
+pub use watchdog::{heal, heal_faults, run_watchdog};

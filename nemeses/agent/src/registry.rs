@@ -98,7 +98,9 @@ primitives! {
     Stop(crate::process::stop::Stop),
     /// Journals a script that heals a fault if the controller does not.
     UndoScript(crate::undo_script::UndoScript),
-    /// Skews the wall clock of selected processes.
+    /// Gives processes clocks of their own.
+    Timekeeper(crate::clock::Timekeeper),
+    /// Moves those clocks.
     Clock(crate::clock::Clock),
     /// Skews the machine's wall clock.
     SystemClock(crate::clock::system::SystemClock),

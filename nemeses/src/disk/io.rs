@@ -74,6 +74,7 @@ impl NodeFault for DiskIo {
     /// The tracer.
     type State = Option<Process>;
     const SCOPE: FaultScope = FaultScope::Directory;
+    const TRACES: bool = true;
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         let (fail, fsync_ms) = match self {

@@ -42,6 +42,7 @@ impl NodeFault for TriggeredPowerLoss {
     type State = State;
     const SCOPE: FaultScope = FaultScope::Disk;
     const SHOWS_USE_OF_DATA: bool = true;
+    const TRACES: bool = true;
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         self.loss.draw(rng)

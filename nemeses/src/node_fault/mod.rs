@@ -3,6 +3,7 @@
 //! A [`NodeFault`] describes one node's part. The adapter selects nodes and services, checks the
 //! ownership of data, runs all nodes concurrently and combines their evidence.
 
+mod clocks;
 mod target_node;
 
 use std::collections::BTreeMap;
@@ -53,9 +54,14 @@ pub trait NodeFault: Send + Sync + 'static {
     /// Whether the fault leaves out nodes on which its services are not running. If other faults
     /// have stopped all its nodes, a scenario injects it when they start.
     const NEEDS_PROCESSES: bool = matches!(Self::SCOPE, FaultScope::Processes);
+    /// Whether the fault also hits auxiliary services, unless it names some.
+    const HITS_AUXILIARY: bool = matches!(Self::SCOPE, FaultScope::Node);
     /// Whether the evidence of a disk fault shows by itself that a stopped store uses the data
     /// directory. Otherwise the store must have been seen to, since the run began.
     const SHOWS_USE_OF_DATA: bool = false;
+    /// Whether the fault traces the store. It then has no target while a clock fault does, which after
+    /// a drift or a suspend is until the store restarts.
+    const TRACES: bool = false;
 
     /// Returns the effect on a node under the `parameters` of a choice, if that is more exact than what
     /// the kind of fault has `declared`.
@@ -173,7 +179,7 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
         for service in args.system.services(node) {
             known.extend((!known.contains(&service.name)).then(|| service.name.clone()));
             let selected = match named.is_empty() {
-                true => !service.auxiliary || F::SCOPE == FaultScope::Node,
+                true => !service.auxiliary || F::HITS_AUXILIARY,
                 false => named.contains(&&*service.name),
             };
             match fault.applies_to(&node.name, &service) {
@@ -401,6 +407,12 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
             on_nodes(&choice.nodes, |node| self.resolve(cx, node, true)).await?.into_values()
         {
             (node.injection, node.parameters) = (name.to_owned(), choice.parameters.clone());
+            if F::TRACES && node.has_own_clocks().await {
+                self.active.clear();
+                let reason =
+                    format!("{} is traced for the sake of its clocks until it restarts", node.name);
+                return Err(FaultError::NoTarget(reason));
+            }
             if !F::NEEDS_PROCESSES || !node.is_stopped() {
                 self.active.push((node, F::State::default()));
             }

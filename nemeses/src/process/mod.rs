@@ -1,7 +1,7 @@
 //! Process faults. Each acts on all processes of the targeted services, however they were forked.
 
 mod kill;
-mod pause;
+pub(crate) mod pause;
 mod status;
 mod stop;
 mod supervisor;
@@ -40,7 +40,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .causing(Processes::Upgraded)
             .used_as(Usage::Series)
         },
-        Kind::new("pause", "suspend the store with SIGSTOP", |args| {
+        Kind::new("pause", "stop the store with SIGSTOP", |args| {
             adapt(pause::Pause, args, args.argument)
         })
         .causing(Processes::Paused)

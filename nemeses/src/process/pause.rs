@@ -1,6 +1,6 @@
-//! The `pause` fault, which suspends the store with SIGSTOP.
+//! The `pause` fault, which stops the store with SIGSTOP.
 //!
-//! It is proven if every process is suspended, those processes own the service's ports, and the
+//! It is proven if every process is stopped, those processes own the service's ports, and the
 //! kernel counted no context switch between the first and the last verification.
 
 use std::collections::BTreeMap;
@@ -16,11 +16,11 @@ use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode};
 
-pub(super) struct Pause;
+pub(crate) struct Pause;
 
 #[async_trait]
 impl NodeFault for Pause {
-    /// The statuses when all processes were first found suspended.
+    /// The statuses when all processes were first found stopped.
     type State = Option<BTreeMap<u32, Status>>;
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
@@ -43,7 +43,7 @@ impl NodeFault for Pause {
         let now = eventually(SETTLE_TIME, all_stopped).await?;
         node.observe().await?;
         node.ensure_ports_belong_to(&Vec::from_iter(now.keys().copied())).await?;
-        // A process that was killed meanwhile, for example by fencing, never ran again.
+        // A process that was killed meanwhile never ran again.
         for (pid, before) in first.iter().flatten() {
             ensure!(
                 now.get(pid).is_none_or(|now| now.switches == before.switches),

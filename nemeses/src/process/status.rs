@@ -7,7 +7,7 @@ use crate::evidence::{SETTLE_TIME, ensure, eventually};
 use crate::node_fault::TargetNode;
 
 /// The scheduling state of one process.
-pub(super) struct Status {
+pub(crate) struct Status {
     /// Whether a signal has stopped every live thread.
     pub(super) stopped: bool,
     /// Whether a thread is in a tracer's stop, which SIGCONT does not end.

@@ -146,6 +146,7 @@ pub(crate) type Undone = Option<Report>;
 impl NodeFault for Triggered {
     type State = Undone;
     const NEEDS_PROCESSES: bool = false;
+    const TRACES: bool = true;
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         match &self.strike {
@@ -255,6 +256,7 @@ pub(super) struct List;
 impl NodeFault for List {
     type State = Undone;
     const NEEDS_PROCESSES: bool = false;
+    const TRACES: bool = true;
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
         check_tracing(node).await

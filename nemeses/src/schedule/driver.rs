@@ -259,7 +259,12 @@ impl<'a> Driver<'a> {
     }
 
     /// Makes one attempt to remove the fault. On success, discards the journaled undo scripts.
+    /// A node that the store has fenced has to boot first.
     pub(super) async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
+        self.run.locks.begin_healing(self.index);
+        while self.run.locks.is_fenced(self.index, &choice.nodes) {
+            sleep(TRIGGER_POLL_INTERVAL).await;
+        }
         let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
         if evidence.effect == Effect::Proven {
             self.discard_undo_scripts(choice, name).await?;
@@ -290,6 +295,7 @@ impl<'a> Driver<'a> {
         for node in nodes {
             restarts.push(async move {
                 let outcome = restart(cx, node, locks, self.stop.clone()).await;
+                locks.note_restart(node, matches!(outcome, Restart::Ready | Restart::TakenOver));
                 if !is_series {
                     locks.unlock_node(self.index, node);
                 }

@@ -1,6 +1,6 @@
 //! Locks on nodes and cluster-wide resources, which keep concurrent faults from conflicting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use deposed_core::FaultFamily;
@@ -20,6 +20,8 @@ struct State {
     outages: Vec<String>,
     /// One entry for each time a scenario stopped the services of a node.
     stops: Vec<String>,
+    /// The nodes that did not become ready in their last restart.
+    given_up: BTreeSet<String>,
 }
 
 struct Lock {
@@ -29,6 +31,8 @@ struct Lock {
     family: Option<FaultFamily>,
     /// Whether a scenario's fault [keeps tracing](keeps_tracing) the store.
     keeps_tracing: bool,
+    /// Whether the store has powered the node off.
+    is_fence: bool,
     /// Whether the healing of the fault has begun.
     healing: bool,
     /// Whether the fault is gone and the lock only covers the restart of services.
@@ -39,6 +43,12 @@ struct Lock {
     nested: u32,
     /// The nodes whose restart an earlier fault has left to this one.
     inherited: Vec<String>,
+}
+
+impl Lock {
+    fn holds(&self, node: &str) -> bool {
+        self.nodes.iter().any(|name| name == node)
+    }
 }
 
 impl State {
@@ -54,6 +64,7 @@ impl State {
             nodes,
             family,
             keeps_tracing,
+            is_fence: false,
             healing,
             recovering,
             restarts,
@@ -104,16 +115,16 @@ impl TargetLocks {
     pub(super) fn try_nest(&self, lane: u32, kind: &NemesisKind, nodes: &[String]) -> bool {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
-        // A clock fault is proven and healed by running code in the store. A frozen process runs none,
-        // and one that is paused must not run. So a plain pause may only come second, and the sequencer
-        // ends it first. Nor can a process have two wrong clocks.
+        // A clock fault begins by running code in the store. A frozen process runs none, and one that is
+        // paused must not run. So a plain pause may only come second, and the sequencer ends it first.
+        // Nor can a process have two wrong clocks, or be woken while its clock stands still.
         let disturbs_clock = |lock: &Lock| {
-            use FaultFamily::{Clock, Pause};
+            use FaultFamily::{Clock, Pause, Suspend};
             match (lock.family, kind.family()) {
                 (Some(Clock), Pause) => {
                     !kind.disturbance.is_absence() || kind.exclusion != Exclusion::Nodes
                 }
-                (Some(Clock | Pause), Clock) => true,
+                (Some(Clock | Pause | Suspend), Clock | Suspend) | (Some(Suspend), Pause) => true,
                 _ => false,
             }
         };
@@ -128,10 +139,12 @@ impl TargetLocks {
         };
         // A thread has only one tracer, and one that a tracer keeps stopping looks paused.
         let disturbs_tracer = |lock: &Lock| {
-            use FaultFamily::{Clock, Pause};
+            use FaultFamily::{Clock, Pause, Suspend};
             match lock.keeps_tracing {
                 true => kind.exclusion.needs_tracer() || kind.family() == Pause,
-                false => keeps_tracing(kind) && matches!(lock.family, Some(Clock | Pause)),
+                false => {
+                    keeps_tracing(kind) && matches!(lock.family, Some(Clock | Pause | Suspend))
+                }
             }
         };
         let conflicts = |lock: &Lock| match lock.exclusion {
@@ -152,6 +165,49 @@ impl TargetLocks {
         true
     }
 
+    /// Locks a machine that the store powers off, whatever faults are active on it.
+    pub(super) fn seize_machine(&self, lane: u32, node: &str) {
+        let mut state = self.state();
+        state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(lock.holds(node)));
+        state.insert(lane, Exclusion::Machines, &[node.to_owned()], false);
+        state.by_lane.entry(lane).and_modify(|lock| lock.is_fence = true);
+    }
+
+    /// Returns whether the fault of `lane` has to wait for one of `nodes` that the store has powered off.
+    pub(super) fn is_fenced(&self, lane: u32, nodes: &[String]) -> bool {
+        let is_off = |lock: &Lock| lock.is_fence && !lock.recovering;
+        let state = self.state();
+        let is_fence = state.by_lane.get(&lane).is_some_and(|own| own.is_fence);
+        let mut fences = state.by_lane.values().filter(|lock| is_off(lock));
+        !is_fence && fences.any(|lock| nodes.iter().any(|node| lock.holds(node)))
+    }
+
+    /// Returns whether the healing of every fault on `node` has begun, except that of `lane`.
+    pub(super) fn are_others_healing(&self, lane: u32, node: &str) -> bool {
+        let is_active = |lock: &Lock| lock.holds(node) && !lock.healing && !lock.recovering;
+        self.state().by_lane.iter().all(|(other, lock)| *other == lane || !is_active(lock))
+    }
+
+    /// Returns whether every fault on `node` has been removed.
+    pub(super) fn are_all_gone(&self, node: &str) -> bool {
+        self.state().by_lane.values().all(|lock| !lock.holds(node) || lock.recovering)
+    }
+
+    /// Notes whether `node` became ready in a restart.
+    pub(super) fn note_restart(&self, node: &str, is_ready: bool) {
+        let given_up = &mut self.state().given_up;
+        if is_ready {
+            given_up.remove(node)
+        } else {
+            given_up.insert(node.to_owned())
+        };
+    }
+
+    /// Returns whether `node` did not become ready in its last restart.
+    pub(super) fn is_given_up(&self, node: &str) -> bool {
+        self.state().given_up.contains(node)
+    }
+
     /// Returns whether no fault is active, and no restart after one is under way.
     pub(super) fn is_empty(&self) -> bool {
         self.state().by_lane.is_empty()
@@ -167,7 +223,7 @@ impl TargetLocks {
     pub(super) fn hand_over_restart(&self, node: &str) -> bool {
         let mut state = self.state();
         let mut active = state.by_lane.values_mut().filter(|lock| !lock.recovering);
-        let heir = active.find(|lock| lock.restarts && lock.nodes.iter().any(|name| name == node));
+        let heir = active.find(|lock| lock.restarts && lock.holds(node));
         let Some(heir) = heir else { return false };
         if !heir.inherited.iter().any(|name| name == node) {
             heir.inherited.push(node.to_owned());
@@ -182,17 +238,13 @@ impl TargetLocks {
 
     /// Returns whether an active fault of a scenario, other than that of `lane`, stops `node`.
     pub(super) fn is_stopped_by_another(&self, lane: u32, node: &str) -> bool {
-        let stops = |lock: &Lock| {
-            lock.restarts && !lock.recovering && lock.nodes.iter().any(|name| name == node)
-        };
+        let stops = |lock: &Lock| lock.restarts && !lock.recovering && lock.holds(node);
         self.state().by_lane.iter().any(|(other, lock)| *other != lane && stops(lock))
     }
 
     /// Returns whether a fault that has been healed is still waiting for `node` to start.
     pub(super) fn is_restarting(&self, node: &str) -> bool {
-        let restarts = |lock: &Lock| {
-            lock.restarts && lock.recovering && lock.nodes.iter().any(|name| name == node)
-        };
+        let restarts = |lock: &Lock| lock.restarts && lock.recovering && lock.holds(node);
         self.state().by_lane.values().any(restarts)
     }
 
@@ -335,10 +387,13 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_never_changes_the_clock_of_a_suspended_store() {
-        let clock = crate::clock::kind();
-        let pause = crate::clock::kind().causing(deposed_history::disturbance::Processes::Paused);
-        for [first, second] in [[&clock, &pause], [&pause, &clock]] {
+    fn a_scenario_never_changes_the_clock_of_a_paused_store() {
+        let kinds = crate::Nemeses::builtin();
+        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        for pair in
+            [["pause", "clock"], ["clock", "suspend"], ["suspend", "pause"], ["pause", "suspend"]]
+        {
+            let [first, second] = pair.map(kind);
             let locks = TargetLocks::default();
             assert!(locks.try_nest(0, first, &["n1".into()]));
             assert!(!locks.try_nest(1, second, &["n1".into()]));

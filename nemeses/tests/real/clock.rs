@@ -6,15 +6,11 @@ use crate::{Fault, assert_fails, lease};
 #[tokio::test]
 async fn every_process_of_the_service_sees_the_offset_until_it_restarts() {
     let (net, cx) = cluster(2).await;
-    let patched = || net.on_all("grep -ls 'clock-.*[.]cell' /proc/[0-9]*/maps | wc -l");
+    let patched = || net.on_all("grep -ls 'timekeeper-of-main[.]cell$' /proc/[0-9]*/maps | wc -l");
     let mut clock = Fault::injected("clock:jump=-600s:primaries", &cx).await;
     let evidence = clock.verify().await.unwrap();
-    let processes = evidence.figures["n1"]["processes"].as_array().unwrap();
-    assert_eq!((processes.len(), &*patched()[1]), (3, "0"), "{processes:?}");
-    for process in processes {
-        let offset = process["offset_ns"].as_i64().unwrap();
-        assert!(offset.abs_diff(-600_000_000_000) <= process["error_ns"].as_u64().unwrap() + 2);
-    }
+    assert_eq!(evidence.figures["n1"]["main"]["wall"]["offset_ns"], -600_000_000_000_i64);
+    assert_eq!(patched(), ["3", "0"]);
     clock.heal().await.unwrap();
     assert_eq!(patched(), ["0", "0"]);
 
@@ -23,6 +19,25 @@ async fn every_process_of_the_service_sees_the_offset_until_it_restarts() {
     assert_fails(clock.verify().await, "sees the true time");
     clock.heal().await.unwrap();
     until_clean(&net).await;
+}
+
+#[tokio::test]
+async fn time_lost_in_a_suspend_stays_lost_and_keeps_other_tracers_away_until_a_restart() {
+    let (_net, cx) = cluster(2).await;
+    let mut kept_ns = 0;
+    for spec in ["suspend:n1", "pause:n1", "clock:jump=1s:n1", "suspend:boot-clock:n1"] {
+        let healed = Fault::proven(spec, &cx).await.heal().await.unwrap();
+        if let Some(now_ns) = healed.figures["n1"]["clocks"]["main"]["kept_ns"].as_i64() {
+            assert!(now_ns < kept_ns, "{spec}: {healed:?}");
+            kept_ns = now_ns;
+        }
+    }
+    assert!(kept_ns < 0);
+    let mut trace = Fault::prepare("trace:n1", &cx, &lease(15)).await.unwrap();
+    assert_fails(trace.inject().await, "until it restarts");
+    Fault::injected("kill:n1", &cx).await.heal().await.unwrap();
+    trace.inject().await.unwrap();
+    trace.heal().await.unwrap();
 }
 
 #[tokio::test]

@@ -48,7 +48,8 @@ impl Run {
         let mut lanes = Nemeses::builtin()
             .lanes(&plan, cx, 11, Duration::from_secs(600), run.dir.path())
             .await
-            .unwrap();
+            .unwrap()
+            .faults;
         for lane in &mut lanes {
             lane.baseline().await.unwrap();
         }
@@ -142,7 +143,7 @@ async fn the_seed_orders_the_faults_unless_they_name_nodes() {
         let (nemeses, mut first) = (Nemeses::builtin(), BTreeSet::new());
         for seed in 0..6 {
             let lanes = nemeses.lanes(&plan, &cx, seed, Duration::from_secs(60), dir.path()).await;
-            first.insert(lanes.unwrap()[0].name());
+            first.insert(lanes.unwrap().faults[0].name());
         }
         assert_eq!(first.len(), orders, "{first:?}");
     }

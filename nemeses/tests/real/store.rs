@@ -62,7 +62,12 @@ impl Store {
 
     pub(crate) async fn deploy(self, net: &Namespaces) -> FaultContext {
         self.setup(&net.cluster).await.unwrap();
-        FaultContext { cluster: net.cluster.clone(), system: Arc::new(self), own_clocks: [].into() }
+        FaultContext {
+            cluster: net.cluster.clone(),
+            system: Arc::new(self),
+            own_clocks: [].into(),
+            has_clients_on_nodes: false,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ static BUNDLED: &[(&str, &str)] = &[
     ("galera", include_str!("../../systems/galera.toml")),
     ("keepalived", include_str!("../../systems/keepalived.toml")),
     ("nats", include_str!("../../systems/nats.toml")),
+    ("pacemaker", include_str!("../../systems/pacemaker.toml")),
     ("patroni", include_str!("../../systems/patroni.toml")),
     ("postgres", include_str!("../../systems/postgres.toml")),
     ("rabbitmq", include_str!("../../systems/rabbitmq.toml")),

@@ -99,10 +99,6 @@ pub enum Role {
     Volume,
     /// Serves the external service.
     External,
-    /// Runs the store as a child process, and restarts it after it is killed.
-    Supervisor,
-    /// Acts as the node's power switch: kills the store at the observer's request.
-    Power,
 }
 
 /// A node's name and address: `n1=10.0.0.1:7400`.
@@ -158,9 +154,9 @@ pub struct Config {
     /// Address of the external service
     #[arg(long)]
     pub external_at: SocketAddr,
-    /// The port of every node's power switch
-    #[arg(long, default_value_t = 7401)]
-    pub power_port: u16,
+    /// Program that powers off the node that its argument names
+    #[arg(long, required_if_eq("fencing", "power-off"))]
+    pub power_switch: Option<PathBuf>,
 
     /// Mechanism that replaces a leader
     #[arg(long, default_value = "quorum")]
@@ -195,9 +191,6 @@ pub struct Config {
     /// Delay of a volume write or external call after the last lease check, in milliseconds
     #[arg(long, default_value_t = 0)]
     pub queue_ms: u64,
-    /// Duration of a power outage, in milliseconds
-    #[arg(long, default_value_t = 3000)]
-    pub outage_ms: u64,
     /// Deliberate bugs to enable, separated by commas
     #[arg(long, value_delimiter = ',')]
     pub mistake: Vec<Mistake>,

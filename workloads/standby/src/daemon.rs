@@ -16,7 +16,7 @@ use crate::node::{Node, Session};
 use crate::observer::Observer;
 use crate::volume::Volume;
 use crate::wire::{line, read_line};
-use crate::{Config, Reply, Request, Role, power};
+use crate::{Config, Reply, Request, Role};
 
 /// Runs `standbyd` with the given command line until it is killed.
 #[expect(clippy::print_stderr, reason = "the log of a service is its standard error")]
@@ -45,19 +45,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// If its address or its data cannot be used.
 pub async fn run(config: Config) -> io::Result<()> {
     std::fs::create_dir_all(&config.data)?;
-    if config.is(Role::Supervisor) {
-        let status = power::supervise(&config).await?;
-        return if status.success() { Ok(()) } else { Err(io::Error::other(status.to_string())) };
-    }
     let listener = TcpListener::bind(config.listen).await?;
-    if config.is(Role::Power) {
-        let parts = Daemon { node: None, observer: None, volume: None, external: None, config };
-        let daemon = Arc::new(parts);
-        return tokio::select! {
-            served = daemon.clone().listen(listener) => served,
-            wait_for_teardown = power::wait_for_teardown(&daemon.config) => wait_for_teardown,
-        };
-    }
     let daemon = Daemon {
         node: config.is(Role::Node).then(|| Node::open(&config)).transpose()?,
         observer: config.is(Role::Observer).then(|| Observer::open(&config)).transpose()?,
@@ -145,9 +133,6 @@ impl Daemon {
         let absent = || {
             Ok(Reply::fail(format!("{} has no role that handles this request", self.config.name)))
         };
-        if self.config.is(Role::Power) {
-            return power::handle(&self.config, request).await;
-        }
         match request {
             Request::Renewal { .. } => match &self.observer {
                 Some(observer) => Ok(observer.handle(request).await),

@@ -17,7 +17,6 @@ mod journal;
 mod lease;
 mod node;
 mod observer;
-mod power;
 mod state;
 mod volume;
 mod wire;

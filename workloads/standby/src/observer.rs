@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -17,7 +18,7 @@ use crate::journal::{self, Journal};
 use crate::lease::{Granted, granted_until_ms};
 use crate::{Config, Failover, Fencing, Link, Mistake, Reply, Request};
 
-/// The timeout of requests to nodes, the volume and power switches.
+/// The timeout of requests to nodes and the volume.
 const CALL_LIMIT: Duration = Duration::from_millis(500);
 
 /// The observer's persistent state.
@@ -162,12 +163,10 @@ impl Observer {
                 self.call(self.config.volume, Request::Revoke { client }).await.map(drop)
             }
             Fencing::PowerOff => {
-                let addrs = self.config.addrs();
-                let addr = addrs.get(old).ok_or("the old leader is not a known node")?;
-                let switch = SocketAddr::new(addr.ip(), self.config.power_port);
-                match self.call(switch, Request::PowerOff).await? {
-                    Reply::Ok { .. } => Ok(()),
-                    reply => Err(format!("{old} is not off: {reply:?}")),
+                let switch = self.config.power_switch.as_ref().ok_or("there is no power switch")?;
+                match Command::new(switch).arg(old).status().await {
+                    Ok(status) if status.success() => Ok(()),
+                    failure => Err(format!("{old} is not off: {failure:?}")),
                 }
             }
         }

@@ -197,8 +197,6 @@ pub enum Request {
         /// The new token. The lease must be requested separately.
         token: u64,
     },
-    /// Observer to power switch: kill the store.
-    PowerOff,
 }
 
 /// A reply.

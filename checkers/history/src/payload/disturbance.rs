@@ -19,7 +19,7 @@ pub struct Disturbance {
     /// The effect on the store's files.
     #[serde(skip_serializing_if = "is_default")]
     pub disk: Disk,
-    /// The effect on the wall clock.
+    /// The effect on the clocks.
     #[serde(skip_serializing_if = "is_default")]
     pub clock: Clock,
     /// Whether the node is removed from the cluster's members.
@@ -101,19 +101,21 @@ pub enum Disk {
     WipedAtOnce,
 }
 
-/// The effect of a fault on one node's wall clock.
+/// The effect of a fault on one node's clocks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Clock {
-    /// It is left alone.
+    /// They are left alone.
     #[default]
     True,
-    /// It is wrong by an amount that is not known, or not yet chosen.
+    /// They are wrong by an amount that is not known, or not yet chosen.
     Wrong,
-    /// It is ahead by this many milliseconds, or behind if they are negative.
+    /// The wall clock is ahead by this many milliseconds, or behind if they are negative.
     JumpMs(i64),
-    /// It is fast by this many parts per million, or slow if they are negative.
+    /// All are fast by this many parts per million, or slow if those are negative.
     DriftPpm(i64),
+    /// The monotonic clock stands still, and never makes up for that.
+    Stopped,
 }
 
 impl Disturbance {

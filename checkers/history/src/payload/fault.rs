@@ -216,6 +216,12 @@ impl Injection {
         self.choice.get("deviation")?.as_str()
     }
 
+    /// Returns the node whose store brought this outage about, by fencing a peer or by exiting on purpose.
+    /// `None` for a fault that deposed injected.
+    pub fn caused_by(&self) -> Option<&str> {
+        self.choice.get("by")?.as_str()
+    }
+
     /// Returns the position of the scenario's step that made the injection, from 0.
     pub fn step(&self) -> Option<usize> {
         self.choice.get("step")?.as_int()?.try_into().ok()
@@ -328,13 +334,14 @@ impl InjectionCounts {
     }
 }
 
-/// Counts injections by fault. A fault that was planned but never injected has zero counts.
+/// Counts injections by fault. A fault that was planned but never injected has zero counts. The outages
+/// that the store [caused](Injection::caused_by) are not counted.
 pub fn coverage(history: &History) -> BTreeMap<String, InjectionCounts> {
     let mut faults: BTreeMap<String, InjectionCounts> = BTreeMap::new();
-    for (_, event) in fault_events(history) {
+    for (_, event) in fault_events(history).filter(|(_, event)| event.action == FaultAction::Plan) {
         faults.entry(event.fault).or_default();
     }
-    for injection in injections(history) {
+    for injection in injections(history).iter().filter(|it| it.caused_by().is_none()) {
         let coverage = faults.entry(injection.fault.clone()).or_default();
         coverage.injected += 1;
         match injection.effect() {

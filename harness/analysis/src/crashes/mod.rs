@@ -31,8 +31,8 @@ use scan::{CrashReport, Patterns, Scan};
 
 /// The time before a death in which the lines of a log may explain it.
 const LAST_WORDS_NS: i64 = 5_000_000_000;
-/// The time that an announced shutdown may take.
-const SHUTDOWN_NS: i64 = 60_000_000_000;
+/// The time that an announced shutdown may take, in nanoseconds.
+pub const SHUTDOWN_NS: i64 = 60_000_000_000;
 /// The words in which the runtimes of C, Go, Java, .NET and Python report the use of a bad pointer.
 const MEMORY_ERRORS: [&str; 6] = [
     "SIGSEGV",

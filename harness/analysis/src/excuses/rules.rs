@@ -142,7 +142,7 @@ impl<'a> Rules<'a> {
     }
 
     fn on_all_nodes(&self, fault: &Injection) -> Until {
-        use FaultFamily::{Clock, Crash, Operation, Packets, Partition, Pause, PowerLoss};
+        use FaultFamily::{Clock, Crash, Operation, Packets, Partition, Pause, PowerLoss, Suspend};
         let (healing, healed) = (time(fault.heal), time(fault.healed));
         let recovered = healed.saturating_add(self.recovery_ns());
         let mut until = Vec::new();
@@ -152,7 +152,7 @@ impl<'a> Rules<'a> {
         if disturbs_peers {
             until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
         }
-        if !matches!(family, Partition | Crash | Pause | PowerLoss | Packets) {
+        if !matches!(family, Partition | Crash | Pause | Suspend | PowerLoss | Packets) {
             until.push((Symptom::Stall, healed));
         }
         if self.may_restart_leader(fault)
@@ -257,7 +257,7 @@ impl<'a> Rules<'a> {
     /// Returns the greatest offset between two clocks during a clock fault, in nanoseconds, if that
     /// or the rate of a clock exceeds a bound that the system declares.
     fn excessive_clock_offset(&self, fault: &Injection) -> Option<i64> {
-        if FaultFamily::of_injection(fault) != FaultFamily::Clock {
+        if !fault.has(|disturbance| disturbance.clock != Clock::True) {
             return None;
         }
         let mut together = self.faults.to_vec();
@@ -267,6 +267,10 @@ impl<'a> Rules<'a> {
         let (mut behind, mut ahead) = (0, 0);
         for wrong in wrong_times(&together, end_ns).values().flatten() {
             (behind, ahead) = (wrong.ahead_min_ns.min(behind), wrong.ahead_max_ns.max(ahead));
+        }
+        if fault.has(|disturbance| disturbance.clock == Clock::Stopped) {
+            let lost_ns = time(fault.healed).min(end_ns as i64) - fault.begin.time as i64;
+            behind = behind.min(-lost_ns);
         }
         let offset_ns = ahead.saturating_sub(behind);
         let rate = |disturbance: &Disturbance| match disturbance.clock {

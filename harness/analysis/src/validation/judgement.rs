@@ -30,7 +30,7 @@ impl Scope {
         // Without locks only a leader has a token, and only a pause makes it use one that has expired.
         if guarantee == Guarantee::Fencing && !self.guarantees.contains(&Guarantee::MutualExclusion)
         {
-            return column == Column::Family(FaultFamily::Pause);
+            return matches!(column, Column::Family(FaultFamily::Pause | FaultFamily::Suspend));
         }
         if column == Column::CrashPoints && self.writes_unseen {
             return matches!(guarantee, Guarantee::Recovery | Guarantee::NoCrash);

@@ -10,6 +10,7 @@ use super::node_state::NodeState;
 use super::port::ServicePort;
 use super::status::Process;
 use super::termination::Termination;
+use super::timekeeper::{join_timekeeper_script, service_timekeeper};
 use crate::{Command, Node, ProbeError, Remote, quote};
 
 /// The least and the greatest pause between two readiness checks.
@@ -358,6 +359,7 @@ impl Service {
             ("rejoin_command", or_start(&self.rejoin)),
             ("stop_command", optional(&self.stop)),
             ("stacks_command", optional(&self.stacks)),
+            ("join_timekeeper", join_timekeeper_script(&service_timekeeper(&self.name))),
         ];
         variables.map(|(name, value)| format!("{name}={}\n", quote(&value))).concat()
     }

@@ -12,6 +12,7 @@ mod packages;
 mod port;
 mod status;
 mod termination;
+pub mod timekeeper;
 
 pub use control::{Readiness, Service};
 pub use error::{SystemError, run_step};

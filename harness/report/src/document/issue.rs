@@ -118,8 +118,9 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
     let (plan, history) = (report.run.plan, report.run.history);
     let end = finding.spans.first().map_or(u64::MAX, |span| span.to);
     let mut timed = Vec::new();
-    // A trace only observes the store.
-    for injection in report.faults.iter().filter(|injection| injection.fault != "trace") {
+    // A trace only observes the store, and the store's own outages are nothing that a reader has to do.
+    let is_step = |it: &&Injection| it.fault != "trace" && it.caused_by().is_none();
+    for injection in report.faults.iter().filter(is_step) {
         let observed = injection.evidence.as_ref().map(|evidence| match evidence.effect {
             Effect::Proven => evidence.summary.clone(),
             effect => format!("{effect}: {}", evidence.summary),

@@ -72,9 +72,9 @@ fn tiles(card: &Scorecard) -> Vec<Tile> {
 }
 
 fn old_leader(card: &Scorecard) -> Block {
-    let [a, b, c] = DEPOSING.map(|family| format!("Under {}", family.title()));
-    let rows = card.old_leader().into_iter().map(|(harm, [a, b, c])| [harm.into(), a, b, c]);
-    Block::table(["", &a, &b, &c], rows)
+    let [a, b, c, d] = DEPOSING.map(|family| format!("Under {}", family.title()));
+    let rows = card.old_leader().into_iter().map(|(harm, [a, b, c, d])| [harm.into(), a, b, c, d]);
+    Block::table(["", &a, &b, &c, &d], rows)
 }
 
 fn guarantees(card: &Scorecard) -> Vec<Block> {

@@ -1,6 +1,6 @@
 //! The schema of `scorecard.json`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::validation::{FaultsNeeded, Judgement};
@@ -49,6 +49,9 @@ pub struct Scorecard {
     pub findings: Vec<ScorecardFinding>,
     /// What the store promises and assumes.
     pub declared: Guarantees,
+    /// The anomalies that were seen, and waived, while a clock was beyond a declared bound.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub beyond_clock_bounds: BTreeSet<String>,
     /// The cost of its failovers, if any was measured.
     pub failovers: Option<Failovers>,
     /// The amount that was tried.

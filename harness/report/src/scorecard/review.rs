@@ -7,11 +7,12 @@ use deposed_core::FaultFamily;
 
 use super::{Failovers, Scorecard};
 use crate::summary::guarantees::UNFENCED_LOCK;
+use crate::summary::settings::clock_assumption;
 use crate::text::{count, counted, duration, list};
 
 /// The faults under which a leader or a lock's holder can be replaced without knowing it.
-pub(crate) const DEPOSING: [FaultFamily; 3] =
-    [FaultFamily::Pause, FaultFamily::Partition, FaultFamily::Clock];
+pub(crate) const DEPOSING: [FaultFamily; 4] =
+    [FaultFamily::Pause, FaultFamily::Suspend, FaultFamily::Partition, FaultFamily::Clock];
 
 /// The harm that it can then do, by the guarantee that rules it out.
 const HARMS: [(Guarantee, &str); 6] = [
@@ -107,19 +108,14 @@ impl Scorecard {
         sentences.extend(
             declared.consistency.iter().map(|it| format!("Transactions are held to {it}.")),
         );
-        if declared.clock_error_ms > 0 {
-            let bound = duration(declared.clock_error_ms * 1_000_000);
-            sentences.push(format!("Clocks differ by at most {bound}."));
-        }
-        if declared.clock_drift > 0.0 {
-            sentences.push(format!("Clocks drift by at most {} %.", declared.clock_drift * 100.0));
-        }
+        let seen = Vec::from_iter(self.beyond_clock_bounds.iter().cloned());
+        sentences.extend(clock_assumption(declared, &seen));
         sentences.join(" ")
     }
 
     /// Returns, for a store with a leader or locks, each harm that an old leader or holder might do
     /// and what was seen of it under each of the [`DEPOSING`] faults.
-    pub(crate) fn old_leader(&self) -> Vec<(&'static str, [String; 3])> {
+    pub(crate) fn old_leader(&self) -> Vec<(&'static str, [String; 4])> {
         if !self.has_row(Guarantee::OneLeader) && !self.has_row(Guarantee::MutualExclusion) {
             return Vec::new();
         }

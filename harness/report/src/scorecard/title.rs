@@ -121,6 +121,7 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         (_, "kill") => format!("{is} killed"),
         (_, "stop") => format!("{is} stopped"),
         (_, "pause") => format!("{is} paused"),
+        (_, "suspend") => format!("{is} suspended"),
         (_, "hold") => format!("stall{s} in one thread"),
         (_, "disk-full") => format!("run{s} out of disk space"),
         (_, "disk-error") => format!("get{s} disk errors"),

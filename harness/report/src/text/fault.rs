@@ -12,9 +12,14 @@ fn parameter<'e>(injection: &'e Injection, name: &str) -> Option<&'e str> {
     injection.choice.get(name)?.as_str()
 }
 
-/// Returns the affected nodes, or the sides of a partition: `n1 | n2 n3`.
+/// Returns the affected nodes, the sides of a partition (`n1 | n2 n3`), or who fenced whom (`n1 by n2`).
 pub(crate) fn nodes(injection: &Injection) -> String {
-    parameter(injection, "cut").map_or_else(|| injection.nodes.join(" "), str::to_owned)
+    let nodes = injection.nodes.join(" ");
+    match injection.caused_by() {
+        Some(cause) if cause == nodes => format!("{nodes} by itself"),
+        Some(cause) => format!("{nodes} by {cause}"),
+        None => parameter(injection, "cut").map_or(nodes, str::to_owned),
+    }
 }
 
 /// Returns the fault and its nodes: `pause n4`.
@@ -36,8 +41,12 @@ pub(crate) fn evidence(evidence: Option<&Evidence>) -> String {
 /// If they were no longer `active`, the phrase starts with `after`. An operation from the store's
 /// manual is not called a fault.
 pub(crate) fn circumstance(injections: &[&Injection], active: bool) -> String {
+    // An outage that the store caused is named only if no fault led to it.
+    let is_any_injected = injections.iter().any(|it| it.caused_by().is_none());
+    let named =
+        injections.iter().copied().filter(|it| it.caused_by().is_none() || !is_any_injected);
     let (operations, faults): (Vec<_>, Vec<_>) =
-        injections.iter().copied().partition(|it| acts_as(it, FaultFamily::Operation));
+        named.partition(|it| acts_as(it, FaultFamily::Operation));
     let when = if active { "while" } else { "after" };
     let operations = (!operations.is_empty()).then(|| format!("{when} {} ran", kinds(&operations)));
     let faults = (!faults.is_empty()).then(|| under_faults(&faults, active));
@@ -60,7 +69,10 @@ fn under_faults(injections: &[&Injection], active: bool) -> String {
         "upgrade" if injections.iter().all(|injection| is_rollback(injection)) => "rolled back",
         "upgrade" if !injections.iter().any(|injection| is_rollback(injection)) => "upgraded",
         "pause" => "paused",
+        "suspend" => "suspended",
         "power-off" => "powered off",
+        "fence" => "fenced",
+        "shutdown" => "shut down by the store",
         "supervisor" => "left without a supervisor",
         _ => return format!("{} {kinds} faults", if active { "under" } else { "after" }),
     };

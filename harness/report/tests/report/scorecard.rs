@@ -143,7 +143,7 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
     ];
     let page = file(&card(&cells, &[overlap]).files(), "scorecard.md");
     assert!(page.contains("no lost data under power loss (4);"), "{page}");
-    let row = "| Two clients hold one lock | perhaps: see the findings | perhaps: see the findings | not challenged |";
+    let row = "| Two clients hold one lock | perhaps: see the findings | not challenged | perhaps: see the findings | not challenged |";
     assert!(page.contains(row), "{page}");
 }
 

@@ -46,7 +46,12 @@ pub async fn examine(
     let is_idle = diagnoses.iter().all(|f| f.check != host::LEFTOVERS || f.state == Severity::Ok);
     let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
     let own_clocks = own_clocks.map(|spec| spec.node.name.to_string()).collect();
-    let cx = FaultContext { cluster: Cluster::new(remotes), system, own_clocks };
+    let cx = FaultContext {
+        cluster: Cluster::new(remotes),
+        system,
+        own_clocks,
+        has_clients_on_nodes: false,
+    };
 
     let clients = join_all(cx.cluster.nodes().map(|node| client_ports(node, &*cx.system)));
     diagnoses.extend(clients.await.into_iter().flatten());

@@ -1,5 +1,6 @@
 //! Follows the logs and the services of a deployment.
 
+mod announcements;
 mod cpu;
 mod files;
 mod node;
@@ -13,7 +14,9 @@ use anyhow::Context;
 use deposed_analysis::CpuWait;
 use deposed_core::{CollectedLog, Death, EventSender, FaultError, Lane, Span, Stop};
 use deposed_history::{FaultAction, FaultEvent, Header, History, Op, OpType, Position, Process};
+use deposed_nemeses::AnnouncedExits;
 use futures_util::future::join_all;
+use regex::bytes::RegexSet;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
@@ -23,6 +26,7 @@ use super::deployment::Deployment;
 use crate::interpreter::Clock;
 use crate::redact::Redactor;
 use crate::run_dir::RunDir;
+use announcements::Announcements;
 use cpu::CpuMeter;
 use node::NodeFollower;
 
@@ -45,9 +49,25 @@ struct FollowedNode {
     opens_logs: bool,
 }
 
+/// A handle on the nodes that a [`Follower`] polls.
+pub(super) struct FollowedNodes(Nodes);
+
+impl FollowedNodes {
+    /// Reads what has happened until now, as far as the nodes answer.
+    pub(super) async fn catch_up(&self) {
+        let read = |node: &Arc<FollowedNode>| {
+            let node = Arc::clone(node);
+            timeout(INJECT_DELAY_MAX, async move { node.follower.lock().await.catch_up().await })
+        };
+        join_all(self.0.values().map(read)).await;
+    }
+}
+
 /// The follower of one deployment.
 pub(super) struct Follower {
     nodes: Nodes,
+    /// The lines by which the store announces that it exits on purpose.
+    shutdown_patterns: RegexSet,
     epoch: Instant,
     /// The start of the run, in nanoseconds since `epoch`.
     start_ns: Option<i64>,
@@ -94,6 +114,8 @@ impl Follower {
         });
         Self {
             nodes: Arc::new(nodes.collect()),
+            // The analysis reports an invalid pattern.
+            shutdown_patterns: RegexSet::new(&system.info().shutdown_patterns).unwrap_or_default(),
             epoch,
             start_ns: None,
             polling: JoinSet::new(),
@@ -102,9 +124,13 @@ impl Follower {
         }
     }
 
-    /// Polls the nodes until [`Self::collect`]. Setup must have ended, or the logs could be those of
-    /// an earlier deployment.
-    pub(super) fn start(&mut self) {
+    pub(super) fn nodes(&self) -> FollowedNodes {
+        FollowedNodes(Arc::clone(&self.nodes))
+    }
+
+    /// Polls the nodes until [`Self::collect`], and reports to `exits`. Setup must have ended, or the
+    /// logs could be those of an earlier deployment.
+    pub(super) async fn start(&mut self, exits: AnnouncedExits) {
         let (meter, epoch) = (Arc::clone(&self.clients_cpu), self.epoch);
         self.polling.spawn(async move {
             loop {
@@ -114,6 +140,8 @@ impl Follower {
             }
         });
         for node in self.nodes.values().cloned() {
+            let announcements = Announcements::new(self.shutdown_patterns.clone(), exits.clone());
+            node.follower.lock().await.announcements = Some(announcements);
             self.polling.spawn(async move {
                 loop {
                     let start = Instant::now();

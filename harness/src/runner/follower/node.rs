@@ -15,6 +15,7 @@ use deposed_nemeses::watch::{Query, StatusQuery, Watcher};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
 
+use super::announcements::Announcements;
 use super::cpu::CpuMeter;
 use super::files::{Change, LogFiles};
 use super::services::{Poll, ServiceWatch};
@@ -46,6 +47,8 @@ pub(super) struct NodeFollower {
     dir: PathBuf,
     pub(super) logs: BTreeMap<String, CollectedLog>,
     pub(super) deaths: Vec<Death>,
+    /// Present once the store has been set up.
+    pub(super) announcements: Option<Announcements>,
     /// The first failure to write to the run directory.
     write_error: Option<String>,
     /// The services' processes in the last round, and their waits for a processor.
@@ -84,6 +87,7 @@ impl NodeFollower {
             dir,
             logs: BTreeMap::new(),
             deaths: Vec::new(),
+            announcements: None,
             write_error: None,
             pids: Vec::new(),
             cpu: CpuMeter::default(),
@@ -172,9 +176,15 @@ impl NodeFollower {
         }
         let written = Span { from_ns: self.read_ns, to_ns: poll.received_ns };
         for (name, change) in self.files.update(&report.files) {
+            if let (Some(announcements), Change::Lines(text)) = (&mut self.announcements, &change) {
+                announcements.read(text, poll.received_ns);
+            }
             self.record(name, change, written);
         }
         if self.files.backlog() == 0 && !self.files.is_unsettled() {
+            if let Some(announcements) = &mut self.announcements {
+                announcements.judge(&self.deaths);
+            }
             self.read_ns = sent_ns;
         }
         Ok(())

@@ -52,6 +52,12 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
     }
     p.sleep(p.timers.long());
     p.await_progress();
+    // A machine wakes up before its network does, and so acts for a moment on what it knew before.
+    let sleeper = p.active.iter().find(|it| it.fault.family == FaultFamily::Suspend).cloned();
+    if let Some(sleeper) = sleeper.filter(|_| long.parts.len() > 1) {
+        p.heal(&sleeper);
+        p.sleep(WARM_UP);
+    }
     while let Some(latest) = p.active.last().cloned() {
         p.heal(&latest);
     }

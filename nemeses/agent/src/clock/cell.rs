@@ -1,128 +1,188 @@
-//! The clock cell: a shared page that holds the current clock offset and rate.
+//! The clock cell: a shared page that holds the offset and rate of each clock.
 //!
-//! Patched processes map it from a file, so a single write changes or resets all their clocks.
+//! Patched processes map it from a file, so a single update changes all their clocks. It is a seqlock:
+//! byte 0 is odd during an update, and a reader starts again if that byte has changed since before it
+//! read the kernel's clock. So no reading mixes an old time with a new setting.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::path::Path;
 use std::sync::atomic::{Ordering, fence};
+use std::time::Duration;
+
+use nix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
 
 /// Size of the page, in bytes.
 const SIZE: usize = 4096;
+/// The position of the settings, which are indexed by the id of their clock, and the size of each.
+const SETTINGS_AT: u64 = 64;
+const SETTING_SIZE: u64 = 32;
 
-/// The layout of the slots. Byte 0 holds the active slot's index, which is therefore written
-/// atomically.
-const SLOTS_AT: u64 = 64;
-const SLOT_SIZE: u64 = 32;
-const SLOTS: u8 = 126;
+/// A group of the kernel's clocks that move together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClockKind {
+    /// The time of day, which can be set.
+    Wall,
+    /// The time for which the machine has been awake.
+    Monotonic,
+    /// The time since the machine booted.
+    Boot,
+}
+
+impl ClockKind {
+    /// All kinds.
+    pub(super) const ALL: [Self; 3] = [Self::Wall, Self::Monotonic, Self::Boot];
+
+    /// Returns the ids of its clocks, the usual one first.
+    pub(super) const fn ids(self) -> &'static [libc::clockid_t] {
+        use libc::{CLOCK_MONOTONIC, CLOCK_MONOTONIC_COARSE, CLOCK_MONOTONIC_RAW};
+        match self {
+            Self::Wall => &[libc::CLOCK_REALTIME, libc::CLOCK_REALTIME_COARSE, libc::CLOCK_TAI],
+            Self::Monotonic => &[CLOCK_MONOTONIC, CLOCK_MONOTONIC_RAW, CLOCK_MONOTONIC_COARSE],
+            Self::Boot => &[libc::CLOCK_BOOTTIME],
+        }
+    }
+
+    /// Returns the word that reports use: `monotonic`.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Wall => "wall",
+            Self::Monotonic => "monotonic",
+            Self::Boot => "boot",
+        }
+    }
+}
 
 /// How a clock differs from the kernel's: at the kernel's time `t` it shows
 /// `t + offset + (t - base) * rate`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Setting {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Setting {
     /// The offset at `base_ns`, in nanoseconds.
-    pub offset_ns: i64,
-    /// A time of the kernel's clock, in nanoseconds since 1970.
-    pub base_ns: i64,
+    pub(super) offset_ns: i64,
+    /// A time of the kernel's clock, in nanoseconds.
+    pub(super) base_ns: i64,
     /// The rate difference, in units of 2^-32.
-    pub rate: i64,
+    pub(super) rate: i64,
 }
 
 /// Returns this process's wall clock, in nanoseconds since 1970.
 pub fn now_ns() -> i64 {
-    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos() as i64)
+    kernel_ns(libc::CLOCK_REALTIME)
+}
+
+/// Reads one of the [`ClockKind::ids`], in nanoseconds.
+pub(super) fn kernel_ns(id: libc::clockid_t) -> i64 {
+    clock_gettime(ClockId::from_raw(id)).map_or(0, |time| Duration::from(time).as_nanos() as i64)
 }
 
 impl Setting {
+    /// The [`Setting::rate`] of a clock that stands still.
+    pub(super) const STANDSTILL: i64 = -(1 << 32);
+
     /// Converts parts per million to the unit of [`Setting::rate`].
-    pub fn rate_of_ppm(ppm: f64) -> i64 {
+    pub(super) fn rate_of_ppm(ppm: f64) -> i64 {
         (ppm / 1e6 * 2_f64.powi(32)) as i64
     }
 
     /// Returns the rate difference in parts per million.
-    pub fn ppm(&self) -> f64 {
+    pub(super) fn ppm(&self) -> f64 {
         self.rate as f64 / 2_f64.powi(32) * 1e6
     }
 
+    /// Returns whether the clock shows the kernel's time, and goes on doing so.
+    pub(super) const fn is_true(&self) -> bool {
+        self.offset_ns == 0 && self.rate == 0
+    }
+
     /// Returns the offset in nanoseconds at the kernel time `at_ns`.
-    pub fn offset_at(&self, at_ns: i64) -> i64 {
+    pub(super) fn offset_at(&self, at_ns: i64) -> i64 {
         let gained = (i128::from(at_ns - self.base_ns) * i128::from(self.rate)) >> 32;
         self.offset_ns + gained as i64
     }
+
+    /// Returns the kernel's time in which this clock advances by `length_ns`, rounded up. That is
+    /// centuries for a clock that stands still.
+    pub(super) fn kernel_length_ns(&self, length_ns: i64) -> i64 {
+        let speed = u128::try_from(self.rate + (1 << 32)).unwrap_or(0).max(1);
+        let length = (u128::try_from(length_ns).unwrap_or(0) << 32).div_ceil(speed);
+        length.min(1 << 62) as i64
+    }
 }
 
-/// A cell, open for writing. There is one writer.
+/// An open cell. Several processes may use one at a time.
 #[derive(Debug)]
-pub struct ClockCell {
-    file: File,
-    path: PathBuf,
-    slot: u8,
-}
+pub(super) struct ClockCell(File);
 
 impl ClockCell {
-    /// Creates a neutral cell. It is world-readable, because patched processes open it themselves.
-    ///
-    /// # Errors
-    /// If the file already exists or cannot be written.
-    pub fn create(path: &Path) -> io::Result<Self> {
-        let file =
-            OpenOptions::new().read(true).write(true).create_new(true).mode(0o644).open(path)?;
-        // Override the umask.
-        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
+    /// Creates a cell whose clocks are true. It is world-readable, because patched processes open it
+    /// themselves.
+    pub(super) fn create(path: &Path) -> io::Result<Self> {
+        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        file.set_permissions(Permissions::from_mode(0o644))?;
         // Allocate the page now: a failed allocation later would kill the reader with SIGBUS.
         file.write_all_at(&[0; SIZE], 0)?;
-        Ok(Self { file, path: path.to_owned(), slot: 0 })
+        Ok(Self(file))
     }
 
     /// Opens an existing cell.
-    ///
-    /// # Errors
-    /// If the file is missing, empty or not writable.
-    pub fn open(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new().read(true).write(true).open(path)?;
-        let mut slot = [0];
-        file.read_exact_at(&mut slot, 0)?;
-        Ok(Self { file, path: path.to_owned(), slot: slot[0] % SLOTS })
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        OpenOptions::new().read(true).write(true).open(path).map(Self)
     }
 
-    /// Returns the cell's path.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Moves the clocks of all processes that are patched with it, at once.
-    ///
-    /// # Errors
-    /// If the file cannot be written. The previous setting then stays active.
-    pub fn set(&mut self, setting: Setting) -> io::Result<()> {
-        let next = (self.slot + 1) % SLOTS;
-        let mut slot = [0; SLOT_SIZE as usize];
-        let words = [setting.offset_ns, setting.base_ns, setting.rate];
-        for (bytes, word) in slot.chunks_exact_mut(8).zip(words) {
-            bytes.copy_from_slice(&word.to_le_bytes());
-        }
-        self.file.write_all_at(&slot, SLOTS_AT + SLOT_SIZE * u64::from(next))?;
-        // The slot must become visible before its index.
+    /// Moves the clocks of all processes that are patched with the cell, at once. `change` gets each
+    /// clock's setting, with the present moment as its base, and returns the new one.
+    pub(super) fn update(&self, change: impl Fn(ClockKind, Setting) -> Setting) -> io::Result<()> {
+        self.0.lock()?;
+        let mut sequence = [0_u8];
+        self.0.read_exact_at(&mut sequence, 0)?;
+        // It is odd already if an earlier writer was killed.
+        let updating = sequence[0] | 1;
+        self.0.write_all_at(&[updating], 0)?;
         fence(Ordering::SeqCst);
-        self.file.write_all_at(&[next], 0)?;
-        self.slot = next;
+        let written = self.write_settings(change);
+        fence(Ordering::SeqCst);
+        self.0.write_all_at(&[updating.wrapping_add(1)], 0)?;
+        written.and(self.0.unlock())
+    }
+
+    fn write_settings(&self, change: impl Fn(ClockKind, Setting) -> Setting) -> io::Result<()> {
+        for kind in ClockKind::ALL {
+            for &id in kind.ids() {
+                let (old, base_ns) = (self.read(id)?, kernel_ns(id));
+                let new =
+                    change(kind, Setting { offset_ns: old.offset_at(base_ns), base_ns, ..old });
+                let words = [new.offset_ns, new.base_ns, new.rate].map(i64::to_le_bytes);
+                self.0.write_all_at(words.as_flattened(), position(id))?;
+            }
+        }
         Ok(())
     }
 
-    /// Reads the active setting.
-    ///
-    /// # Errors
-    /// If the file cannot be read or has been truncated.
-    pub fn setting(&self) -> io::Result<Setting> {
+    /// Returns the setting of one of the [`ClockKind::ids`].
+    pub(super) fn setting(&self, id: libc::clockid_t) -> io::Result<Setting> {
+        self.0.lock_shared()?;
+        let setting = self.read(id);
+        self.0.unlock().and(setting)
+    }
+
+    /// Returns the present offset of a kind of clock, in nanoseconds.
+    pub(super) fn offset_ns(&self, kind: ClockKind) -> io::Result<i64> {
+        let id = kind.ids()[0];
+        Ok(self.setting(id)?.offset_at(kernel_ns(id)))
+    }
+
+    fn read(&self, id: libc::clockid_t) -> io::Result<Setting> {
         let mut words = [[0; 8]; 3];
-        for (index, word) in words.iter_mut().enumerate() {
-            let at = SLOTS_AT + SLOT_SIZE * u64::from(self.slot) + 8 * index as u64;
-            self.file.read_exact_at(word, at)?;
-        }
+        self.0.read_exact_at(words.as_flattened_mut(), position(id))?;
         let [offset_ns, base_ns, rate] = words.map(i64::from_le_bytes);
         Ok(Setting { offset_ns, base_ns, rate })
     }
+}
+
+const fn position(id: libc::clockid_t) -> u64 {
+    SETTINGS_AT + SETTING_SIZE * id as u64
 }
 
 #[cfg(test)]
@@ -130,17 +190,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latest_setting_is_visible_to_other_readers() {
+    fn an_update_starts_from_the_offset_that_a_clock_has_reached() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cell");
-        let mut cell = ClockCell::create(&path).unwrap();
-        assert_eq!(cell.setting().unwrap(), Setting::default());
-        for round in 0..300 {
-            let setting = Setting { offset_ns: -round, base_ns: round * 7, rate: round << 20 };
-            cell.set(setting).unwrap();
-            assert_eq!(ClockCell::open(&path).unwrap().setting().unwrap(), setting);
-        }
-        assert_eq!(std::fs::metadata(&path).unwrap().len(), SIZE as u64);
+        let cell = ClockCell::create(&path).unwrap();
+        cell.update(|_, now| Setting { rate: Setting::rate_of_ppm(-1e6), ..now }).unwrap();
+        std::thread::sleep(Duration::from_millis(20));
+        cell.update(|_, now| Setting { rate: 0, ..now }).unwrap();
+        let setting = ClockCell::open(&path).unwrap().setting(libc::CLOCK_BOOTTIME).unwrap();
+        assert!(setting.offset_ns <= -20_000_000 && setting.rate == 0, "{setting:?}");
         assert!(ClockCell::create(&path).is_err(), "a cell in use must not be replaced");
     }
 
@@ -150,7 +208,8 @@ mod tests {
             Setting { offset_ns: 5_000, base_ns: 1_000_000, rate: Setting::rate_of_ppm(100_000.0) };
         assert_eq!(ten_percent.offset_at(1_000_000), 5_000);
         assert!((ten_percent.offset_at(2_000_000) - 105_000).abs() <= 1);
-        let slow = Setting { rate: Setting::rate_of_ppm(-500.0), ..ten_percent };
-        assert!((slow.offset_at(3_000_000) - 4_000).abs() <= 1);
+        let slow = Setting { rate: Setting::rate_of_ppm(-500_000.0), ..ten_percent };
+        assert_eq!(slow.offset_at(1_002_000), 4_000);
+        assert_eq!([3, 0, -3].map(|length| slow.kernel_length_ns(length)), [6, 0, 0]);
     }
 }

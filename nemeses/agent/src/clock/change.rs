@@ -1,4 +1,4 @@
-//! The kinds of clock change: jump and drift.
+//! The kinds of clock change: jump, drift and standstill.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -6,49 +6,52 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::cell::Setting;
+use super::cell::{ClockKind, Setting};
 
-/// A change to a node's clock during a fault.
+/// A change to a node's clocks during a fault.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "motion", rename_all = "kebab-case")]
 pub enum ClockChange {
-    /// A constant offset.
+    /// A constant offset of the wall clock.
     Jump {
         /// The offset in milliseconds; positive is ahead.
         offset_ms: i64,
     },
-    /// A changed rate.
+    /// A changed rate of all clocks, as with a fast or slow oscillator.
     Drift {
         /// The rate difference in parts per million; positive is faster.
         rate_ppm: f64,
     },
+    /// The monotonic clock stands still, as while a machine sleeps.
+    Standstill {
+        /// Whether the boot clock does too, as under some hypervisors.
+        stops_boot_clock: bool,
+    },
 }
 
 impl ClockChange {
-    /// Returns the range of possible offsets, in nanoseconds, for a fault that lasts at most
-    /// `held`.
+    /// Returns the range of possible offsets of the wall clock, in nanoseconds, for a fault that lasts
+    /// at most `held`.
     pub fn reach(&self, held: Duration) -> RangeInclusive<i64> {
-        match self {
-            Self::Jump { .. } => {
-                let offset_ns = self.setting(0).offset_ns;
-                offset_ns..=offset_ns
-            }
-            Self::Drift { rate_ppm } => {
-                let gained = (held.as_nanos() as f64 * rate_ppm / 1e6) as i64;
-                gained.min(0)..=gained.max(0)
-            }
-        }
+        let setting = self.applied_to(ClockKind::Wall, Setting::default());
+        let reached_ns = setting.offset_at(held.as_nanos() as i64);
+        setting.offset_ns.min(reached_ns)..=setting.offset_ns.max(reached_ns)
     }
 
-    /// Returns the setting of a fault that began at `base_ns`.
-    pub(super) fn setting(&self, base_ns: i64) -> Setting {
-        match self {
-            Self::Jump { offset_ms } => {
-                Setting { offset_ns: offset_ms.saturating_mul(1_000_000), base_ns, rate: 0 }
+    /// Returns the setting that a clock gets when the fault begins, at the base of its setting `now`.
+    pub(super) fn applied_to(&self, kind: ClockKind, now: Setting) -> Setting {
+        match (self, kind) {
+            (Self::Jump { offset_ms }, ClockKind::Wall) => {
+                Setting { offset_ns: offset_ms.saturating_mul(1_000_000), ..now }
             }
-            Self::Drift { rate_ppm } => {
-                Setting { offset_ns: 0, base_ns, rate: Setting::rate_of_ppm(*rate_ppm) }
+            (Self::Drift { rate_ppm }, _) => {
+                Setting { rate: Setting::rate_of_ppm(*rate_ppm), ..now }
             }
+            (Self::Standstill { .. }, ClockKind::Monotonic)
+            | (Self::Standstill { stops_boot_clock: true }, ClockKind::Boot) => {
+                Setting { rate: Setting::STANDSTILL, ..now }
+            }
+            _ => now,
         }
     }
 }
@@ -58,6 +61,7 @@ impl fmt::Display for ClockChange {
         match self {
             Self::Jump { .. } => write!(f, "jump"),
             Self::Drift { rate_ppm } => write!(f, "drift of {rate_ppm} ppm"),
+            Self::Standstill { .. } => write!(f, "standstill"),
         }
     }
 }

@@ -177,7 +177,7 @@ impl Primitive for PowerCut {
             self.processes.iter().filter_map(|process| process_tree::session_of(*process));
         let sessions = sessions.collect();
         let known = |pid| {
-            let is_member = |member: &process_tree::Member| member.process.pid == pid;
+            let is_member = |member: &Process| member.pid == pid;
             // A process may exit during the scan, so check that last.
             process_tree::members(&sessions).iter().any(is_member)
                 || self.processes.iter().any(|store| is_in_image_of(store.pid, pid))

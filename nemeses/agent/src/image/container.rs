@@ -209,8 +209,8 @@ fn change_root(root: &Path, mounts: &BTreeSet<&Mount>) -> Result<()> {
     // All their mount points are created before anything is mounted, so that no link of the image can
     // lead into one. The store opens the files of clock faults in the agent's directory.
     let state = StateDir::default();
-    let shared = [state.volatile(), "/dev".as_ref(), "/sys".as_ref(), "/proc".as_ref()];
-    let shared = shared.into_iter().filter(|dir| dir.is_dir());
+    let others = ["/dev", "/sys", "/proc", crate::power_switch::PROGRAM].map(Path::new);
+    let shared = [state.volatile()].into_iter().chain(others).filter(|path| path.exists());
     let shared = shared.map(|dir| Ok((dir, mount_point(root, dir, dir)?)));
     let shared: Vec<_> = shared.collect::<Result<_>>()?;
     for Mount { source, target } in mounts {

@@ -6,17 +6,9 @@ use std::fs;
 
 use crate::Process;
 
-/// A process together with the program that it currently runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Member {
-    pub(crate) process: Process,
-    /// The start of the stack, which changes with every exec.
-    pub(crate) stack: u64,
-}
-
 /// The relevant fields of `/proc/PID/stat`.
 struct Stat {
-    member: Member,
+    process: Process,
     parent: u32,
     session: u32,
 }
@@ -30,11 +22,7 @@ fn parse_stat(text: &str) -> Option<Stat> {
     }
     let number = |index: usize| words.get(index)?.parse::<u64>().ok();
     let process = Process { pid, start_ticks: number(19)? };
-    Some(Stat {
-        member: Member { process, stack: number(25)? },
-        parent: number(1)? as u32,
-        session: number(3)? as u32,
-    })
+    Some(Stat { process, parent: number(1)? as u32, session: number(3)? as u32 })
 }
 
 /// Reads all live processes of this pid namespace.
@@ -50,23 +38,32 @@ fn all() -> Vec<Stat> {
 /// Returns the session of a live process.
 pub(crate) fn session_of(process: Process) -> Option<u32> {
     let stat = parse_stat(&fs::read_to_string(format!("/proc/{}/stat", process.pid)).ok()?)?;
-    (stat.member.process == process).then_some(stat.session)
+    (stat.process == process).then_some(stat.session)
 }
 
 /// Returns the members of `sessions` and all their descendants.
-pub(crate) fn members(sessions: &BTreeSet<u32>) -> Vec<Member> {
+pub(crate) fn members(sessions: &BTreeSet<u32>) -> Vec<Process> {
     select(&all(), |stat| sessions.contains(&stat.session))
 }
 
 /// Returns those of `roots` that are alive, and all their descendants.
 pub(crate) fn with_descendants(roots: &[Process]) -> Vec<Process> {
-    let members = select(&all(), |stat| roots.contains(&stat.member.process));
-    members.iter().map(|member| member.process).collect()
+    select(&all(), |stat| roots.contains(&stat.process))
 }
 
-fn select(all: &[Stat], is_root: impl Fn(&Stat) -> bool) -> Vec<Member> {
-    let parents: BTreeMap<u32, &Stat> =
-        all.iter().map(|stat| (stat.member.process.pid, stat)).collect();
+/// Returns the processes that were started with an environment variable.
+pub(crate) fn with_variable(name: &str) -> Vec<Process> {
+    let prefix = format!("{name}=");
+    let mut processes = all_processes();
+    processes.retain(|process| {
+        let environment = fs::read(format!("/proc/{}/environ", process.pid)).unwrap_or_default();
+        environment.split(|&byte| byte == 0).any(|entry| entry.starts_with(prefix.as_bytes()))
+    });
+    processes
+}
+
+fn select(all: &[Stat], is_root: impl Fn(&Stat) -> bool) -> Vec<Process> {
+    let parents: BTreeMap<u32, &Stat> = all.iter().map(|stat| (stat.process.pid, stat)).collect();
     let belongs = |stat: &&Stat| {
         let mut stat = *stat;
         // The depth limit guards against a cycle of reused pids.
@@ -81,12 +78,17 @@ fn select(all: &[Stat], is_root: impl Fn(&Stat) -> bool) -> Vec<Member> {
         }
         false
     };
-    all.iter().filter(belongs).map(|stat| stat.member).collect()
+    all.iter().filter(belongs).map(|stat| stat.process).collect()
 }
 
 /// Returns the pids of all live processes.
 pub(crate) fn all_pids() -> Vec<u32> {
-    all().iter().map(|stat| stat.member.process.pid).collect()
+    all().iter().map(|stat| stat.process.pid).collect()
+}
+
+/// Returns all live processes.
+pub(crate) fn all_processes() -> Vec<Process> {
+    all().iter().map(|stat| stat.process).collect()
 }
 
 #[cfg(test)]
@@ -105,15 +107,10 @@ mod tests {
     fn descendants_in_other_sessions_are_members() {
         let all =
             [stat(1, 0, 1), stat(10, 1, 10), stat(11, 10, 10), stat(12, 11, 12), stat(13, 1, 13)];
-        let pids: Vec<u32> = select(&all, |stat| stat.session == 10)
-            .iter()
-            .map(|member| member.process.pid)
-            .collect();
+        let pids: Vec<u32> =
+            select(&all, |stat| stat.session == 10).iter().map(|process| process.pid).collect();
         assert_eq!(pids, [10, 11, 12]);
-        assert_eq!(
-            all[1].member,
-            Member { process: Process { pid: 10, start_ticks: 777 }, stack: 4242 }
-        );
+        assert_eq!(all[1].process, Process { pid: 10, start_ticks: 777 });
     }
 
     #[test]

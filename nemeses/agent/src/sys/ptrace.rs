@@ -140,8 +140,12 @@ pub(crate) enum Event {
     Signal(i32),
     /// Its process was stopped by a signal such as SIGSTOP.
     GroupStop,
-    /// It was interrupted or continued, is new, or has forked.
-    Other,
+    /// It was interrupted or continued, or is new.
+    Interrupted,
+    /// It has created a thread or a process.
+    Fork,
+    /// It is about to return to a new program.
+    Exec,
     Exit,
 }
 
@@ -153,19 +157,33 @@ pub(crate) enum SyscallStop {
         arguments: [u64; 6],
     },
     Exit {
-        failed: bool,
+        /// A negated `errno` for an error.
+        result: i64,
     },
     /// The thread is not at a system call.
     None,
 }
 
+const FOLLOW_DESCENDANTS: i32 = libc::PTRACE_O_TRACESYSGOOD
+    | libc::PTRACE_O_TRACECLONE
+    | libc::PTRACE_O_TRACEFORK
+    | libc::PTRACE_O_TRACEVFORK
+    | libc::PTRACE_O_TRACEEXEC;
+
 /// Like [`seize`], and also attaches to all threads and processes that the thread creates.
 pub(crate) fn seize_with_descendants(tid: Tid) -> io::Result<()> {
-    let options = libc::PTRACE_O_TRACESYSGOOD
-        | libc::PTRACE_O_TRACECLONE
-        | libc::PTRACE_O_TRACEFORK
-        | libc::PTRACE_O_TRACEVFORK;
-    request(libc::PTRACE_SEIZE, tid, 0, options as u64)
+    request(libc::PTRACE_SEIZE, tid, 0, FOLLOW_DESCENDANTS as u64)
+}
+
+/// Does the same for a thread that has been seized and is stopped.
+pub(crate) fn follow_descendants(tid: Tid) -> io::Result<()> {
+    request(libc::PTRACE_SETOPTIONS, tid, 0, FOLLOW_DESCENDANTS as u64)
+}
+
+/// Resumes a thread so that it reports [`Event::Interrupted`] or [`Event::GroupStop`] before it runs
+/// any instruction.
+pub(crate) fn stop_again(tid: Tid) -> io::Result<()> {
+    interrupt(tid).and_then(|()| resume(tid, 0))
 }
 
 /// Like [`resume`], but the thread stops again when it enters or leaves a system call.
@@ -183,25 +201,39 @@ pub(crate) fn listen(tid: Tid) -> io::Result<()> {
 /// The event is reported again until the thread is resumed or [`consume`] is called. That way the
 /// kernel still delivers a pending signal if the tracer is killed.
 pub(crate) fn next_event() -> io::Result<Option<(Tid, Event)>> {
+    match event(0) {
+        Err(error) if error.raw_os_error() == Some(libc::ECHILD) => Ok(None),
+        result => result,
+    }
+}
+
+/// Like [`next_event`], but returns `None` rather than wait, and fails with `ECHILD` if there are no threads.
+pub(crate) fn pending_event() -> io::Result<Option<(Tid, Event)>> {
+    event(libc::WNOHANG)
+}
+
+fn event(flags: i32) -> io::Result<Option<(Tid, Event)>> {
     // SAFETY: the structure consists of plain numbers, for which zero is a value.
     let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
-    let flags = libc::WEXITED | libc::WNOWAIT | libc::__WALL | libc::__WNOTHREAD;
+    let flags = flags | libc::WEXITED | libc::WNOWAIT | libc::__WALL | libc::__WNOTHREAD;
     // SAFETY: `info` outlives the call.
     while unsafe { libc::waitid(libc::P_ALL, 0, &raw mut info, flags) } == -1 {
-        match io::Error::last_os_error() {
-            error if error.raw_os_error() == Some(libc::ECHILD) => return Ok(None),
-            error if error.kind() == io::ErrorKind::Interrupted => {}
-            error => return Err(error),
+        let error = io::Error::last_os_error();
+        if error.kind() != io::ErrorKind::Interrupted {
+            return Err(error);
         }
     }
     // SAFETY: waitid has filled in the fields of a SIGCHLD.
     let (tid, status) = unsafe { (info.si_pid(), info.si_status()) };
     let event = match (status >> 8, status & 0xff) {
+        _ if tid == 0 => return Ok(None),
         _ if info.si_code != libc::CLD_TRAPPED => Event::Exit,
         (0, signal) if signal == libc::SIGTRAP | 0x80 => Event::Syscall,
         (0, signal) => Event::Signal(signal),
-        (libc::PTRACE_EVENT_STOP, signal) if signal != libc::SIGTRAP => Event::GroupStop,
-        _ => Event::Other,
+        (libc::PTRACE_EVENT_STOP, libc::SIGTRAP) => Event::Interrupted,
+        (libc::PTRACE_EVENT_STOP, _) => Event::GroupStop,
+        (libc::PTRACE_EVENT_EXEC, _) => Event::Exec,
+        _ => Event::Fork,
     };
     Ok(Some((tid, event)))
 }
@@ -225,7 +257,7 @@ pub(crate) fn syscall_stop(tid: Tid) -> io::Result<SyscallStop> {
         libc::PTRACE_SYSCALL_INFO_ENTRY => {
             SyscallStop::Entry { number: entry.nr, arguments: entry.args }
         }
-        libc::PTRACE_SYSCALL_INFO_EXIT => SyscallStop::Exit { failed: exit.is_error != 0 },
+        libc::PTRACE_SYSCALL_INFO_EXIT => SyscallStop::Exit { result: exit.sval },
         _ => SyscallStop::None,
     })
 }
@@ -253,15 +285,27 @@ pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
 /// a negated `errno` for an error.
 #[cfg(target_arch = "aarch64")]
 pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
-    const NT_ARM_SYSTEM_CALL: u64 = 0x404;
-    let mut number: libc::c_int = -1;
-    let mut part =
-        libc::iovec { iov_base: (&raw mut number).cast(), iov_len: size_of::<libc::c_int>() };
-    // SAFETY: the kernel only reads `number`.
-    check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, NT_ARM_SYSTEM_CALL, &raw mut part) })?;
+    change_syscall(tid, u64::MAX)?;
     let mut registers = registers(tid)?;
     registers.regs[0] = result as u64;
     set_registers(tid, &registers)
+}
+
+/// Makes a stopped thread enter another system call, with the same arguments.
+#[cfg(target_arch = "x86_64")]
+pub(crate) fn change_syscall(tid: Tid, number: u64) -> io::Result<()> {
+    set_registers(tid, &Registers { orig_rax: number, ..registers(tid)? })
+}
+
+/// Makes a stopped thread enter another system call, with the same arguments.
+#[cfg(target_arch = "aarch64")]
+pub(crate) fn change_syscall(tid: Tid, number: u64) -> io::Result<()> {
+    const NT_ARM_SYSTEM_CALL: u64 = 0x404;
+    let mut number = number as libc::c_int;
+    let mut part =
+        libc::iovec { iov_base: (&raw mut number).cast(), iov_len: size_of::<libc::c_int>() };
+    // SAFETY: the kernel only reads `number`.
+    check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, NT_ARM_SYSTEM_CALL, &raw mut part) })
 }
 
 /// Duplicates a descriptor of a traced thread, as dup(2) would there. Needs Linux 5.6.

@@ -9,7 +9,6 @@
 mod interference;
 mod listing;
 mod operation;
-mod permission;
 mod service;
 pub(crate) mod subject;
 mod tracer;
@@ -23,9 +22,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use service::{Restarts, TracedService};
 
-use crate::sys::files;
 use crate::sys::process::wait_until;
 use crate::sys::tool::run_script;
+use crate::sys::{files, permission};
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
 /// The time that the tracer gets to write its last report, and killed processes to exit.

@@ -246,8 +246,8 @@ impl Tracer {
         let hit = match (operation, stop) {
             (Some(_), _) if self.ignores_scripts && state.is_in_script(tid) => None,
             (Some(operation), Some(entry)) => self.observe(&mut state, tid, entry, operation),
-            (None, Some(SyscallStop::Exit { failed })) => {
-                state.pending.remove(&tid).filter(|_| !failed)
+            (None, Some(SyscallStop::Exit { result })) => {
+                state.pending.remove(&tid).filter(|_| result >= 0)
             }
             _ => None,
         };

@@ -11,6 +11,5 @@ mod lifecycle;
 mod node;
 mod system_clock;
 mod trace;
-mod vdso;
 #[cfg(target_arch = "x86_64")]
 mod virtual_machine;

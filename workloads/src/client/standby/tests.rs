@@ -52,9 +52,6 @@ fn roles_are_spread() {
     let roles = [0, 1, 2, 3, 4].map(role);
     assert_eq!(roles, ["node", "node", "node", "observer", "volume,external"]);
     assert!(start(&nodes(1), 0, &[]).contains("--role node,observer,volume,external"));
-    let powered = start(&five, 0, &[("fencing", "power-off")]);
-    assert!(powered.contains("--role power") && powered.contains("--role supervisor,node"));
-    assert!(!start(&five, 0, &[]).contains("power\n"));
     assert!(!start(&five, 0, &[]).contains("--mistake"));
     assert!(start(&five, 0, &[("mistake", "last-token")]).contains("--mistake last-token"));
 }

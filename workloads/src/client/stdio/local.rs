@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_core::timekeeper::CLIENT_MARKER;
 use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -16,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::probe::{PRIMARIES, ProgramProbe, READY};
-use super::process_tree::{MARKER, new_marker, signal_marked};
+use super::process_tree::{new_marker, signal_marked};
 use super::protocol::{NoReply, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
@@ -84,7 +85,7 @@ impl ProgramEndpoint {
         let mut child = Command::new(program)
             .args(arguments)
             .current_dir(self.dir.as_deref().unwrap_or(".".as_ref()))
-            .env(MARKER, &marker)
+            .env(CLIENT_MARKER, &marker)
             .envs(NO_PROXY.map(|name| (name, &direct)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

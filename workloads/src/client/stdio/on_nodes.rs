@@ -1,4 +1,4 @@
-//! Clients that run on their nodes over SSH, so that a partition cuts them off with the node.
+//! Clients that run on their nodes over SSH, so that they share their partitions and clocks.
 //!
 //! A built-in client runs there as a copy of this executable; see [`super::serve_client`].
 
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_core::timekeeper::{CLIENT_MARKER, CLIENTS_TIMEKEEPER, join_timekeeper_script};
 use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, Command, Endpoint, LineChannel, Node, Probe,
     Remote, RemoteError, SystemError, quote,
@@ -13,7 +14,7 @@ use deposed_core::{
 use futures_util::future::try_join_all;
 
 use super::probe::ProgramProbe;
-use super::process_tree::{MARKER, new_marker, signal_script};
+use super::process_tree::{new_marker, signal_script};
 use super::protocol::{NoReply, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
@@ -112,7 +113,8 @@ impl Endpoint for NodeEndpoint {
             |why| ClientError::Definite(format!("start a client on {}: {why}", spec.node.name));
         let (command, log) = command_and_log(spec);
         let marker = new_marker();
-        let script = format!("exec env {MARKER}={marker} {command} 2>>{log}");
+        let join = join_timekeeper_script(CLIENTS_TIMEKEEPER);
+        let script = format!("{join}\nexec env {CLIENT_MARKER}={marker} {command} 2>>{log}");
         let channel = remote.open_channel(&script).await.map_err(|e| failed(e.to_string()))?;
         let program = NodeProgram { channel: Some(channel), remote: remote.clone(), marker, log };
         handshake(Box::new(program), &command, spec, process).await

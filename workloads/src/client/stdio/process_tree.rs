@@ -7,11 +7,9 @@
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use deposed_core::timekeeper::CLIENT_MARKER;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
-
-/// The environment variable that holds the marker.
-pub(super) const MARKER: &str = "DEPOSED_CLIENT";
 
 /// Returns a marker that no other client has, on this or another controller.
 pub(super) fn new_marker() -> String {
@@ -23,7 +21,7 @@ pub(super) fn new_marker() -> String {
 /// Sends `signal` to every marked process on this machine and to the process groups they lead. The
 /// `leader` of the program has had it. A second pass catches processes that were forked during the first.
 pub(super) fn signal_marked(marker: &str, leader: Option<u32>, signal: Signal) {
-    let variable = format!("{MARKER}={marker}");
+    let variable = format!("{CLIENT_MARKER}={marker}");
     let is_marked = |pid: &u32| {
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes())
@@ -46,7 +44,7 @@ pub(super) fn signal_marked(marker: &str, leader: Option<u32>, signal: Signal) {
 pub(super) fn signal_script(marker: &str, signal: &str) -> String {
     format!(
         "for pass in 1 2; do
-           files=$(grep -lsxzF {MARKER}={marker} /proc/[0-9]*/environ)
+           files=$(grep -lsxzF {CLIENT_MARKER}={marker} /proc/[0-9]*/environ)
            [ -n \"$files\" ] || break
            for file in $files; do
              pid=${{file#/proc/}}; pid=${{pid%/*}}

@@ -64,6 +64,7 @@ pub fn load_source(
             r.errors.extend(again.errors);
         }
         configs.extend(config);
+        summary.info.uses_power_switch |= r.uses_power_switch();
         for error in r.errors {
             nodes_by_error.entry(error).or_default().push(&node.name);
         }
@@ -145,6 +146,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
             .iter()
             .map(|pattern| pattern.get_ref().clone())
             .collect(),
+        uses_power_switch: false,
         defaults: file.defaults.clone(),
         min_nodes: file.min_nodes,
         lab_disk_gib: file.lab_disk_gib,

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use deposed_core::{Node, StoreBuild, quote};
+use deposed_core::{Node, POWER_SWITCH, StoreBuild, quote};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
 
 use super::options::SystemOptions;
@@ -27,6 +29,8 @@ pub(super) struct Renderer<'a> {
     shell: Environment<'static>,
     /// The commands that precede every script.
     prelude: String,
+    /// Whether a template has called `power_switch`.
+    uses_power_switch: Arc<AtomicBool>,
 }
 
 impl<'a> Renderer<'a> {
@@ -46,8 +50,15 @@ impl<'a> Renderer<'a> {
         let all: Vec<Value> = nodes.iter().enumerate().map(node_value).collect();
         let (dir, bin) =
             options.store.clone().map(|store| (store.node_dir, store.node_bin)).unwrap_or_default();
+        let uses_power_switch = Arc::<AtomicBool>::default();
+        let is_called = Arc::clone(&uses_power_switch);
+        let power_switch = move || {
+            is_called.store(true, Ordering::Relaxed);
+            POWER_SWITCH
+        };
         let mut renderer = Self {
             node,
+            uses_power_switch,
             errors: BTreeSet::new(),
             commands: Vec::new(),
             variables: BTreeMap::from([
@@ -55,10 +66,12 @@ impl<'a> Renderer<'a> {
                 ("peers", socket_list(nodes.iter())),
                 ("others", socket_list(nodes.iter().filter(|other| *other != node))),
                 ("options", Value::from(values.clone())),
+                ("power_switch", Value::from_function(power_switch)),
                 ("program", Value::from_function(program)),
                 ("run_id", Value::from(options.run_id.clone())),
                 ("store", Value::from(BTreeMap::from([("dir", dir), ("bin", bin)]))),
                 ("python_client", Value::from(crate::PYTHON_CLIENT)),
+                ("python_volume", Value::from(include_str!("../../../examples/volume.py"))),
             ]),
             roles: BTreeMap::new(),
             shell: shell_environment(text.clone()),
@@ -81,6 +94,10 @@ impl<'a> Renderer<'a> {
         }
         renderer.define("node", all[index].clone());
         renderer
+    }
+
+    pub(super) fn uses_power_switch(&self) -> bool {
+        self.uses_power_switch.load(Ordering::Relaxed)
     }
 
     /// Makes the commands that are rendered from now on find the programs of `build` first.

@@ -22,7 +22,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Cluster {
     dir: TempDir,
     addrs: Vec<SocketAddr>,
-    power: u16,
     flags: Vec<String>,
     processes: Vec<Option<Child>>,
 }
@@ -32,7 +31,7 @@ impl Cluster {
     /// such a term, a busy machine can cause a failover at any moment.
     pub(crate) fn start(flags: &str) -> Self {
         let mut cluster = Self::new(flags);
-        cluster.processes = (0..5).map(|i| Some(cluster.spawn(i, cluster.role(i)))).collect();
+        cluster.processes = (0..5).map(|i| Some(cluster.spawn(i, Self::role(i)))).collect();
         cluster
     }
 
@@ -63,25 +62,21 @@ impl Cluster {
         // Nothing else can take these addresses: the hosts belong to this process, and the ports to
         // this cluster and lie below the ephemeral range.
         static NEXT_PORT: AtomicU16 = AtomicU16::new(17_400);
-        let port = NEXT_PORT.fetch_add(2, Ordering::Relaxed);
+        let port = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
         let [.., high, low] = std::process::id().to_be_bytes();
-        // All power switches use the same port, so each node needs its own address.
         let addrs =
             (1..=5).map(|i| SocketAddr::from(([127, 1 + high % 63, low, i], port))).collect();
-        let power = port + 1;
         let term = if flags.contains("--term-ms") { "" } else { "--term-ms 500" };
-        let flags = format!("{term} --margin-ms 100 --outage-ms 300 {flags}");
+        let flags = format!("{term} --margin-ms 100 {flags}");
         let flags = flags.split_whitespace().map(str::to_owned).collect();
         let dir = tempfile::tempdir().unwrap();
-        Self { dir, addrs, power, flags, processes: Vec::new() }
+        Self { dir, addrs, flags, processes: Vec::new() }
     }
 
-    fn role(&self, i: usize) -> &'static str {
-        let powered = self.flags.iter().any(|flag| flag == "power-off");
+    fn role(i: usize) -> &'static str {
         match i {
             3 => "observer",
             4 => "volume,external",
-            _ if powered => "supervisor,node",
             _ => "node",
         }
     }
@@ -89,19 +84,14 @@ impl Cluster {
     /// A process of node `i` with a role.
     pub(crate) fn spawn(&self, i: usize, role: &str) -> Child {
         let nodes: Vec<String> = (0..3).map(|i| format!("n{}={}", i + 1, self.addrs[i])).collect();
-        let listen = match role {
-            "power" => SocketAddr::new(self.addrs[i].ip(), self.power),
-            _ => self.addrs[i],
-        };
         let mut command = Command::new(env!("CARGO_BIN_EXE_standbyd"));
         command
-            .args(["--name", &format!("n{}", i + 1), "--listen", &listen.to_string()])
+            .args(["--name", &format!("n{}", i + 1), "--listen", &self.addrs[i].to_string()])
             .args(["--data", self.dir.path().join(format!("n{}", i + 1)).to_str().unwrap()])
             .args(["--role", role, "--nodes", &nodes.join(",")])
             .args(["--observer", &self.addrs[3].to_string()])
             .args(["--volume", &self.addrs[4].to_string()])
             .args(["--external-at", &self.addrs[4].to_string()])
-            .args(["--power-port", &self.power.to_string()])
             .args(&self.flags)
             .stdin(Stdio::null());
         command.spawn().unwrap()
@@ -111,27 +101,12 @@ impl Cluster {
     pub(crate) fn signal(&self, i: usize, signal: Signal) {
         let pid = self.processes[i].as_ref().unwrap().id();
         kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).unwrap();
-        if let Some(store) = self.supervised(i) {
-            // The power switch may already have killed it.
-            let _ = kill(store, signal);
-        }
         let (start, status) = (Instant::now(), format!("/proc/{pid}/status"));
         let is_stopped = || std::fs::read_to_string(&status).unwrap().contains("State:\tT");
         while signal == Signal::SIGSTOP && !is_stopped() {
             assert!(start.elapsed() < PATIENCE, "{} does not stop", name(i));
             std::thread::sleep(Duration::from_millis(1));
         }
-    }
-
-    /// Returns the pid of a supervised store.
-    fn supervised(&self, i: usize) -> Option<Pid> {
-        let file = self.dir.path().join(format!("n{}/store.pid", i + 1));
-        let text = std::fs::read_to_string(file).ok()?;
-        let pid = text.split(' ').next()?;
-        // The pid may have been reused.
-        let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
-        let ours = line.contains(self.dir.path().to_str()?);
-        pid.parse().ok().map(Pid::from_raw).filter(|_| ours)
     }
 
     /// Kills a process that this cluster started.
@@ -142,7 +117,7 @@ impl Cluster {
     }
 
     pub(crate) fn restart(&mut self, i: usize) {
-        self.processes[i] = Some(self.spawn(i, self.role(i)));
+        self.processes[i] = Some(self.spawn(i, Self::role(i)));
     }
 
     /// A client of one node.
@@ -231,9 +206,6 @@ impl Drop for Cluster {
         for mut child in self.processes.iter_mut().filter_map(Option::take) {
             let _ = child.kill();
             let _ = child.wait();
-        }
-        for store in (0..3).filter_map(|i| self.supervised(i)) {
-            let _ = kill(store, Signal::SIGKILL);
         }
     }
 }

@@ -41,7 +41,7 @@ fn all_errors_are_reported_together_with_their_positions() {
     let expected = [
         "s: option `mode` must be x or y, not `z`",
         "s has no option `speed`; it has mode (for an option of the workload, use -o)",
-        "s.toml:7:9: service.start: unknown variable `nodee`; use data, log, node, nodes, options, others, peers, ports, program, python_client, run_id, services, store",
+        "s.toml:7:9: service.start: unknown variable `nodee`; use data, log, node, nodes, options, others, peers, ports, power_switch, program, python_client, python_volume, run_id, services, store",
         "s.toml:8:8: service.data: `lib` is not a plain absolute path",
         "s.toml:9:9: service.ready: `client` is not listed in `ports`",
         "s.toml:10:19: service.ports.other: `70000` is not a port such as 7000, udp/8301 or ip/112",
@@ -104,7 +104,9 @@ fn bundled_systems_load_and_support_their_default_workload() {
             "{}",
             source.label
         );
-        for service in nodes.iter().flat_map(|node| system.services(node)) {
+        // A cluster manager has to be root, and its resources inherit that.
+        let needs_root = system.info().name == "pacemaker";
+        for service in nodes.iter().flat_map(|node| system.services(node)).filter(|_| !needs_root) {
             let is_unprivileged = service.user.is_some_and(|user| user != "root");
             assert!(is_unprivileged || service.unit.is_some(), "{} runs as root", service.name);
         }

@@ -33,6 +33,7 @@ use self::data::ReadBack;
 use self::ending::Endings;
 use self::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use super::status::{GuaranteeStatus, NOT_PROMISED};
+use crate::Symptom;
 use crate::column::Column;
 use crate::stale_writes::stale_writes;
 use crate::{Assessment, Gap, Interval, SECOND};
@@ -51,6 +52,8 @@ pub(crate) struct Scene<'a> {
 impl<'a> Scene<'a> {
     pub(crate) fn new(assessment: &'a Assessment<'a>) -> Self {
         let proven = assessment.faults.iter().filter(|fault| fault.effect() == Effect::Proven);
+        // What the store does to itself is a part of its answer to a fault.
+        let proven = proven.filter(|fault| fault.caused_by().is_none());
         let accesses = accesses::decode(assessment.run.history);
         let endings = Endings::new(assessment, &accesses);
         let windows = proven.map(|fault| FaultWindow::new(assessment, &endings, fault)).collect();
@@ -200,10 +203,11 @@ impl<'a> Scene<'a> {
         // An excuse for one node that stops leaves these to be shown by the others.
         let is_general =
             matches!(guarantee, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress);
-        match self.assessment.excuses.excused(guarantee, window.during).filter(|_| !is_general) {
+        let excuses = &self.assessment.excuses;
+        match excuses.excused(guarantee, window.during).filter(|_| !is_general) {
             None => {}
             Some(cause) if cause.id != fault.id => return Err("another fault excused the store"),
-            Some(_) if window.family == FaultFamily::Clock => {
+            Some(_) if excuses.cause(Symptom::WrongClock, None, window.during).is_some() => {
                 return Err("it exceeded the store's bound");
             }
             Some(_) => return Err(NOT_PROMISED),
@@ -213,12 +217,11 @@ impl<'a> Scene<'a> {
 
         let system = &self.assessment.run.plan.system;
         // A store that declares a bound is excused beyond it. Any other has timers to outrun.
-        let least_ns =
-            if system.guarantees.clock_error_ms > 0 || system.guarantees.clock_drift > 0.0 {
-                system.guarantees.clock_error_ms * 1_000_000 / 2
-            } else {
-                system.failover_time.map_or(SECOND, |time| time.as_nanos() as u64)
-            };
+        let least_ns = if system.guarantees.clock_error_ms > 0 {
+            system.guarantees.clock_error_ms * 1_000_000 / 2
+        } else {
+            system.failover_time.map_or(SECOND, |time| time.as_nanos() as u64)
+        };
         let errors = wrong_times(slice::from_ref(fault), window.during.to).into_values().flatten();
         let largest = errors
             .map(|it| it.ahead_min_ns.unsigned_abs().max(it.ahead_max_ns.unsigned_abs()))

@@ -83,7 +83,9 @@ impl<'a> FaultWindow<'a> {
         endings: &Endings<'_>,
         fault: &'a Injection,
     ) -> Self {
-        use FaultFamily::{Damage, Membership, Operation, Other, Partition, Pause, Upgrade};
+        use FaultFamily::{
+            Damage, Membership, Operation, Other, Partition, Pause, Suspend, Upgrade,
+        };
         let plan = assessment.run.plan;
         let family = FaultFamily::of_injection(fault);
         // A store on a failing disk may end too, but it need not.
@@ -91,7 +93,7 @@ impl<'a> FaultWindow<'a> {
         let state = match (stops, family) {
             (true, _) => State::Stopped,
             (_, Partition) => State::CutOff,
-            (_, Pause) if !fault.absent_nodes().is_empty() => State::Paused,
+            (_, Pause | Suspend) if !fault.absent_nodes().is_empty() => State::Paused,
             _ => State::Serving,
         };
 

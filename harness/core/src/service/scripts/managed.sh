@@ -48,6 +48,7 @@ become() {
     [ ! -e "$run/gate" ] || { gated=yes && exec 9<"$run/gate"; }
     echo "$$ ${20} $cgroup" >"$run/main.new" && mv "$run/main.new" "$run/main" && cd "${data:-/}" || exit 1
     [ -z "$gated" ] || { flock -w 10 9; exec 9<&-; }
+    eval "$join_timekeeper"
     export DEPOSED_SERVICE="$run" HOME="${HOME:-/root}" PATH
     set -- sh -c "$command"
     if [ -n "$user" ]; then

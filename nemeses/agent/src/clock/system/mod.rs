@@ -12,7 +12,7 @@ mod machine;
 mod sync;
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -20,9 +20,9 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::clock::vdso::Reading;
-use crate::clock::{ClockCell, ClockChange, Setting, now_ns};
+use crate::clock::{ClockChange, ClockKind, Setting, now_ns};
 use crate::process::stop::stop;
+use crate::sys::files;
 use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 use machine::{Clocks, Discipline, Machine, RealMachine};
 
@@ -60,18 +60,41 @@ pub struct Baseline {
     clocks: Clocks,
     discipline: Discipline,
     daemons: Vec<Process>,
-    /// The cell that holds the requested setting.
-    cell: PathBuf,
+    /// The file that holds the requested setting.
+    setting: PathBuf,
+}
+
+/// A measurement of the clock's offset from the true time.
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    /// The true time of the measurement, in nanoseconds since 1970.
+    at_ns: i64,
+    /// The offset in nanoseconds; positive is ahead.
+    offset_ns: i64,
+    /// The maximum measurement error, in nanoseconds.
+    error_ns: u64,
+}
+
+impl fmt::Display for Reading {
+    /// `-600.000 s ± 0.1 ms`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ms = (self.error_ns as f64 / 1e6).max(0.01);
+        match self.offset_ns {
+            ns if ns.unsigned_abs() < 1_000_000_000 => write!(f, "{:+.3} ms", ns as f64 / 1e6)?,
+            ns => write!(f, "{:+.3} s", ns as f64 / 1e9)?,
+        }
+        write!(f, " ± {ms:.2} ms")
+    }
 }
 
 impl Baseline {
-    fn new(machine: &impl Machine, cell: PathBuf) -> Result<Self> {
+    fn new(machine: &impl Machine, setting: PathBuf) -> Result<Self> {
         Ok(Self {
             boot_id: machine.boot_id()?,
             clocks: machine.clocks()?,
             discipline: machine.discipline()?,
             daemons: Vec::new(),
-            cell,
+            setting,
         })
     }
 
@@ -88,6 +111,15 @@ impl Baseline {
         let at_ns = self.true_ns(&now);
         let error_ns = now.error_ns + self.clocks.error_ns;
         Ok(Reading { at_ns, offset_ns: now.real_ns - at_ns, error_ns })
+    }
+
+    /// Records the setting that `change` asks for, and sets the clock to it.
+    fn change(&self, machine: &impl Machine, change: &ClockChange) -> Result<()> {
+        let now = Setting { base_ns: self.read(machine)?.at_ns, ..Setting::default() };
+        let setting = change.applied_to(ClockKind::Wall, now);
+        files::write_json(&self.setting, &setting)
+            .map_err(AgentError::at("write", &self.setting))?;
+        self.set(machine, setting)
     }
 
     fn set(&self, machine: &impl Machine, setting: Setting) -> Result<()> {
@@ -110,8 +142,7 @@ impl Baseline {
 
     /// Returns a reading, the requested setting and any discrepancy between them.
     fn check(&self, machine: &impl Machine) -> Result<(Reading, Setting, Option<String>)> {
-        let setting = ClockCell::open(&self.cell).and_then(|cell| cell.setting());
-        let setting = setting.map_err(AgentError::at("read", &self.cell))?;
+        let setting: Setting = files::read_json(&self.setting).unwrap_or_default();
         let (reading, discipline) = (self.read(machine)?, machine.discipline()?);
         let asked = setting.offset_at(reading.at_ns);
         let lasted = (reading.at_ns - self.clocks.real_ns).unsigned_abs();
@@ -136,7 +167,7 @@ impl Primitive for SystemClock {
     fn plan(&self, state: &StateDir) -> Result<Baseline> {
         let machine = RealMachine::exclusive(&self.others)?;
         let name = format!("wall-{}-{}", std::process::id(), now_ns());
-        let baseline = Baseline::new(&machine, state.volatile().join(name).with_extension("cell"))?;
+        let baseline = Baseline::new(&machine, state.volatile().join(name).with_extension("json"))?;
         if let ClockChange::Drift { rate_ppm } = self.change {
             baseline.discipline.faster(rate_ppm)?;
         }
@@ -146,13 +177,8 @@ impl Primitive for SystemClock {
 
     fn apply(&self, undo: &Baseline) -> Result<()> {
         let machine = RealMachine::exclusive(&self.others)?;
-        let created = undo.cell.parent().map_or(Ok(()), fs::create_dir_all);
-        let cell = created.and_then(|()| ClockCell::create(&undo.cell));
-        let mut cell = cell.map_err(AgentError::at("make", &undo.cell))?;
         stop(&undo.daemons)?;
-        let setting = self.change.setting(undo.read(&machine)?.at_ns);
-        cell.set(setting).map_err(AgentError::at("set", &undo.cell))?;
-        undo.set(&machine, setting)
+        undo.change(&machine, &self.change)
     }
 
     fn prove(&self, undo: &Baseline) -> Result<Observation> {
@@ -193,13 +219,14 @@ impl Primitive for SystemClock {
     }
 
     fn undo(undo: &Baseline) -> Result<()> {
-        // Without a cell, the clock was never changed.
-        if let (Some(machine), true) = (RealMachine::same_boot(&undo.boot_id)?, undo.cell.exists())
+        // Without a setting, the clock was never changed.
+        if let (Some(machine), true) =
+            (RealMachine::same_boot(&undo.boot_id)?, undo.setting.exists())
         {
             undo.restore(&machine)?;
         }
         undo.daemons.iter().try_for_each(|daemon| daemon.signal(Signal::SIGCONT))?;
-        crate::sys::files::remove(&undo.cell)
+        files::remove(&undo.setting)
     }
 
     fn prove_undone(undo: &Baseline) -> Result<Observation> {
@@ -308,12 +335,9 @@ mod tests {
         for change in motions {
             let machine = SimulatedClock::new();
             let (before, dir) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
-            let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
-            let mut cell = ClockCell::create(&baseline.cell).unwrap();
+            let baseline = Baseline::new(&machine, dir.path().join("wall.json")).unwrap();
             machine.pass(S);
-            let setting = change.setting(baseline.read(&machine).unwrap().at_ns);
-            cell.set(setting).unwrap();
-            baseline.set(&machine, setting).unwrap();
+            baseline.change(&machine, &change).unwrap();
             for second in 0..5 {
                 machine.pass(S);
                 let (reading, _, problem) = baseline.check(&machine).unwrap();
@@ -333,12 +357,9 @@ mod tests {
     #[test]
     fn outside_changes_are_detected() {
         let (machine, dir) = (SimulatedClock::new(), tempfile::tempdir().unwrap());
-        let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
-        let mut cell = ClockCell::create(&baseline.cell).unwrap();
+        let baseline = Baseline::new(&machine, dir.path().join("wall.json")).unwrap();
         let drift = ClockChange::Drift { rate_ppm: -100_000.0 + 500.0 };
-        let setting = drift.setting(baseline.read(&machine).unwrap().at_ns);
-        cell.set(setting).unwrap();
-        baseline.set(&machine, setting).unwrap();
+        baseline.change(&machine, &drift).unwrap();
         machine.pass(10 * S);
         assert_eq!(off_ms(&baseline, &machine), -995);
         let problem = || baseline.check(&machine).unwrap().2;

@@ -13,7 +13,12 @@ mod processor;
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 compile_error!("process clock faults are implemented only for x86-64 and aarch64");
 
-pub(super) use processor::*;
+pub(in crate::clock) use processor::*;
+
+/// The distances from the code to a private page that takes the last offset of each clock, and to the
+/// cell. They are multiples of the largest page size.
+pub(super) const OFFSETS_AT: u64 = 1 << 16;
+pub(super) const CELL_AT: u64 = 2 << 16;
 
 const CODE_SIZE: usize = 512;
 
@@ -23,14 +28,14 @@ unsafe extern "C" {
     safe static CODE: [u8; CODE_SIZE];
 }
 
-/// Returns the code for a cell mapped at `cell`, and the offset of each entry point.
-pub(super) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
+/// Returns the code for a vDSO whose `clock_gettime` is at `real`, and the offset of each entry point.
+pub(super) fn code(real: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
     let mut code = CODE.to_vec();
     let entry = |index: usize| {
         let at = 8 + 4 * index;
         u64::from(u32::from_le_bytes([code[at], code[at + 1], code[at + 2], code[at + 3]]))
     };
     let entries = std::array::from_fn(entry);
-    code[..8].copy_from_slice(&cell.to_le_bytes());
+    code[..8].copy_from_slice(&real.to_le_bytes());
     (code, entries)
 }

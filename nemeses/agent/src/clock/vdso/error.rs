@@ -2,10 +2,9 @@
 
 use std::io;
 
-/// The reason why a process could not be patched, read or restored. The process keeps running.
+/// The reason why a process could not be patched or restored. The process keeps running.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum Error {
+pub(in crate::clock) enum Error {
     #[error("process {pid} has ended")]
     Gone { pid: u32 },
     #[error(
@@ -17,19 +16,15 @@ pub enum Error {
     )]
     NotAllowed { pid: u32, tracer: u32 },
     #[error("process {pid} cannot be patched: {reason}")]
-    Unsupported { pid: u32, reason: String },
+    Unsupported { pid: u32, reason: &'static str },
     #[error(
         "a thread of process {pid} does not stop: it is frozen, or blocked on disk I/O or in vfork"
     )]
     Stuck { pid: u32 },
-    #[error("process {pid} was inside a clock function whenever it was stopped")]
-    Busy { pid: u32 },
     #[error("failed to {attempted} of process {pid}: {source}")]
     Trace { pid: u32, attempted: &'static str, source: io::Error },
     #[error("{name} in process {pid} failed: {source}")]
     Call { pid: u32, name: &'static str, source: io::Error },
     #[error("code injected into process {pid} raised signal {signal}")]
     Faulted { pid: u32, signal: i32 },
-    #[error("code injected into process {pid} stopped unexpectedly at {at:#x}")]
-    UnexpectedStop { pid: u32, at: u64 },
 }

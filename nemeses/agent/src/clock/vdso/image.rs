@@ -18,6 +18,16 @@ pub(super) struct Image {
     bytes: Vec<u8>,
 }
 
+/// An entry in the symbol table of an [`Image`].
+pub(super) struct Symbol<'a> {
+    name: &'a [u8],
+    /// The address in the process that it names.
+    pub(super) address: u64,
+    /// The same relative to the image, as the table has it, and the address of that word.
+    pub(super) value: u64,
+    pub(super) value_at: u64,
+}
+
 /// Program header types and dynamic tags of the ELF specification.
 const PT_LOAD: u64 = 1;
 const PT_DYNAMIC: u64 = 2;
@@ -53,8 +63,14 @@ impl Image {
         self.bytes.starts_with(b"\x7fELF") && self.bytes.get(4) == Some(&ELFCLASS64)
     }
 
-    /// Addresses of a function in the process.
-    pub(super) fn function(&self, name: &str) -> Option<Range<u64>> {
+    /// Returns the address of a function in the process.
+    pub(super) fn function(&self, name: &str) -> Option<u64> {
+        let symbol = self.symbols()?.into_iter().find(|symbol| symbol.name == name.as_bytes())?;
+        Some(symbol.address)
+    }
+
+    /// Lists the dynamic symbols. Each function has two names.
+    pub(super) fn symbols(&self) -> Option<Vec<Symbol<'_>>> {
         let headers = self.number(32, 8)?;
         let (mut bias, mut dynamic) = (None, None);
         for index in 0..self.number(56, 2)? {
@@ -89,16 +105,18 @@ impl Image {
             // Linkers put the names right behind the symbols.
             None => strings.checked_sub(symbols)? / SYMBOL,
         };
-        (0..count).find_map(|index| {
-            let symbol = symbols + SYMBOL * index;
-            let text = self.bytes.get((strings + self.number(symbol, 4)?) as usize..)?;
-            let rest = text.strip_prefix(name.as_bytes())?;
-            if rest.first() != Some(&0) {
-                return None;
-            }
-            let from = self.base + self.number(symbol + 8, 8)?.wrapping_sub(bias);
-            Some(from..from + self.number(symbol + 16, 8)?)
-        })
+        let symbol = |index| {
+            let entry = symbols + SYMBOL * index;
+            let text = self.bytes.get((strings + self.number(entry, 4)?) as usize..)?;
+            let value = self.number(entry + 8, 8)?;
+            Some(Symbol {
+                name: text.split(|&byte| byte == 0).next()?,
+                address: self.base.wrapping_add(value).wrapping_sub(bias),
+                value,
+                value_at: self.base + entry + 8,
+            })
+        };
+        (0..count).map(symbol).collect()
     }
 
     /// Finds the address of a system call instruction.
@@ -107,12 +125,6 @@ impl Image {
         let mut places = (0..self.bytes.len()).step_by(arch::ALIGNMENT);
         let at = places.find(|at| self.bytes[*at..].starts_with(wanted))?;
         Some(self.base + at as u64)
-    }
-
-    /// Returns the bytes in an address range of the process.
-    pub(super) fn bytes(&self, range: Range<u64>) -> Option<&[u8]> {
-        let from = range.start.checked_sub(self.base)? as usize;
-        self.bytes.get(from..from + (range.end - range.start) as usize)
     }
 
     /// Reads a little-endian integer of `len` bytes.
@@ -137,8 +149,8 @@ mod tests {
         let image = Image::of(std::process::id()).unwrap().unwrap();
         assert!(image.is_native());
         for name in arch::FUNCTIONS {
-            let range = image.function(name).unwrap_or_else(|| panic!("no {name}"));
-            assert!(image.bytes(range).is_some_and(|bytes| !bytes.is_empty()));
+            let address = image.function(name).unwrap_or_else(|| panic!("no {name}"));
+            assert!(address - image.base() < SIZE_MAX);
         }
         assert_eq!(image.function("__vdso_clock_gett"), None);
         assert_eq!(image.function("nothing"), None);

@@ -1,18 +1,19 @@
-//! Changing the time that another process sees, by patching its vDSO through ptrace.
+//! Changing the time that another process reads.
 //!
-//! The first bytes of `clock_gettime`, `gettimeofday` and `time` are replaced by a jump to code
-//! that makes the system call and adds the offset in a shared [`ClockCell`](crate::clock::ClockCell). This
-//! covers C libraries, Go and language VMs. `CLOCK_MONOTONIC` is unchanged, as in a real clock
-//! jump.
+//! Programs read the time by calling `clock_gettime`, `gettimeofday` or `time` in the vDSO, whose
+//! addresses they look up once. A patch maps wrappers into the process, and replaces those addresses in
+//! the vDSO's symbol table and in the variables of every program and library. A wrapper calls the real
+//! `clock_gettime` and adds the offset in the shared clock cell. It makes no system
+//! call, which would be slow under a tracer. This covers C libraries, Go and language VMs.
 //!
-//! Direct system calls and kernel timers are not affected, and an exec removes the patch. Patching
-//! can make a blocking call return `EINTR`, as SIGSTOP does.
+//! A program that reads the time with a direct system call is not affected. Patching can make a
+//! blocking call return `EINTR`, as SIGSTOP does.
 
-mod arch;
+pub(super) mod arch;
 mod error;
 mod image;
 mod patch;
 mod tracee;
 
-pub use error::Error;
-pub use patch::{Reading, check, has_cell, is_patched, patch, read_clock, restore};
+pub(super) use patch::{is_patched, last_offset_ns, patch, restore};
+pub(super) use tracee::Stopped;

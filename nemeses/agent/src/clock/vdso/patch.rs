@@ -1,342 +1,191 @@
-//! Patching and unpatching a process, and reading its clock.
+//! Patching and unpatching a process.
+//!
+//! The wrappers are never unmapped, since a thread may be about to call one. The next patch of the same
+//! process uses their pages again.
 
-use std::fmt;
-use std::fs;
-use std::io;
+use std::fs::{self, File};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Duration;
 
-use super::arch;
+use libc::{MAP_ANONYMOUS, MAP_FIXED, MAP_PRIVATE, MAP_SHARED, PROT_EXEC, PROT_READ, PROT_WRITE};
+
+use super::arch::{self, CELL_AT, OFFSETS_AT};
 use super::error::Error;
 use super::image::{Image, parse_range};
 use super::tracee::{Borrowed, Stopped, as_tracer};
-use crate::Process;
+use crate::sys::ptrace::{self, Tid};
 
 /// The minimum page size.
 const PAGE: u64 = 4096;
+/// The bytes at the start of a mapping that are searched for the address of a clock function.
+const SEARCH_BYTES_MAX: u64 = 64 << 20;
 
-/// Retries for a process that is inside the patched code, in exec, or being traced.
-const TRIES: u32 = 100;
-const RETRY_INTERVAL: Duration = Duration::from_millis(1);
-
-/// An entry of `/proc/PID/maps`.
+/// An entry of `/proc/PID/maps` or `smaps`.
 struct Mapping {
     range: Range<u64>,
-    /// The mapped file, or empty.
+    permissions: String,
+    /// The mapped file, a label such as `[heap]`, or empty.
     path: String,
+    /// Whether the process has written to it. Only `smaps` tells.
+    is_modified: bool,
 }
 
-fn mappings(pid: u32) -> Result<Vec<Mapping>, Error> {
-    let text = fs::read_to_string(format!("/proc/{pid}/maps")).map_err(|_| Error::Gone { pid })?;
-    let line = |line: &str| {
+fn mappings(pid: u32, file: &str) -> Vec<Mapping> {
+    let mut all = Vec::<Mapping>::new();
+    for line in fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default().lines() {
         // FROM-TO PERMISSIONS OFFSET DEVICE INODE PATH, the last padded and perhaps with blanks.
-        let mut words = line.splitn(6, ' ');
-        let range = parse_range(words.next()?)?;
-        let path = words.nth(4).unwrap_or_default().trim_start();
-        Some(Mapping { range, path: path.trim_end_matches(" (deleted)").to_owned() })
-    };
-    Ok(text.lines().filter_map(line).collect())
+        let words = Vec::from_iter(line.splitn(6, ' '));
+        if let Some(range) = parse_range(words[0]) {
+            let [permissions, path] =
+                [1, 5].map(|at| words.get(at).map_or("", |word| word.trim()).into());
+            all.push(Mapping { range, permissions, path, is_modified: false });
+        } else if let (Some(size), Some(last)) = (line.strip_prefix("Anonymous:"), all.last_mut()) {
+            last.is_modified = size.trim() != "0 kB";
+        }
+    }
+    all
 }
 
-/// Reads a process's vDSO, retrying while it is in exec.
+/// Returns the address of the wrappers of an earlier patch, and the path of their cell.
+fn wrappers(pid: u32) -> Option<(u64, String)> {
+    let is_cell = |mapping: &Mapping| {
+        mapping.permissions == "r--s"
+            && mapping.path.contains("/timekeeper")
+            && mapping.path.contains(".cell")
+    };
+    let cell = mappings(pid, "maps").into_iter().find(is_cell)?;
+    Some((cell.range.start - CELL_AT, cell.path))
+}
+
+/// Returns whether a process reads its clocks from `cell`.
+pub(in crate::clock) fn is_patched(pid: u32, cell: &Path) -> bool {
+    let Some((code_at, path)) = wrappers(pid) else { return false };
+    let function = || image(pid).ok()?.function(arch::FUNCTIONS[0]);
+    Path::new(&path) == cell && function().is_some_and(|at| (code_at..code_at + PAGE).contains(&at))
+}
+
+/// Returns the offset that a patched process got when it last read a clock, in nanoseconds.
+pub(in crate::clock) fn last_offset_ns(pid: u32, clock: libc::clockid_t) -> Option<i64> {
+    let address = wrappers(pid)?.0 + OFFSETS_AT + 8 * clock as u64;
+    let bytes = ptrace::read_memory(pid.cast_signed(), address, 8);
+    Some(i64::from_le_bytes(bytes.try_into().ok()?))
+}
+
 fn image(pid: u32) -> Result<Image, Error> {
-    let mut tries = 0;
-    let image = loop {
-        let error = match Image::of(pid) {
-            Ok(Some(image)) => break image,
-            Ok(None) => Error::Unsupported { pid, reason: "it has no vDSO".into() },
-            Err(source) => Error::Trace { pid, attempted: "read the vDSO", source },
-        };
-        if Process::of(pid).is_none() {
-            return Err(Error::Gone { pid });
-        }
-        if tries == TRIES {
-            return Err(error);
-        }
-        tries += 1;
-        std::thread::sleep(RETRY_INTERVAL);
-    };
-    if image.is_native() {
-        Ok(image)
-    } else {
-        Err(Error::Unsupported { pid, reason: "it is a 32-bit program".into() })
+    match Image::of(pid) {
+        Ok(Some(image)) if image.is_native() => Ok(image),
+        Ok(Some(_)) => Err(Error::Unsupported { pid, reason: "it is a 32-bit program" }),
+        Ok(None) => Err(Error::Unsupported { pid, reason: "it has no vDSO" }),
+        Err(source) => Err(Error::Trace { pid, attempted: "read the vDSO", source }),
     }
 }
 
-fn syscall_address(pid: u32, image: &Image) -> Result<u64, Error> {
-    image.system_call().ok_or_else(|| Error::Unsupported {
-        pid,
-        reason: "its vDSO has no system call instruction".into(),
+/// Returns the address of each real clock function in a process, with that of its wrapper at `code_at`.
+/// The first is `clock_gettime`.
+fn functions(pid: u32, image: &Image, code_at: u64) -> Result<Vec<(u64, u64)>, Error> {
+    // All processes have the same vDSO, and this one's symbols are intact.
+    let own = self::image(std::process::id())?;
+    let real = |name| Some(own.function(name)? - own.base() + image.base());
+    if real(arch::FUNCTIONS[0]).is_none() {
+        return Err(Error::Unsupported { pid, reason: "its vDSO has no clock_gettime" });
+    }
+    let entries = arch::FUNCTIONS.into_iter().zip(arch::code(0).1);
+    Ok(entries.filter_map(|(name, entry)| Some((real(name)?, code_at + entry))).collect())
+}
+
+/// Patches a process, and thereby the children that it forks, to use `cell`. The calling thread must
+/// have stopped all its threads, of which `tid` is one. The process must have permission to read the file.
+pub(in crate::clock) fn patch(tid: Tid, cell: &Path) -> Result<(), Error> {
+    let pid = tid.cast_unsigned();
+    let image = image(pid)?;
+    let no_instruction =
+        Error::Unsupported { pid, reason: "its vDSO has no system call instruction" };
+    let mut thread = Borrowed::new(tid, image.system_call().ok_or(no_instruction)?)?;
+    let anonymous = MAP_PRIVATE | MAP_ANONYMOUS;
+    let code_at = match wrappers(pid) {
+        Some((code_at, _)) => code_at,
+        None => map(&mut thread, 0..CELL_AT + PAGE, PROT_READ | PROT_EXEC, anonymous, None)?,
+    };
+    let page = |distance| code_at + distance..code_at + distance + PAGE;
+    map(&mut thread, page(OFFSETS_AT), PROT_READ | PROT_WRITE, anonymous | MAP_FIXED, None)?;
+
+    // The path lies behind the offsets, of which there are twelve.
+    let path_at = code_at + OFFSETS_AT + 128;
+    thread.write(path_at, &[cell.as_os_str().as_encoded_bytes(), &[0]].concat())?;
+    let flags = (libc::O_RDONLY | libc::O_CLOEXEC) as u64;
+    let file =
+        thread.system_call("openat", libc::SYS_openat, &[libc::AT_FDCWD as u64, path_at, flags])?;
+    let mapped = map(&mut thread, page(CELL_AT), PROT_READ, MAP_SHARED | MAP_FIXED, Some(file));
+    thread.system_call("close", libc::SYS_close, &[file])?;
+    mapped?;
+
+    let functions = functions(pid, &image, code_at)?;
+    thread.write(code_at, &arch::code(functions[0].0).0)?;
+    redirect(tid, &image, &functions)
+}
+
+/// Gives a patched process the real clock functions again. All its threads stop for a moment.
+pub(in crate::clock) fn restore(pid: u32) -> Result<(), Error> {
+    as_tracer(|| {
+        let stopped = Stopped::all(pid)?;
+        let (image, (code_at, _)) = (image(pid)?, wrappers(pid).ok_or(Error::Gone { pid })?);
+        let functions = functions(pid, &image, code_at)?.into_iter();
+        let reversed = Vec::from_iter(functions.map(|(real, wrapper)| (wrapper, real)));
+        redirect(stopped.first_thread(), &image, &reversed)
     })
 }
 
-/// Finds the clock functions, with their indices in [`arch::FUNCTIONS`]. Only the first is
-/// required.
-fn functions(pid: u32, image: &Image) -> Result<Vec<(usize, Range<u64>)>, Error> {
-    let named = arch::FUNCTIONS.iter().enumerate();
-    let found: Vec<_> =
-        named.filter_map(|(index, name)| Some((index, image.function(name)?))).collect();
-    let short = found.iter().find(|(_, range)| range.end - range.start < arch::JUMP as u64);
-    let reason = match (found.first(), short) {
-        (Some((0, _)), None) => return Ok(found),
-        (_, Some((index, _))) => format!("{} is too short", arch::FUNCTIONS[*index]),
-        _ => format!("its vDSO has no {}", arch::FUNCTIONS[0]),
-    };
-    Err(Error::Unsupported { pid, reason })
-}
-
-/// Returns the jump target of a patched vDSO.
-fn target(image: &Image) -> Option<u64> {
-    let function = image.function(arch::FUNCTIONS[0])?;
-    arch::jump_target(image.bytes(function)?)
-}
-
-/// Returns whether a process is patched to use `cell`.
-///
-/// # Errors
-/// If the process has ended, or its memory cannot be read.
-pub fn is_patched(pid: u32, cell: &Path) -> Result<bool, Error> {
-    Ok(target(&image(pid)?).is_some() && mapping(pid, cell)?.is_some())
-}
-
-fn mapping(pid: u32, cell: &Path) -> Result<Option<Range<u64>>, Error> {
-    let wanted = cell.to_string_lossy();
-    Ok(mappings(pid)?.into_iter().find(|m| m.path == wanted).map(|m| m.range))
-}
-
-/// Whether a process has the cell at `cell` mapped, patched or not.
-///
-/// # Errors
-/// If the process has ended, or its mappings cannot be read.
-pub fn has_cell(pid: u32, cell: &Path) -> Result<bool, Error> {
-    Ok(mapping(pid, cell)?.is_some())
-}
-
-/// Checks that a process can be patched.
-///
-/// # Errors
-/// If it has ended, may not be inspected, is already patched, or has an unfamiliar vDSO.
-pub fn check(pid: u32) -> Result<(), Error> {
-    let image = image(pid)?;
-    if target(&image).is_some() {
-        return Err(Error::Unsupported {
-            pid,
-            reason: "another clock fault is active in it".into(),
-        });
-    }
-    syscall_address(pid, &image)?;
-    functions(pid, &image).map(drop)
-}
-
-/// Runs `change` with all threads stopped outside `ranges`.
-fn while_stopped<T: Send>(
-    pid: u32,
-    ranges: &[Range<u64>],
-    change: impl Fn(&mut Stopped) -> Result<T, Error> + Sync,
-) -> Result<T, Error> {
-    with_retries(|| {
-        as_tracer(|| {
-            let mut stopped = Stopped::all(pid)?;
-            if stopped.clear(ranges)? { change(&mut stopped) } else { Err(Error::Busy { pid }) }
-        })
-    })
-}
-
-/// Retries while the process is busy or has another tracer, such as the holder.
-fn with_retries<T>(attempt: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
-    let mut tries = 0;
-    loop {
-        match attempt() {
-            Err(Error::Busy { .. } | Error::NotAllowed { .. }) if tries < TRIES => tries += 1,
-            result => return result,
-        }
-        std::thread::sleep(RETRY_INTERVAL);
-    }
-}
-
-/// Patches a process, and thereby its future children, to use `cell`. Idempotent.
-///
-/// All threads stop for about a millisecond. The process must have permission to read the file.
-///
-/// # Errors
-/// As for [`check`], except for a patch with the same `cell`; or if its threads cannot be stopped
-/// outside the clock functions, or it cannot open `cell`.
-pub fn patch(pid: u32, cell: &Path) -> Result<(), Error> {
-    let image = image(pid)?;
-    if target(&image).is_some() {
-        return if mapping(pid, cell)?.is_some() {
-            Ok(())
-        } else {
-            Err(Error::Unsupported { pid, reason: "another clock fault is active in it".into() })
-        };
-    }
-    let syscall_address = syscall_address(pid, &image)?;
-    let functions = functions(pid, &image)?;
-    let ranges: Vec<Range<u64>> = functions.iter().map(|(_, range)| range.clone()).collect();
-    let mut path = cell.to_string_lossy().into_owned().into_bytes();
-    path.push(0);
-    while_stopped(pid, &ranges, |stopped| {
-        let mut thread = stopped.borrow()?;
-        let protection = (libc::PROT_READ | libc::PROT_EXEC) as u64;
-        let code_at = map(&mut thread, syscall_address, protection, None)?;
-        let prepared = (|| {
-            thread.write(code_at, &path)?;
-            let flags = (libc::O_RDONLY | libc::O_CLOEXEC) as u64;
-            let arguments = [libc::AT_FDCWD as u64, code_at, flags, 0, 0, 0];
-            let file =
-                thread.system_call(syscall_address, "openat", libc::SYS_openat, arguments)?;
-            let cell_at = map(&mut thread, syscall_address, libc::PROT_READ as u64, Some(file));
-            thread.system_call(syscall_address, "close", libc::SYS_close, [file, 0, 0, 0, 0, 0])?;
-            let cell_at = cell_at?;
-            let (code, entries) = arch::code(cell_at);
-            thread.write(code_at, &code)?;
-            Ok(entries)
-        })();
-        let entries = match prepared {
-            Ok(entries) => entries,
-            Err(error) => {
-                // Nothing jumps there yet.
-                let _ = unmap(&mut thread, syscall_address, code_at);
-                return Err(error);
+/// Replaces the first address of each pair by the second, wherever a stopped process keeps it.
+fn redirect(tid: Tid, image: &Image, pairs: &[(u64, u64)]) -> Result<(), Error> {
+    let pid = tid.cast_unsigned();
+    let failed = |source| Error::Trace { pid, attempted: "redirect the clock functions", source };
+    let replacement = |address| pairs.iter().find(|(old, _)| *old == address).map(|(_, new)| *new);
+    let memory = File::open(format!("/proc/{pid}/mem")).map_err(failed)?;
+    for range in variables(&mappings(pid, "smaps")) {
+        let mut bytes = vec![0; (range.end - range.start).min(SEARCH_BYTES_MAX) as usize];
+        // A mapping may extend beyond its file.
+        let length = memory.read_at(&mut bytes, range.start).unwrap_or(0);
+        for (word, at) in bytes[..length].as_chunks().0.iter().zip(range.step_by(8)) {
+            if let Some(new) = replacement(u64::from_le_bytes(*word)) {
+                ptrace::poke(tid, at, new).map_err(failed)?;
             }
-        };
-        // The first function marks the process as patched, so write it last.
-        for (index, range) in functions.iter().rev() {
-            thread.write(range.start, &arch::jump(code_at + entries[*index]))?;
         }
-        Ok(())
-    })
+    }
+    for symbol in image.symbols().unwrap_or_default() {
+        if let Some(new) = replacement(symbol.address) {
+            let value = symbol.value.wrapping_add(new.wrapping_sub(symbol.address));
+            ptrace::poke(tid, symbol.value_at, value).map_err(failed)?;
+        }
+    }
+    Ok(())
 }
 
-/// Removes the patch and its mappings. Idempotent.
-///
-/// # Errors
-/// If the process has ended, its threads cannot be stopped outside the patch, or its vDSO differs
-/// from this program's.
-pub fn restore(pid: u32, cell: &Path) -> Result<(), Error> {
-    let image = image(pid)?;
-    let cell_at = mapping(pid, cell)?;
-    let Some(code_at) = target(&image).map(|to| to & !(PAGE - 1)) else {
-        return Ok(());
-    };
-    let Some(cell_at) = cell_at else {
-        return Ok(());
-    };
-    // All processes share the same vDSO code, so the agent's own provides the original bytes.
-    let original = self::image(std::process::id())?;
-    let syscall_address = syscall_address(pid, &image)?;
-    let functions = functions(pid, &image)?;
-    let mut ranges: Vec<Range<u64>> = functions.iter().map(|(_, range)| range.clone()).collect();
-    ranges.push(code_at..code_at + PAGE);
-    while_stopped(pid, &ranges, |stopped| {
-        let mut thread = stopped.borrow()?;
-        for (_, range) in &functions {
-            let ours = range.start - image.base() + original.base();
-            let bytes = original.bytes(ours..ours + arch::JUMP as u64).ok_or_else(|| {
-                Error::Unsupported { pid, reason: "its vDSO is not this program's".into() }
-            })?;
-            thread.write(range.start, bytes)?;
+/// Returns the memory that holds the global variables of programs and libraries: the parts of their
+/// files that the process has written to, and the zeroed memory that follows.
+fn variables(mappings: &[Mapping]) -> Vec<Range<u64>> {
+    let (mut ranges, mut end_of_file) = (Vec::new(), 0);
+    for Mapping { range, permissions, path, is_modified } in mappings {
+        let is_file = path.starts_with('/');
+        if *is_modified && permissions.ends_with("-p") && (is_file || range.start == end_of_file) {
+            ranges.push(range.clone());
         }
-        unmap(&mut thread, syscall_address, code_at)?;
-        unmap(&mut thread, syscall_address, cell_at.start)
-    })
+        if is_file {
+            end_of_file = range.end;
+        }
+    }
+    ranges
 }
 
-/// Maps one page of `file`, or an anonymous page, into the process.
+/// Maps `file`, or anonymous memory, into the process. A range that starts at 0 lets the kernel choose.
 fn map(
-    thread: &mut Borrowed<'_>,
-    syscall_address: u64,
-    protection: u64,
+    thread: &mut Borrowed,
+    range: Range<u64>,
+    protection: i32,
+    flags: i32,
     file: Option<u64>,
 ) -> Result<u64, Error> {
-    let (flags, file) = match file {
-        Some(file) => (libc::MAP_SHARED, file),
-        None => (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, u64::MAX),
-    };
-    let arguments = [0, PAGE, protection, flags as u64, file, 0];
-    thread.system_call(syscall_address, "mmap", libc::SYS_mmap, arguments)
-}
-
-fn unmap(thread: &mut Borrowed<'_>, syscall_address: u64, at: u64) -> Result<(), Error> {
-    thread
-        .system_call(syscall_address, "munmap", libc::SYS_munmap, [at, PAGE, 0, 0, 0, 0])
-        .map(drop)
-}
-
-/// A measurement of a clock's offset from the true time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Reading {
-    /// The true time of the measurement, in nanoseconds since 1970.
-    pub at_ns: i64,
-    /// The offset in nanoseconds; positive is ahead.
-    pub offset_ns: i64,
-    /// The maximum measurement error, in nanoseconds.
-    pub error_ns: u64,
-}
-
-impl fmt::Display for Reading {
-    /// `-600.000 s ± 0.1 ms`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ms = (self.error_ns as f64 / 1e6).max(0.01);
-        match self.offset_ns {
-            ns if ns.unsigned_abs() < 1_000_000_000 => write!(f, "{:+.3} ms", ns as f64 / 1e6)?,
-            ns => write!(f, "{:+.3} s", ns as f64 / 1e9)?,
-        }
-        write!(f, " ± {ms:.2} ms")
-    }
-}
-
-/// Reads a process's wall clock by making one of its threads call the vDSO's `clock_gettime`.
-///
-/// # Errors
-/// If the process has ended, may not be traced, has no thread that stops, or the call fails.
-pub fn read_clock(pid: u32) -> Result<Reading, Error> {
-    let image = image(pid)?;
-    let syscall_address = syscall_address(pid, &image)?;
-    let function = image.function(arch::FUNCTIONS[0]).ok_or_else(|| Error::Unsupported {
-        pid,
-        reason: format!("its vDSO has no {}", arch::FUNCTIONS[0]),
-    })?;
-    let read = || {
-        let mut stopped = Stopped::one(pid)?;
-        let mut thread = stopped.borrow()?;
-        let code = (libc::PROT_READ | libc::PROT_EXEC) as u64;
-        let trap = map(&mut thread, syscall_address, code, None)?;
-        let stack = match map(
-            &mut thread,
-            syscall_address,
-            (libc::PROT_READ | libc::PROT_WRITE) as u64,
-            None,
-        ) {
-            Ok(stack) => stack,
-            Err(error) => {
-                let _ = unmap(&mut thread, syscall_address, trap);
-                return Err(error);
-            }
-        };
-        let read = (|| {
-            thread.write(trap, arch::BREAKPOINT)?;
-            let arguments = [libc::CLOCK_REALTIME as u64, stack];
-            let (result, span) =
-                thread.call(function.start, arguments, stack + PAGE, trap, crate::clock::now_ns)?;
-            if result != 0 {
-                let source = io::Error::from_raw_os_error(-result as i32);
-                return Err(Error::Call { pid, name: "clock_gettime", source });
-            }
-            let seconds = i64::from_le_bytes(thread.read(stack)?);
-            let nanoseconds = i64::from_le_bytes(thread.read(stack + 8)?);
-            let reported = seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds);
-            let half = (span.after - span.before) / 2;
-            Ok(Reading {
-                at_ns: span.before + half,
-                offset_ns: reported - (span.before + half),
-                error_ns: half as u64 + 1,
-            })
-        })();
-        unmap(&mut thread, syscall_address, stack)?;
-        unmap(&mut thread, syscall_address, trap)?;
-        read
-    };
-    with_retries(|| as_tracer(read))
+    let (length, file) = (range.end - range.start, file.unwrap_or(u64::MAX));
+    let arguments = [range.start, length, protection as u64, flags as u64, file, 0];
+    thread.system_call("mmap", libc::SYS_mmap, &arguments)
 }

@@ -10,7 +10,7 @@ use crate::sys::ptrace;
 const CAP_SYS_PTRACE: u32 = 19;
 
 /// Returns the reason, with its remedy, why services cannot be traced here.
-pub(super) fn check() -> Result<(), String> {
+pub(crate) fn check() -> Result<(), String> {
     let scope = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope").unwrap_or_default();
     if scope.trim() == "3" {
         return Err("kernel.yama.ptrace_scope is 3; set it to 2 or less and reboot".into());

@@ -1,12 +1,12 @@
-//! The `clock` fault, which offsets the store's wall clock.
+//! The `clock` fault: a jump of the store's wall clock, or a drift of all its clocks.
 //!
-//! On a node that owns its clock, the agent sets the system clock. Elsewhere it patches the vDSO
-//! of each of the store's processes. Monotonic clocks are not changed.
+//! On a node that owns its clock, the agent sets the system clock. Elsewhere, and for a drift that no
+//! kernel allows, it moves the clocks of the store's processes.
 
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use deposed_agent::clock::{self, ClockChange};
+use deposed_agent::clock::ClockChange;
 use deposed_agent::{Observation, Spec, SystemClock};
 use deposed_core::ClockReading;
 use deposed_history::{Disturbance, disturbance};
@@ -16,9 +16,10 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use crate::Result;
-use crate::evidence::{SETTLE_TIME, ensure, eventually, on_nodes, sh};
+use crate::evidence::{ensure, on_nodes, sh};
 use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
+use crate::process::trace::check_tracing;
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 
 const OPTIONS: [Keyword; 2] =
@@ -26,11 +27,13 @@ const OPTIONS: [Keyword; 2] =
 const TEN_YEARS_MS: f64 = 3.2e11;
 /// The relative difference in rate that is tolerated between two healthy clocks.
 const RATE_TOLERANCE: f64 = 1e-3;
+/// The greatest drift of a system clock, in parts per million. The kernel's limit is 10 %.
+const SYSTEM_DRIFT_MAX_PPM: f64 = 90_000.0;
 /// The file that identifies a running kernel. Nodes with the same boot id share a clock.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-pub(crate) fn kind() -> NemesisKind {
-    NemesisKind::new("clock", "offset the store's wall clock", build)
+pub(super) fn kind() -> NemesisKind {
+    NemesisKind::new("clock", "make the store's wall clock jump, or all its clocks drift", build)
         .with_options(&OPTIONS)
         .causing(disturbance::Clock::Wrong)
         .used_as(Usage::AnyNodes)
@@ -74,7 +77,7 @@ struct Clock {
 impl Clock {
     fn draw_change(&self, rng: &mut ChaCha8Rng) -> ClockChange {
         let change = self.change.unwrap_or(OPTIONS[rng.random_range(0..OPTIONS.len())].0);
-        let range = if change == "drift" { 100.0..90_000.0 } else { 10.0..600_000.0 };
+        let range = if change == "drift" { 100.0..SYSTEM_DRIFT_MAX_PPM } else { 10.0..600_000.0 };
         let sign = if rng.random() { 1.0 } else { -1.0 };
         let amount = self.amount.unwrap_or(sign * log_uniform(range, rng)).round();
         match change {
@@ -101,27 +104,14 @@ fn change_for(node: &TargetNode) -> Result<ClockChange> {
     Ok(serde_json::from_value(node.parameters["motions"][&node.name].clone())?)
 }
 
-/// Checks without the agent that the store's clock follows `change`, or is correct if it is `None`.
-async fn cross_check(
-    node: &TargetNode,
-    before: Option<&ClockReading>,
-    change: Option<ClockChange>,
-) -> Result<()> {
-    if let Some(before) = before {
-        return check_offset(before, &ClockReading::take(&*node.remote).await?, change.as_ref());
-    }
-    // A patched process maps the agent's clock cell. A new program needs a moment to be patched.
-    eventually(SETTLE_TIME, || async {
-        for (pid, maps) in node.grep_processes("maps", r"/clock-[0-9-]*\.cell|\[stack\]").await? {
-            let patched = maps.iter().any(|line| line.contains(".cell"));
-            ensure!(patched || change.is_none(), "pid {pid} sees the true time");
-            ensure!(!patched || change.is_some(), "pid {pid} is still patched");
-        }
-        Ok(())
-    })
-    .await
+/// Returns whether a change is made to the clock of the node's machine.
+fn sets_system_clock(node: &TargetNode, change: &ClockChange) -> bool {
+    let is_beyond_kernel =
+        matches!(change, ClockChange::Drift { rate_ppm } if rate_ppm.abs() > SYSTEM_DRIFT_MAX_PPM);
+    node.cx.own_clocks.contains(&node.name) && !is_beyond_kernel
 }
 
+/// Checks without the agent that the system clock follows `change`, or is correct if it is `None`.
 fn check_offset(
     before: &ClockReading,
     now: &ClockReading,
@@ -144,6 +134,7 @@ fn check_offset(
 impl NodeFault for Clock {
     /// The system clock before the injection, if that is the clock being changed.
     type State = Option<ClockReading>;
+    const HITS_AUXILIARY: bool = true;
 
     fn disturbance_on(&self, node: &str, parameters: &Value, declared: Disturbance) -> Disturbance {
         match serde_json::from_value(parameters["motions"][node].clone()) {
@@ -151,7 +142,7 @@ impl NodeFault for Clock {
             Ok(ClockChange::Drift { rate_ppm }) => {
                 disturbance::Clock::DriftPpm(rate_ppm.round() as i64).into()
             }
-            Err(_) => declared,
+            Ok(ClockChange::Standstill { .. }) | Err(_) => declared,
         }
     }
 
@@ -162,32 +153,33 @@ impl NodeFault for Clock {
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        if !node.cx.own_clocks.contains(&node.name) {
-            return Ok(());
-        }
         let example = self.draw_change(&mut rand::SeedableRng::seed_from_u64(0));
+        if !sets_system_clock(node, &example) {
+            return check_tracing(node).await;
+        }
         node.agent.check(self.system_clock(node, example).await?).await
     }
 
     async fn inject(&self, node: &TargetNode, before: &mut Self::State) -> Result<()> {
         let change = change_for(node)?;
-        if !node.cx.own_clocks.contains(&node.name) {
-            return node
-                .apply(Spec::Clock(clock::Clock { processes: node.processes(), change }))
-                .await;
+        if !sets_system_clock(node, &change) {
+            node.take_over_clocks().await?;
+            return node.change_clocks(&change).await;
         }
         *before = Some(ClockReading::take(&*node.remote).await?);
         node.apply(self.system_clock(node, change).await?).await
     }
 
     async fn verify(&self, node: &TargetNode, before: &mut Self::State) -> Result<Observation> {
-        cross_check(node, before.as_ref(), Some(change_for(node)?)).await?;
+        let Some(before) = before else { return node.observe_clocks().await };
+        check_offset(before, &ClockReading::take(&*node.remote).await?, Some(&change_for(node)?))?;
         node.observe().await
     }
 
     async fn heal(&self, node: &TargetNode, before: &mut Self::State) -> Result<Observation> {
+        let Some(before) = before else { return node.heal_clocks().await };
         let observation = node.undo().await?;
-        cross_check(node, before.as_ref(), None).await?;
+        check_offset(before, &ClockReading::take(&*node.remote).await?, None)?;
         Ok(observation)
     }
 }

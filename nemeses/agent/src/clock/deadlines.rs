@@ -1,0 +1,275 @@
+//! Makes the deadlines that a thread gives to the kernel follow the thread's own clocks.
+//!
+//! Say that a process's monotonic clock is 3 s behind. At 100 s on that clock it asks `futex` to wait
+//! until 101 s. The kernel is at 103 s, and would time out at once. So the call gets 104 s instead. On a
+//! clock that runs at half its rate, a sleep of 1 s likewise becomes one of 2 s.
+//!
+//! The new value is written below the thread's stack, and the argument points there until the call
+//! returns. When the clocks change, the tracer interrupts every call, and it is converted again.
+//! Timers that are already set, `setitimer`, `alarm` and io_uring are not converted.
+
+use std::fs;
+use std::io;
+
+use libc::{CLOCK_MONOTONIC, CLOCK_REALTIME, clockid_t};
+
+use super::cell::{ClockCell, ClockKind, Setting, kernel_ns};
+use super::vdso::arch;
+use crate::sys::ptrace::{self, Tid};
+
+const RESTART: u64 = libc::SYS_restart_syscall as u64;
+/// The results with which the kernel marks a call that it may restart: `ERESTARTSYS` and the like.
+const INTERRUPTED: std::ops::RangeInclusive<i64> = -516..=-512;
+/// The distance of the converted value from the stack pointer, which clears the red zone of x86-64.
+const SCRATCH_BELOW_STACK: u64 = 128 + 32;
+const SECOND_NS: i64 = 1_000_000_000;
+/// The numbers of two calls that the libc crate lacks. They are the same on all architectures.
+const FUTEX_WAITV: i64 = 449;
+const FUTEX_WAIT: i64 = 455;
+
+/// The argument of a system call that says how long it may wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Timeout {
+    /// The argument's position.
+    argument: usize,
+    format: Format,
+    clock: clockid_t,
+    is_absolute: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    /// An `int`, which is negative for no limit.
+    Milliseconds,
+    /// A pointer, which is null for no limit, to seconds and a fraction with this unit in nanoseconds.
+    Pointer { unit_ns: i64 },
+    /// A pointer to a `struct itimerspec`: a period, and the first expiry.
+    Timer,
+}
+
+const TIMESPEC: Format = Format::Pointer { unit_ns: 1 };
+
+impl Timeout {
+    /// Describes the timeout of a call, if it takes one on a clock that faults can move.
+    fn of(tid: Tid, number: u64, arguments: [u64; 6]) -> Option<Self> {
+        let relative = |argument, format| Self {
+            argument,
+            format,
+            clock: CLOCK_MONOTONIC,
+            is_absolute: false,
+        };
+        let absolute =
+            |argument, format, clock| Self { argument, format, clock, is_absolute: true };
+        let has_flag = arguments[1] & libc::TIMER_ABSTIME as u64 != 0;
+        let by_flag = |format, clock| match clock {
+            // Setting the wall clock does not affect a relative wait on it.
+            CLOCK_REALTIME if !has_flag => relative(2, format),
+            _ => Self { argument: 2, format, clock, is_absolute: has_flag },
+        };
+        let timeout = match number as i64 {
+            libc::SYS_futex => {
+                let is_wall = arguments[1] as i32 & libc::FUTEX_CLOCK_REALTIME != 0;
+                let clock = if is_wall { CLOCK_REALTIME } else { CLOCK_MONOTONIC };
+                match arguments[1] as i32 & libc::FUTEX_CMD_MASK {
+                    libc::FUTEX_WAIT => relative(3, TIMESPEC),
+                    libc::FUTEX_LOCK_PI => absolute(3, TIMESPEC, CLOCK_REALTIME),
+                    libc::FUTEX_WAIT_BITSET
+                    | libc::FUTEX_WAIT_REQUEUE_PI
+                    | libc::FUTEX_LOCK_PI2 => absolute(3, TIMESPEC, clock),
+                    _ => return None,
+                }
+            }
+            FUTEX_WAITV => absolute(3, TIMESPEC, arguments[4] as clockid_t),
+            FUTEX_WAIT => absolute(4, TIMESPEC, arguments[5] as clockid_t),
+            libc::SYS_mq_timedsend | libc::SYS_mq_timedreceive => {
+                absolute(4, TIMESPEC, CLOCK_REALTIME)
+            }
+            libc::SYS_clock_nanosleep => by_flag(TIMESPEC, arguments[0] as clockid_t),
+            libc::SYS_timerfd_settime => {
+                by_flag(Format::Timer, clock_of_timerfd(tid, arguments[0])?)
+            }
+            libc::SYS_timer_settime => by_flag(Format::Timer, clock_of_timer(tid, arguments[0])?),
+            libc::SYS_nanosleep => relative(0, TIMESPEC),
+            libc::SYS_ppoll | libc::SYS_rt_sigtimedwait => relative(2, TIMESPEC),
+            libc::SYS_epoll_pwait2 | libc::SYS_semtimedop => relative(3, TIMESPEC),
+            libc::SYS_pselect6 | libc::SYS_io_getevents => relative(4, TIMESPEC),
+            libc::SYS_epoll_pwait => relative(3, Format::Milliseconds),
+            #[cfg(target_arch = "x86_64")]
+            libc::SYS_epoll_wait => relative(3, Format::Milliseconds),
+            #[cfg(target_arch = "x86_64")]
+            libc::SYS_poll => relative(2, Format::Milliseconds),
+            #[cfg(target_arch = "x86_64")]
+            libc::SYS_select => relative(4, Format::Pointer { unit_ns: 1000 }),
+            _ => return None,
+        };
+        ClockKind::ALL.iter().any(|kind| kind.ids().contains(&timeout.clock)).then_some(timeout)
+    }
+
+    /// Reads the time in nanoseconds. Returns `None` if the call does not wait, or has no limit.
+    fn read(self, tid: Tid, argument: u64) -> Option<i64> {
+        let time_ns = match self.format {
+            Format::Milliseconds => i64::from(argument as i32) * 1_000_000,
+            Format::Pointer { unit_ns } => read_time(tid, argument, unit_ns)?,
+            Format::Timer => read_time(tid, argument.checked_add(16)?, 1)?,
+        };
+        (time_ns > 0).then_some(time_ns)
+    }
+
+    /// Returns an argument like `argument` that stands for `time_ns`. It may point to `scratch`.
+    fn write(
+        self,
+        tid: Tid,
+        argument: u64,
+        time_ns: i64,
+        setting: Setting,
+        scratch: u64,
+    ) -> io::Result<u64> {
+        let split =
+            |time_ns: i64, unit_ns: i64| [time_ns / SECOND_NS, time_ns % SECOND_NS / unit_ns];
+        let words = match self.format {
+            Format::Milliseconds => {
+                return Ok((time_ns as u64).div_ceil(1_000_000).min(i32::MAX as u64));
+            }
+            Format::Pointer { unit_ns } => split(time_ns + unit_ns - 1, unit_ns).to_vec(),
+            Format::Timer => {
+                let period_ns = setting.kernel_length_ns(read_time(tid, argument, 1).unwrap_or(0));
+                [split(period_ns, 1), split(time_ns, 1)].concat()
+            }
+        };
+        for (word, at) in words.into_iter().zip((scratch..).step_by(8)) {
+            ptrace::poke(tid, at, word as u64)?;
+        }
+        Ok(scratch)
+    }
+}
+
+/// Reads seconds and a fraction. Returns `None` for a value that the kernel refuses or never reaches.
+fn read_time(tid: Tid, address: u64, unit_ns: i64) -> Option<i64> {
+    let bytes = if address == 0 { return None } else { ptrace::read_memory(tid, address, 16) };
+    let word = |index: usize| {
+        Some(i64::from_le_bytes(bytes.get(8 * index..8 * index + 8)?.try_into().ok()?))
+    };
+    let (seconds, fraction_ns) = (word(0)?, word(1)?.checked_mul(unit_ns)?);
+    let is_valid = (0..1 << 32).contains(&seconds) && (0..SECOND_NS).contains(&fraction_ns);
+    is_valid.then(|| seconds * SECOND_NS + fraction_ns)
+}
+
+fn clock_of_timerfd(tid: Tid, descriptor: u64) -> Option<clockid_t> {
+    let info = fs::read_to_string(format!("/proc/{tid}/fdinfo/{}", descriptor as i32)).ok()?;
+    info.lines().find_map(|line| line.strip_prefix("clockid:")?.trim().parse().ok())
+}
+
+fn clock_of_timer(tid: Tid, timer: u64) -> Option<clockid_t> {
+    let timers = fs::read_to_string(format!("/proc/{tid}/timers")).ok()?;
+    let heading = format!("ID: {}", timer as i32);
+    let mut lines = timers.lines().skip_while(|line| *line != heading);
+    lines.find_map(|line| line.strip_prefix("ClockID:")?.trim().parse().ok())
+}
+
+/// The system call that one thread is in, or was last in.
+pub(super) struct Waiter {
+    /// The number of the call. It is [`RESTART`] if that is not known.
+    number: u64,
+    /// The arguments of a wait, and its end on the thread's clock in nanoseconds.
+    deadline: Option<([u64; 6], i64)>,
+    /// The position and the original value of the argument that was replaced.
+    replaced: Option<(usize, u64)>,
+    /// Whether the call was interrupted. The kernel restarts it, unless a signal handler runs.
+    is_interrupted: bool,
+}
+
+impl Waiter {
+    /// Begins with a thread that has been interrupted, perhaps in a call.
+    pub(super) fn new(tid: Tid) -> io::Result<Self> {
+        let number = arch::interrupted_call(&ptrace::registers(tid)?);
+        Ok(Self { number, deadline: None, replaced: None, is_interrupted: false })
+    }
+
+    /// Returns whether the thread is about to resume a wait.
+    pub(super) const fn is_restarting(&self) -> bool {
+        self.is_interrupted && self.deadline.is_some()
+    }
+
+    /// Converts the timeout of the call that the thread is entering. Without `may_replace`, a call that
+    /// is restarted only gets its original timeout back.
+    pub(super) fn enter(
+        &mut self,
+        tid: Tid,
+        number: u64,
+        arguments: [u64; 6],
+        cell: &ClockCell,
+        may_replace: bool,
+    ) -> io::Result<()> {
+        let is_restart = number == RESTART;
+        let resumed = self.deadline.take().filter(|(earlier, _)| {
+            self.is_interrupted && (is_restart || number == self.number && *earlier == arguments)
+        });
+        self.is_interrupted = false;
+        if !is_restart {
+            self.number = number;
+        }
+        if self.number == RESTART {
+            return wake_if_futex(tid, arguments);
+        }
+        let Some(timeout) = Timeout::of(tid, self.number, arguments) else { return Ok(()) };
+        let argument = arguments[timeout.argument];
+        let Some(time_ns) = timeout.read(tid, argument) else { return Ok(()) };
+        let (setting, kernel_now_ns) = (cell.setting(timeout.clock)?, kernel_ns(timeout.clock));
+        let now_ns = kernel_now_ns + setting.offset_at(kernel_now_ns);
+        let deadline_ns = match resumed {
+            _ if timeout.is_absolute => time_ns,
+            Some((_, deadline_ns)) => deadline_ns,
+            // The wait began before tracing did, so only the kernel knows what is left of it.
+            None if is_restart && setting.is_true() => return Ok(()),
+            None => now_ns + time_ns,
+        };
+        self.deadline = Some((arguments, deadline_ns));
+        // A restart would use the deadline that the kernel has saved. The arguments are still in place.
+        if is_restart {
+            ptrace::change_syscall(tid, self.number)?;
+        }
+        let is_right = if timeout.is_absolute {
+            setting.is_true()
+        } else {
+            setting.rate == 0 && resumed.is_none()
+        };
+        if is_right || !may_replace {
+            return Ok(());
+        }
+        // Zero would turn a timer off.
+        let left_ns = setting.kernel_length_ns(deadline_ns - now_ns).max(1);
+        let time_ns = if timeout.is_absolute { kernel_now_ns + left_ns } else { left_ns };
+        let mut registers = ptrace::registers(tid)?;
+        let scratch = (arch::stack_pointer(&registers) & !7) - SCRATCH_BELOW_STACK;
+        *arch::argument(&mut registers, timeout.argument) =
+            timeout.write(tid, argument, time_ns, setting, scratch)?;
+        self.replaced = Some((timeout.argument, argument));
+        ptrace::set_registers(tid, &registers)
+    }
+
+    /// Restores the argument of the call that the thread is leaving, since compilers count on that.
+    pub(super) fn leave(&mut self, tid: Tid, result: i64) -> io::Result<()> {
+        self.is_interrupted = INTERRUPTED.contains(&result);
+        let Some((position, argument)) = self.replaced.take() else { return Ok(()) };
+        let mut registers = ptrace::registers(tid)?;
+        *arch::argument(&mut registers, position) = argument;
+        // On AArch64, the first argument and the result share a register.
+        arch::set_returned(&mut registers, result);
+        ptrace::set_registers(tid, &registers)
+    }
+}
+
+/// Ends a restarted call of unknown origin with `EINTR` if its arguments are those of a wait on a futex.
+/// Every user of a futex then waits again, whereas a caller of `sleep` would not.
+fn wake_if_futex(tid: Tid, arguments: [u64; 6]) -> io::Result<()> {
+    let operation = arguments[1] & !(libc::FUTEX_CLOCK_REALTIME as u64);
+    let waits = [
+        libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG,
+        libc::FUTEX_WAIT_BITSET,
+        libc::FUTEX_WAIT_BITSET | libc::FUTEX_PRIVATE_FLAG,
+    ];
+    if waits.iter().any(|&wait| wait as u64 == operation) {
+        ptrace::skip_syscall(tid, -i64::from(libc::EINTR))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! The controller's end of the store's [power switch](deposed_agent::power_switch).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use deposed_agent::power_switch::{Answer, Request};
+use deposed_core::{Effect, FaultError, LineChannel, Remote};
+use deposed_history::FaultAction;
+use futures_util::future::try_join_all;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use super::{Context, Outage, OwnOutages, RESTART_DELAY};
+use crate::agents::{PATH, install};
+use crate::schedule::driver::{conclude, not_applied};
+use crate::schedule::fault::Fault;
+use crate::{Result, machine};
+
+/// The time after which a node's switch, which replies every second, counts as gone.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY: Duration = Duration::from_millis(300);
+
+/// The connection to the switch on one node, which is opened when it is needed.
+pub(super) struct SwitchConnection {
+    remote: Arc<dyn Remote>,
+    channel: Option<Box<dyn LineChannel>>,
+}
+
+impl SwitchConnection {
+    /// Answers the last request, if there was one, and waits a moment for the next.
+    async fn exchange(&mut self, answer: &Answer) -> Result<Option<Request>> {
+        let channel = match self.channel.take() {
+            Some(channel) => channel,
+            None => self.remote.open_channel(&format!("exec {PATH} serve-power-switch")).await?,
+        };
+        let reply = channel.ask(&serde_json::to_string(answer)?, REPLY_TIMEOUT).await?;
+        self.channel = Some(channel);
+        Ok(serde_json::from_str(&reply)?)
+    }
+}
+
+impl OwnOutages {
+    pub(super) async fn install_switches(&self) -> Result<Vec<SwitchConnection>> {
+        let cx = &self.run.cx;
+        let refuse = |reason: &dyn std::fmt::Display| {
+            FaultError::Unsupported(format!("the store uses `power_switch`: {reason}"))
+        };
+        if cx.system.info().attached && !cx.system.info().allow_data_loss {
+            return Err(refuse(
+                &"a power cut can destroy its data; pass --allow-data-loss to consent",
+            ));
+        }
+        self.fault(machine::fence())?.nemesis.prepare(cx).await.map_err(|error| refuse(&error))?;
+        let connect = |remote: &Arc<dyn Remote>| {
+            let mut switch = SwitchConnection { remote: remote.clone(), channel: None };
+            async move {
+                install(&*switch.remote).await?;
+                switch.exchange(&Ok(())).await.map(|_| switch)
+            }
+        };
+        try_join_all(cx.cluster.remotes().iter().map(connect)).await
+    }
+
+    /// Carries out the requests of one node, for ever.
+    pub(super) async fn serve_switch(
+        self: &Arc<Self>,
+        mut switch: SwitchConnection,
+        context: &Context<'_>,
+    ) {
+        let mut answer = Err("the request came before the store was started".to_owned());
+        loop {
+            match switch.exchange(&answer).await {
+                Ok(Some(request)) => {
+                    let fenced = self.fence(&*switch.remote, &request, context).await;
+                    answer = fenced.map_err(|error| error.to_string());
+                }
+                Ok(None) => {}
+                // The node may be off.
+                Err(_) => sleep(RECONNECT_DELAY).await,
+            }
+        }
+    }
+
+    /// Returns once the node of a request is off.
+    async fn fence(
+        self: &Arc<Self>,
+        requester: &dyn Remote,
+        Request { pid, node }: &Request,
+        context: &Context<'_>,
+    ) -> Result<()> {
+        let _switching = self.switching.lock().await;
+        if !self.is_store_process(requester, *pid).await? {
+            return Err(FaultError::Unsupported("only the store may use the power switch".into()));
+        }
+        if machine::control(&**self.run.cx.remote(node)?)?.look().await?.is_off {
+            return Ok(());
+        }
+        let fault = self.fault(machine::fence())?;
+        let outage = self.begin(node, &requester.node().name, context);
+        self.run.locks.seize_machine(outage.index, node);
+        let (sender, is_off) = oneshot::channel();
+        context.tasks.lock().await.spawn(outage.power_cycle(fault, sender));
+        is_off.await.unwrap_or_else(|_| Err(FaultError::NoTarget("the run is over".into())))
+    }
+
+    /// Returns whether a process belongs to a service. One that has been fenced meanwhile does not.
+    async fn is_store_process(&self, remote: &dyn Remote, pid: u32) -> Result<bool> {
+        if machine::control(remote)?.look().await?.is_off {
+            return Ok(false);
+        }
+        for service in self.run.cx.system.services(remote.node()) {
+            if service.processes(remote).await?.iter().any(|process| process.pid == pid) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl Outage {
+    /// Powers the node off, reports that through `is_off`, and later boots it and starts its services.
+    ///
+    /// A boot would remove the faults that are active on the node, such as its half of a partition. So it
+    /// stays off until they are being healed, as a real machine, which takes minutes, mostly would.
+    async fn power_cycle(self, mut fault: Fault, is_off: oneshot::Sender<Result<()>>) {
+        let (run, choice) = (&self.owner.run, &self.planned.choice);
+        let (mut driver, node) = (self.driver(&mut fault), &choice.nodes[0]);
+        let (event, name) = driver.announce(&self.planned).await;
+        let applied = driver.inject(choice, &name).await;
+        let _ = is_off.send(applied.clone());
+        let evidence = match applied {
+            Ok(()) => conclude(driver.fault.nemesis.verify(&run.cx, choice, &name).await),
+            Err(error) => not_applied(&error),
+        };
+        let effect = evidence.effect;
+        driver.record(&event, FaultAction::Inject, Some(evidence)).await;
+        if effect == Effect::Skipped {
+            return;
+        }
+        sleep(RESTART_DELAY).await;
+        self.until(|| run.locks.are_others_healing(self.index, node)).await;
+        let evidence = driver.undo(choice, &event, &name).await;
+        run.locks.begin_recovery(self.index);
+        self.until(|| run.locks.are_all_gone(node)).await;
+        // The history shows a node that was not healed.
+        let _ = driver.recover(choice, &event, &name, evidence).await;
+    }
+}

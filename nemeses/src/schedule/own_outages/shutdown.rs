@@ -1,0 +1,98 @@
+//! Starting a service again that has exited on purpose, as a service manager does.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use deposed_agent::Observation;
+use deposed_core::{Effect, Evidence, Service};
+use deposed_history::FaultAction;
+use deposed_history::disturbance::Processes;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::{Context, Outage, OwnOutages, POLL_INTERVAL, RESTART_DELAY};
+use crate::Result;
+use crate::evidence::observed;
+use crate::kind::{Exclusion, NemesisKind};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::schedule::fault::Fault;
+
+impl OwnOutages {
+    /// Deals with the announced exits on one node, for ever.
+    pub(super) async fn restart_after_exits(self: &Arc<Self>, node: &str, context: &Context<'_>) {
+        let (mut exits, nodes) = (self.exits.0.subscribe(), [node.to_owned()]);
+        while exits.wait_for(|nodes| nodes.contains(node)).await.is_ok() {
+            // A fault that holds the node may be the cause, and starts its services itself.
+            while self.run.locks.available(Exclusion::Nodes, &nodes).is_empty() {
+                sleep(POLL_INTERVAL).await;
+            }
+            // If the node is unreachable, the check at the end of the run says so.
+            if let Ok(Some((fault, summary))) = self.shutdown_on(node).await {
+                let outage = self.begin(node, node, context);
+                if !self.run.locks.try_lock(outage.index, Exclusion::Nodes, &nodes) {
+                    continue;
+                }
+                context.tasks.lock().await.spawn(outage.restart(fault, summary));
+            }
+            self.exits.0.send_modify(|nodes| _ = nodes.remove(node));
+        }
+    }
+
+    /// Returns the fault and the summary that record a shutdown, if a service of the node is down
+    /// and is to be started again.
+    async fn shutdown_on(&self, node: &str) -> Result<Option<(Fault, String)>> {
+        if self.run.locks.is_given_up(node) || self.run.removed.nodes().iter().any(|n| n == node) {
+            return Ok(None);
+        }
+        let remote = &**self.run.cx.remote(node)?;
+        let (services, mut down) = (self.run.cx.system.services(remote.node()), Vec::new());
+        // systemd restarts a unit, or not, as it is configured to.
+        for service @ Service { name, .. } in services.iter().filter(|it| it.unit.is_none()) {
+            if service.processes(remote).await?.is_empty() {
+                down.push(name.as_str());
+            }
+        }
+        if down.is_empty() {
+            return Ok(None);
+        }
+        let build = |args: &crate::FaultArgs<'_>| adapt(Shutdown, args, None);
+        let kind = NemesisKind::new("shutdown", "the store exits on purpose", build);
+        let fault = self.fault(kind.causing(Processes::Stopped))?;
+        let summary = format!("{} exited on purpose", down.join(" and "));
+        Ok(Some((Fault { is_partial: down.len() < services.len(), ..fault }, summary)))
+    }
+}
+
+impl Outage {
+    async fn restart(self, mut fault: Fault, summary: String) {
+        let (mut driver, choice) = (self.driver(&mut fault), &self.planned.choice);
+        let (event, name) = driver.announce(&self.planned).await;
+        let evidence = Evidence::new(Effect::Proven, summary);
+        driver.record(&event, FaultAction::Inject, Some(evidence)).await;
+        sleep(RESTART_DELAY).await;
+        driver.record(&event, FaultAction::Heal, None).await;
+        let evidence = Evidence::new(Effect::Proven, "started again");
+        let _ = driver.recover(choice, &event, &name, evidence).await;
+    }
+}
+
+/// The fault that the store has injected itself, so that there is nothing to do.
+struct Shutdown;
+
+#[async_trait]
+impl NodeFault for Shutdown {
+    type State = ();
+    const SCOPE: FaultScope = FaultScope::Node;
+
+    async fn inject(&self, _: &TargetNode, (): &mut ()) -> Result<()> {
+        Ok(())
+    }
+
+    async fn verify(&self, _: &TargetNode, (): &mut ()) -> Result<Observation> {
+        Ok(observed("down", json!({})))
+    }
+
+    async fn heal(&self, _: &TargetNode, (): &mut ()) -> Result<Observation> {
+        Ok(observed("left to the restart", json!({})))
+    }
+}
