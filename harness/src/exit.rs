@@ -16,6 +16,8 @@ pub const NOTHING_SELECTED: u8 = 4;
 pub const USAGE: u8 = 64;
 /// A bug in deposed.
 pub const BUG: u8 = 70;
+/// `run --repeat` could not test whether a finding recurs. `git bisect run` then skips the commit.
+pub const CANNOT_TELL: u8 = 125;
 /// Interrupted once by Ctrl-C (128 + SIGINT). Faults were healed and the history is kept.
 pub const INTERRUPTED: u8 = 130;
 /// Interrupted by SIGTERM (128 + SIGTERM), which is handled like Ctrl-C.

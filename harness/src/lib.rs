@@ -66,6 +66,7 @@ mod export;
 mod failure;
 pub mod interpreter;
 pub mod interrupt;
+mod lookup;
 mod panic;
 pub mod plan;
 pub mod redact;

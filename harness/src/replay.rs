@@ -16,6 +16,11 @@ use crate::{Failure, exit};
 /// The time allowed for setup, checking and teardown before a replay counts as hung.
 const MAX_OVERHEAD: Duration = Duration::from_secs(15 * 60);
 
+/// Returns the time after which a run of a plan counts as hung.
+pub(crate) fn time_limit(plan: &Plan) -> Duration {
+    plan.limits.time + plan.faults.overtime.unwrap_or_default() + MAX_OVERHEAD
+}
+
 /// Returns the signatures of a run's violations, then those of its waived anomalies. They have no
 /// crash points, because a replay may reach the same anomaly without one.
 pub(crate) fn signatures(results: &Results) -> Vec<Signature> {
@@ -104,7 +109,6 @@ impl Replays<'_> {
         args.extend(["--run-dir".into(), self.dir.file(name).into()]);
         args.extend(self.run_args.iter().map(Into::into));
         let log = self.dir.file(&format!("{name}.log"));
-        let limit = plan.limits.time + plan.faults.overtime.unwrap_or_default() + MAX_OVERHEAD;
-        child::run(&args, &log, limit, || self.interrupt.level())
+        child::run(&args, &log, time_limit(plan), || self.interrupt.level())
     }
 }

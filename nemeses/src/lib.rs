@@ -38,7 +38,7 @@ pub use command::perform_action;
 pub use deposed_agent::{Observation, Process};
 pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, Usage};
 pub use node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt};
-pub use recovery::{heal_all, heal_faults, restore_clocks};
+pub use recovery::{heal_all, heal_faults, release_nodes};
 pub use registry::{Lanes, Nemeses};
 pub use schedule::own_outages::{AnnouncedExits, OwnOutages};
 pub use shared::{DamageLog, Removed, SharedState};

@@ -1,8 +1,9 @@
 //! Recovery from outside a run: undoing whatever an earlier run left on the nodes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use deposed_core::{Cluster, Command, Remote};
+use deposed_core::{Cluster, Command, Remote, data_disk};
 use futures_util::future::join_all;
 
 use crate::Result;
@@ -22,15 +23,19 @@ pub async fn heal_all(cluster: &Cluster) -> BTreeMap<String, Result<()>> {
 }
 
 /// Like [`heal_all`], for a run that goes on. A store keeps the time that its monotonic clock has lost or
-/// gained, since to give that back would be another fault. [`restore_clocks`] must follow.
+/// gained, since to give that back would be another fault. [`release_nodes`] must follow.
 pub async fn heal_faults(cluster: &Cluster) -> BTreeMap<String, Result<()>> {
     heal_with(cluster, &format!("{PATH} heal-faults || failed=1")).await
 }
 
-/// Does what [`heal_faults`] has left out. A node that misses this does so when its lease expires.
-pub async fn restore_clocks(cluster: &Cluster) {
-    let heal = Command::new(format!("{PATH} heal")).idempotent();
-    join_all(cluster.remotes().iter().map(|remote| remote.run(heal.clone()))).await;
+/// Removes what outlasts the faults of a run: the clocks that [`heal_faults`] has left wrong, and a
+/// [disk](data_disk) that is no longer used. `deposed heal` makes up for a node that misses this.
+pub async fn release_nodes(cluster: &Cluster) {
+    let release = async |remote: &Arc<dyn Remote>| {
+        let _ = remote.run(Command::new(format!("{PATH} heal")).idempotent()).await;
+        let _ = data_disk::remove(&**remote).await;
+    };
+    join_all(cluster.remotes().iter().map(release)).await;
 }
 
 /// Heals every node, with a script that calls its agents and sets `failed` if one fails.

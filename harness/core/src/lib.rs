@@ -78,7 +78,7 @@ pub use service::{
     Exit, ExitStatus, NodeState, Package, Process, Readiness, Service, ServicePort, ServiceStatus,
     SystemError, Termination, preflight_services, run_step,
 };
-pub use service::{ImageMount, ServiceImage, timekeeper};
+pub use service::{ImageMount, ServiceImage, data_disk, timekeeper};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};

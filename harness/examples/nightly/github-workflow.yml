@@ -1,5 +1,6 @@
-# Copy to .github/workflows/ in a repository that contains deposed. The night is compared with earlier
-# ones, which are kept in the cache.
+# Copy to .github/workflows/, and suite.toml, known-issues.toml and cluster.toml to deposed/. The runner
+# needs deposed and SSH access to the hosts. The runs stay on it, because they hold the store's logs and
+# data. Only the summaries are uploaded.
 name: nightly
 on:
   schedule: [{ cron: "17 1 * * *" }]
@@ -9,20 +10,27 @@ permissions: { contents: read }
 
 jobs:
   nightly:
-    runs-on: ubuntu-24.04
+    runs-on: [self-hosted, lab]
+    timeout-minutes: 420
+    env:
+      DEPOSED_RESULTS: /var/lib/deposed-results
+      DEPOSED_LABEL: ${{ github.sha }}
     steps:
       - uses: actions/checkout@v4
-      - run: cargo build --release && sudo install target/release/deposed /usr/local/bin
-      - uses: actions/cache/restore@v4
-        with: { path: results, key: "nights-${{ github.run_id }}-${{ github.run_attempt }}", restore-keys: nights- }
-      - run: deposed prune --max-size 1G --yes
-      - run: deposed suite run nightly --budget 5h
+        with: { persist-credentials: false }
+      - run: deposed prune --older-than 30d --max-size 20G --yes
+      - run: deposed suite run deposed/suite.toml --cluster deposed/cluster.toml
         env: { DEPOSED_WEBHOOK: "${{ secrets.DEPOSED_WEBHOOK }}" }
-      - run: cat results/suites/nightly/latest/summary.md >>"$GITHUB_STEP_SUMMARY"
-        if: ${{ !cancelled() }}
-      - uses: actions/cache/save@v4
-        if: ${{ !cancelled() }}
-        with: { path: results, key: "nights-${{ github.run_id }}-${{ github.run_attempt }}" }
+      - run: deposed suite report deposed/suite.toml
+        if: always()
+        env: { DEPOSED_WEBHOOK: "${{ secrets.DEPOSED_WEBHOOK }}" }
+      - run: deposed heal --cluster deposed/cluster.toml
+        if: ${{ !success() }}
+      - run: |
+          mkdir summary
+          cp "$DEPOSED_RESULTS"/suites/my-nightly/latest/{summary.md,junit.xml} summary
+          cat summary/summary.md >>"$GITHUB_STEP_SUMMARY"
+        if: always()
       - uses: actions/upload-artifact@v4
-        if: ${{ !cancelled() }}
-        with: { name: dashboard, path: results }
+        if: always()
+        with: { name: summary, path: summary }

@@ -25,6 +25,7 @@ pub use deposed_analysis::HitRate;
 pub use document::issue::Issue;
 pub use render::OutputFile;
 pub use render::terminal::{Line, check_line};
+pub use summary::glossary::measure;
 pub use summary::journal::{JournalEntry, JournalSource, journal_lines};
 pub use summary::{Report, ShrinkSummary};
 pub use text::{counted, wrap};

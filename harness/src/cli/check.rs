@@ -18,6 +18,7 @@ use super::output::{lines, stderr_events};
 use super::values::GuaranteeArgs;
 use super::{ResultsArgs, duration, note, out};
 use crate::analysis::{analyze, load_history, run_checker};
+use crate::lookup::find_run;
 use crate::run_dir::{RunDir, resolve_inside};
 use crate::{Failure, Registry, exit};
 
@@ -77,7 +78,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         note(&format!("checking {}", file.display()));
         return args.check_file(&file, Plan::default(), registry);
     }
-    match RunDir::find(&args.results.results, &args.input.to_string_lossy()) {
+    match find_run(&args.results.results, &args.input.to_string_lossy()).map(|(run, _)| run) {
         found if args.model.is_none() => args.check_run(&found?, registry),
         Ok(dir) => args.check_file(&dir.history_input()?, dir.plan()?, registry),
         Err(error) if args.input.is_dir() => {

@@ -21,7 +21,7 @@ use crate::{Failure, Registry, exit};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
-    /// The id of a finding in a scorecard, or a run's directory, id, or `latest`
+    /// The id of a finding, or a run's directory, id, or `latest`
     #[arg(value_name = "FINDING", default_value = "latest")]
     target: String,
     /// Which finding of the run, by its anomaly's name or its id [default: the run's first]

@@ -7,7 +7,7 @@ use regex::Regex;
 use super::output::{lines, stderr_events};
 use super::{ResultsArgs, note, out};
 use crate::analysis::{Analyzed, Selection};
-use crate::run_dir::RunDir;
+use crate::lookup::find_run;
 use crate::{Failure, exit};
 
 /// Print the logs of all nodes, the faults, the changes of leader and the witness as one list.
@@ -22,7 +22,7 @@ use crate::{Failure, exit};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
-    /// The run: its directory, its id, or `latest`
+    /// The run: its directory, its id, `latest`, or the id of a finding
     #[arg(default_value = "latest")]
     run: String,
     /// Cover the whole run, including setup
@@ -51,7 +51,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
-    let dir = RunDir::find(&args.results.results, &args.run)?;
+    let (dir, _) = find_run(&args.results.results, &args.run)?;
     let events = stderr_events();
     let run = Analyzed::load(&dir, &events)?;
     let names: Vec<&str> = run.plan.cluster.nodes.iter().map(|node| &*node.name).collect();

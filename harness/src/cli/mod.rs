@@ -14,6 +14,7 @@ mod new;
 mod output;
 mod plan_args;
 mod prune;
+mod repeat;
 mod run;
 mod run_log;
 mod screen;

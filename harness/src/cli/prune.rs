@@ -1,4 +1,4 @@
-//! `deposed prune`: deletes old runs.
+//! `deposed prune`: deletes old runs, and the builds and images that only they needed.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use deposed_report::dashboard::text_table;
 use indicatif::HumanBytes;
 
 use super::{ResultsArgs, duration, note, out};
-use crate::suite::prune::{self, Candidate, StoredRun};
+use crate::suite::prune::{self, Candidate, Stored};
 use crate::suite::publish::write_dashboard;
 use crate::{Failure, exit};
 
-/// Delete old runs, but keep the first and latest evidence of every finding.
+/// Delete old runs and cached builds, but keep the first and latest evidence of every finding.
 ///
 /// The plan is shown first. Suites keep a summary of each deleted run, so the dashboard is unaffected.
 /// A file named .keep pins the runs in and below its directory.
@@ -21,10 +21,10 @@ use crate::{Failure, exit};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
-    /// Delete runs older than this, e.g. 30d
+    /// Delete the runs, builds and images that are older or unused for longer than this, e.g. 30d
     #[arg(long, value_name = "AGE", value_parser = duration, required_unless_present = "max_size")]
     older_than: Option<Duration>,
-    /// Delete the oldest runs until the rest fit into this size, e.g. 20G
+    /// Delete the oldest until the results and the cache fit into this size, e.g. 20G
     #[arg(long, value_name = "SIZE", value_parser = size)]
     max_size: Option<u64>,
     /// Delete without asking
@@ -36,15 +36,15 @@ pub(super) struct Args {
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let results = &args.results.results;
-    let (mut candidates, remaining) =
+    let (mut candidates, usage) =
         prune::select(results, args.older_than.map(ago), args.max_size, &note);
-    let row = |Candidate { run, bytes, kept }: &Candidate| {
+    let row = |Candidate { stored, bytes, kept }: &Candidate| {
         let action = if kept.is_some() { "keep" } else { "delete" };
         [
             action,
             &HumanBytes(*bytes).to_string(),
-            verdict(run),
-            &run.path.to_string_lossy(),
+            describe(stored),
+            &stored.path().to_string_lossy(),
             kept.unwrap_or_default(),
         ]
         .map(String::from)
@@ -54,9 +54,10 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     candidates.retain(|candidate| candidate.kept.is_none());
     let freed = HumanBytes(candidates.iter().map(|candidate| candidate.bytes).sum());
     out(&format!(
-        "{plan} runs to delete: {} ({freed}), leaving {}\n",
+        "{plan} to delete: {} ({freed}), leaving {} of results and {} of cached builds and images\n",
         candidates.len(),
-        HumanBytes(remaining)
+        HumanBytes(usage.results),
+        HumanBytes(usage.cache)
     ))?;
     if candidates.is_empty() {
         return Ok(exit::VALID);
@@ -66,10 +67,10 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         return Ok(exit::VALID);
     }
     let errors: Vec<_> =
-        candidates.iter().filter_map(|candidate| candidate.run.delete().err()).collect();
+        candidates.iter().filter_map(|candidate| candidate.stored.delete().err()).collect();
     errors.iter().for_each(|error| note(&error.to_string()));
     out(&format!(" deleted: {}\n", candidates.len() - errors.len()))?;
-    // Links to the deleted reports become links to the attempts' logs.
+    // The links to the deleted reports have to go.
     write_dashboard(results, &note)?;
     Ok(if errors.is_empty() { exit::VALID } else { exit::INFRASTRUCTURE })
 }
@@ -77,7 +78,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
 fn confirmed() -> bool {
     let stdin = std::io::stdin();
     stdin.is_terminal() && {
-        note("delete these runs? [y/N]");
+        note("delete these? [y/N]");
         stdin
             .lines()
             .next()
@@ -86,8 +87,11 @@ fn confirmed() -> bool {
     }
 }
 
-fn verdict(run: &StoredRun) -> &'static str {
-    run.verdict.map_or("unchecked", |verdict| verdict.as_str())
+fn describe(stored: &Stored) -> &'static str {
+    match stored {
+        Stored::Run(run) => run.verdict.map_or("unchecked", |verdict| verdict.as_str()),
+        Stored::Build(_) => "cached",
+    }
 }
 
 fn ago(age: Duration) -> DateTime<Utc> {

@@ -1,5 +1,6 @@
 //! `deposed run`: builds a plan from flags, runs it and prints its progress.
 
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
@@ -7,10 +8,12 @@ use deposed_lab::MAX_NODES;
 
 use super::hosts::Hosts;
 use super::plan_args::PlanArgs;
+use super::repeat::{self, Series, without_flags};
 use super::screen::{Output, Screen};
-use super::{ResultsArgs, lab, out, run_log, signals, sudo, with_progress};
+use super::{ResultsArgs, lab, note, out, run_log, signals, sudo, with_progress};
 use crate::cluster::inventory::{ClusterArgs, NodeSpec};
 use crate::interrupt::Interrupt;
+use crate::lookup::find_run;
 use crate::plan::{self, Consent, Keep, Plan, SystemPlan, Test};
 use crate::run_dir::{RunDir, read_plan};
 use crate::{Failure, Registry, exit, runner};
@@ -23,6 +26,7 @@ use crate::{Failure, Registry, exit, runner};
 ///   deposed run etcd --set read=serializable --guarantee linearizable_reads=true
 ///   deposed run etcd --cluster cluster.toml --dry-run
 ///   deposed run --plan latest
+///   deposed run --plan 87d2484e --repeat 10 --store-path build
 ///
 /// Press Ctrl-C once to stop, heal and check what was recorded, or twice to only heal.
 #[derive(Debug, clap::Args)]
@@ -31,11 +35,17 @@ pub(super) struct Args {
     /// A system from `deposed list`, or the path of a system.toml
     #[arg(required_unless_present = "plan")]
     system: Option<String>,
-    /// Repeat a run, given by its directory, id, `latest`, or plan.json
+    /// Repeat a run, given by its directory, id, `latest`, plan.json, or the id of a finding
     ///
     /// Other flags override the plan.
     #[arg(long, value_name = "RUN|FILE")]
     plan: Option<String>,
+    /// Run the plan so many times, and print how often its finding recurs
+    ///
+    /// The exit code suits `git bisect run`: 1 if it recurred, 0 if not, and 125 if too few runs could
+    /// tell. For a plan without a finding, any violation counts.
+    #[arg(long, value_name = "N", requires = "plan", conflicts_with_all = ["dry_run", "run_dir"])]
+    repeat: Option<NonZeroU16>,
     /// Run commands of the plan that you have never run. They run as root: see --dry-run first
     #[arg(long, requires = "plan", hide_short_help = true)]
     trust_plan: bool,
@@ -69,6 +79,12 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    if let Some(count) = args.repeat {
+        return Ok(args.repeat(count, registry).unwrap_or_else(|failure| {
+            note(&failure.to_string());
+            exit::CANNOT_TELL
+        }));
+    }
     let stored = args.stored_plan()?;
     let (plan, hosts) = args.prepare(stored.as_ref(), registry)?;
     let nodes = hosts.map(|hosts| hosts.nodes);
@@ -98,9 +114,29 @@ impl Args {
     fn stored_plan(&self) -> Result<Option<Plan>, Failure> {
         let read = |name: &str| match Path::new(name) {
             file if file.exists() && !file.is_dir() => read_plan(file),
-            _ => RunDir::find(&self.results.results, name)?.plan(),
+            _ => find_run(&self.results.results, name)?.0.plan(),
         };
         self.plan.as_deref().map(read).transpose()
+    }
+
+    /// Runs this command without `--repeat` several times, and returns the exit code for the series.
+    fn repeat(&self, count: NonZeroU16, registry: &Registry) -> Result<u8, Failure> {
+        let (plan, hosts) = self.prepare(self.stored_plan()?.as_ref(), registry)?;
+        let (results, name) = (&self.results.results, self.plan.as_deref().unwrap_or_default());
+        let (source, finding) = match find_run(results, name) {
+            Ok((run, named)) => {
+                let first =
+                    || run.results().ok()?.findings.into_iter().find(|it| it.is_violation());
+                let finding = named.or_else(|| Some(first()?.signature));
+                (run.path().to_owned(), finding)
+            }
+            Err(_) => (name.into(), None),
+        };
+        // The id of a finding would lead to the latest repetition, whose flags may differ.
+        let mut words = without_flags(std::env::args_os().skip(1), &["--repeat", "--plan"]);
+        words.extend(["--plan".into(), source.into()]);
+        words.extend(hosts.and_then(|hosts| self.cluster_flag(&hosts)).map(Into::into));
+        repeat::run(&Series { words, plan: &plan, finding, count }, results)
     }
 
     /// Applies the flags to a stored or a new plan, chooses its hosts, and checks that the user has

@@ -7,6 +7,7 @@ use super::values::parse;
 use super::{ResultsArgs, duration, note, out, run, signals, sudo};
 use crate::analysis::Analyzed;
 use crate::interrupt::Interrupt;
+use crate::lookup::find_run;
 use crate::replay::refusal;
 use crate::run_dir::{RunDir, ensure_self_contained};
 use crate::shrink::{Options, ShrinkTrial, shrink};
@@ -25,7 +26,7 @@ use crate::{Failure, Registry, exit, runner};
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
-    /// A run's directory, id or `latest`, or the id of a finding in a scorecard
+    /// A run's directory, id or `latest`, or the id of a finding
     #[arg(default_value = "latest")]
     run: String,
     /// Time limit for all trials
@@ -50,10 +51,10 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         let key = crate::validate::trial::FindingKey::of(&finding);
         return super::validate::reduce(&path, key, args.budget, flags, registry);
     }
-    let dir = &RunDir::find(&args.results.results, &args.run)?;
+    let (dir, named) = &find_run(&args.results.results, &args.run)?;
     ensure_self_contained(dir.path())?;
     // The hosts are named, and a plan from elsewhere is refused, before anything is written.
-    let words = [&[format!("--plan={}", args.run)], &args.run_args[..]].concat();
+    let words = [&[format!("--plan={}", dir.path().display())], &args.run_args[..]].concat();
     let repeat: run::Args = parse("run", &words)?;
     let (plan, hosts) = match repeat.prepare(Some(&dir.plan()?), registry) {
         Err(failure) if failure.code() == exit::USAGE => return Err(refusal(&failure.to_string())),
@@ -68,7 +69,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     runtime
         .block_on(async { signals::listen(&interrupt, runner::heal_advice(&plan)) })
         .map_err(Failure::infrastructure)?;
-    let (finding, runs) = (args.finding.clone(), args.runs.into());
+    let finding = named.as_ref().map(|_| args.run.clone()).or(args.finding.clone());
+    let runs = args.runs.into();
     let options = Options { finding, budget: args.budget, runs, run_args, cluster: plan.cluster };
     let code = shrink_and_report(dir, &options, &interrupt);
     match interrupt.by() {

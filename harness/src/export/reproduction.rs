@@ -7,8 +7,9 @@ use deposed_analysis::{HitRate, Signature};
 use deposed_report::scorecard::ScorecardFinding;
 
 use crate::Failure;
+use crate::lookup::{find_run, trial_of};
 use crate::replay::{select_finding, signatures};
-use crate::run_dir::{RunDir, read_json, resolve_inside};
+use crate::run_dir::{RunDir, read_json};
 use crate::shrink::Shrunk;
 use crate::validate::dir::find_finding;
 
@@ -28,7 +29,7 @@ pub(crate) struct Reproduction {
 }
 
 impl Reproduction {
-    /// Looks `target` up as the id of a finding in a scorecard, or else as a run, in which `wanted`
+    /// Looks `target` up as the id of a finding, or else as a run, in which `wanted`
     /// selects a finding by name or id.
     pub(crate) fn find(
         results: &Path,
@@ -38,8 +39,8 @@ impl Reproduction {
         let found = match find_finding(results, target) {
             Some((validation, finding)) => Self::of_scorecard(&validation, finding)?,
             None => {
-                let run = RunDir::find(results, target)?;
-                let finding = select_finding(&run.results()?, wanted)?;
+                let (run, named) = find_run(results, target)?;
+                let finding = select_finding(&run.results()?, named.map(|_| target).or(wanted))?;
                 let (id, rate) = (finding.id(), HitRate::default());
                 Self { run, finding, id, title: None, rate, is_reduced: false }
             }
@@ -53,15 +54,7 @@ impl Reproduction {
     }
 
     fn of_scorecard(validation: &Path, found: ScorecardFinding) -> Result<Self, Failure> {
-        let id = found.id();
-        let report = found.report.as_ref().map(|it| Path::new(it).with_file_name("plan.json"));
-        let plan = report.and_then(|plan| resolve_inside(validation, plan).ok());
-        let run = plan.and_then(|plan| RunDir::open(plan.parent()?)).ok_or_else(|| {
-            Failure::nothing_selected(anyhow!(
-                "the run of {id} is no longer in {}",
-                validation.display()
-            ))
-        })?;
+        let (id, run) = (found.id(), trial_of(validation, &found)?);
         let finding = shown_in(&run, &found.signature)?;
         let ScorecardFinding { title, repeats, reduced, .. } = found;
         Ok(Self { run, finding, id, title: Some(title), rate: repeats, is_reduced: reduced })

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use deposed_core::data_disk::DATA_ROOT;
 use deposed_core::plan::Plan;
 use deposed_core::{Configuration, FaultFamily, SystemSource, TRUNCATED, quote, visible};
 use deposed_lab::packages;
@@ -191,12 +192,20 @@ fn describe(
     lines.push("\nthis machine".into());
     lines.extend(here.iter().map(|step| entry(step, "")));
     let specs = plan.fault_specs();
+    let has_disk_faults =
+        faults.iter().any(|it| matches!(it.family(), FaultFamily::PowerLoss | FaultFamily::Disk));
     for node in &plan.cluster.nodes {
         let mut steps = vec![
             "write the lock file /run/deposed/claim, and heal faults left by earlier runs"
                 .to_owned(),
             "install deposed's agent in /var/lib/deposed-agent".to_owned(),
         ];
+        if has_disk_faults && !plan.cluster.is_embedded() && !system.info().attached {
+            steps.push(format!(
+                "unless {DATA_ROOT} is a file system, mount a loop device there while a fault may fill \
+                 it or cut its power"
+            ));
+        }
         let build = plan
             .system
             .path

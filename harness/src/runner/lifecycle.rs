@@ -16,7 +16,7 @@ use deposed_core::{
 };
 use deposed_history::{Header, Process};
 use deposed_nemeses::watch::Watcher;
-use deposed_nemeses::{Lanes, OwnOutages, heal_all, heal_faults, restore_clocks};
+use deposed_nemeses::{Lanes, OwnOutages, heal_all, heal_faults, release_nodes};
 use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -133,7 +133,7 @@ struct Pending {
     heal: bool,
     collect: bool,
     teardown: bool,
-    clocks: bool,
+    release: bool,
 }
 
 /// The state of a run on a connected cluster.
@@ -178,8 +178,8 @@ impl Runner<'_> {
         let mut result =
             result.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
         self.clean_up(&mut result).await;
-        if self.pending.clocks {
-            restore_clocks(&self.deployment.cluster).await;
+        if self.pending.release {
+            release_nodes(&self.deployment.cluster).await;
         }
         RunResult { unsupported: self.unsupported, ..result }
     }
@@ -274,6 +274,7 @@ impl Runner<'_> {
             own_clocks: own_clocks.map(|spec| spec.node.name.to_string()).collect(),
             has_clients_on_nodes: plan.load.on_nodes,
         };
+        self.pending.release = true;
         let lanes = self.test.registry.nemeses.lanes(
             &plan.faults,
             &context,
@@ -523,7 +524,7 @@ impl Runner<'_> {
 
     /// Heals every node once more, whatever the lanes reported.
     async fn heal(&mut self) {
-        (self.pending.heal, self.pending.clocks) = (false, true);
+        self.pending.heal = false;
         let done = self.events.step("heal");
         match all(heal_faults(&self.deployment.cluster).await.into_values()) {
             Ok(_) => done("no fault is active"),

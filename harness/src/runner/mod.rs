@@ -21,7 +21,7 @@ mod shutdown;
 pub use crate::plan::lab_requirements;
 pub use conformance::{Conformance, ConformanceCheck, check_conformance};
 pub use deployment::connect;
-pub use heal::heal;
+pub use heal::{IfInUse, heal};
 pub use lab::start_lab;
 pub use lifecycle::{heal_advice, run};
 pub(crate) use result::FAIL_FAST;

@@ -17,6 +17,8 @@ use crate::Failure;
 const TTL_S: u64 = 20;
 /// A lock outlasts two renewals that fail.
 const RENEW_INTERVAL: Duration = Duration::from_secs(6);
+/// On a busy node, a renewal may be late.
+pub(super) const RENEWED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs a script under `flock`, with the lock's state in `$holder` and `$expiry`.
 async fn with_lock(remote: &dyn Remote, me: &str, script: &str) -> Result<String, RemoteError> {
@@ -33,11 +35,10 @@ async fn with_lock(remote: &dyn Remote, me: &str, script: &str) -> Result<String
 
 /// Locks every node for a run. After an error, the caller must still [`release`].
 pub(super) async fn acquire(cluster: &Cluster, run: &str) -> Result<(), Failure> {
-    let script = r#"if [ "$now" -lt "$expiry" ] && [ "$holder" != "$me" ]; then echo "$holder"; else take; fi"#;
-    let holders = on_each(cluster, |remote| with_lock(remote, run, script)).await;
+    let holders = on_each(cluster, |remote| seize(remote, run, None)).await;
     all(holders.into_iter().map(|(node, holder)| match holder {
-        Ok(holder) if holder.is_empty() => Ok(()),
-        Ok(holder) => Err(format!("{node}: another run is using it ({holder}); wait for it to finish or, if it was killed, for {TTL_S} s")),
+        Ok(None) => Ok(()),
+        Ok(Some(holder)) => Err(format!("{node}: another run is using it ({holder}); wait for it to finish or, if it was killed, for {TTL_S} s")),
         Err(error) => Err(error.to_string()),
     }))
     .map(drop)
@@ -66,9 +67,18 @@ pub(super) async fn release(cluster: &Cluster, run: &str) {
     .await;
 }
 
-/// Releases any run's locks on behalf of `by`, so that the run notices if it is still alive.
-pub(super) async fn revoke(cluster: &Cluster, by: &str) {
-    on_each(cluster, |remote| with_lock(remote, by, r#"echo "$me 0" >$file"#)).await;
+/// Takes a node's lock for `by`, unless a run other than `overruled` holds it. Returns that run. One
+/// that is overruled notices so if it is still alive.
+pub(super) async fn seize(
+    remote: &dyn Remote,
+    by: &str,
+    overruled: Option<&str>,
+) -> Result<Option<String>, RemoteError> {
+    let script = format!(
+        r#"if [ "$now" -lt "$expiry" ] && [ "$holder" != "$me" ] && [ "$holder" != {} ]; then echo "$holder"; else take; fi"#,
+        quote(overruled.unwrap_or_default())
+    );
+    Ok(Some(with_lock(remote, by, &script).await?).filter(|holder| !holder.is_empty()))
 }
 
 /// Returns a node that was taken from the run, and its new holder.
@@ -80,23 +90,26 @@ pub(super) async fn lost(cluster: &Cluster, run: &str) -> Option<(String, String
         .find_map(|(node, holder)| Some((node, holder.ok().filter(|holder| holder != run)?)))
 }
 
-/// Returns the run that is renewing a node's lock. A killed run's lock may be unexpired, so this
-/// watches for a renewal.
-pub(super) async fn live_holder(remote: &dyn Remote) -> Option<String> {
+/// The run that holds a node's lock.
+pub(super) struct Holder {
+    pub(super) run: String,
+    /// Whether it renews the lock. A killed run's lock may be unexpired.
+    pub(super) is_alive: bool,
+}
+
+/// Returns the holder of a node's lock, after watching for a renewal.
+pub(super) async fn holder(remote: &dyn Remote) -> Option<Holder> {
     let read = async || {
         let state =
             with_lock(remote, "", r#"[ "$now" -ge "$expiry" ] || echo "$holder $expiry""#).await;
         state.ok().filter(|state| !state.is_empty())
     };
     let first = read().await?;
-    // On a busy node, a renewal may be late.
-    let deadline = Instant::now() + RENEW_INTERVAL + Duration::from_secs(4);
-    while Instant::now() < deadline {
+    let mut state = first.clone();
+    let deadline = Instant::now() + RENEWED_WITHIN;
+    while state == first && Instant::now() < deadline {
         sleep(Duration::from_millis(500)).await;
-        let state = read().await?;
-        if state != first {
-            return state.split(' ').next().map(Into::into);
-        }
+        state = read().await?;
     }
-    None
+    Some(Holder { run: state.split(' ').next()?.into(), is_alive: state != first })
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use deposed_analysis::nightly::RunSummary;
-use deposed_analysis::{Ending, FindingRecord, Gap, RunName, Severity, Signature, UpgradeRecord};
+use deposed_analysis::nightly::{Figure, RunSummary};
+use deposed_analysis::{Ending, FindingRecord, Gap, Metrics, RunName, Severity, UpgradeRecord};
 use deposed_checkers::{Undecided, Verdict};
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,7 @@ struct Results {
     checks: Vec<Check>,
     findings: Vec<FindingRecord>,
     upgrade: Option<UpgradeRecord>,
+    metrics: Metrics,
 }
 
 #[derive(Deserialize)]
@@ -69,6 +70,17 @@ struct Durations {
     max_ns: i64,
 }
 
+/// The names under which a cell's `expect.window` finds the outages of a run.
+pub(super) const OUTAGE_WINDOWS: [&str; 2] = ["failover", "outage"];
+
+fn longest_outages(metrics: &Metrics) -> BTreeMap<String, f64> {
+    let failover_ns = metrics.failover_ns.iter().max().copied();
+    let outage_ns =
+        metrics.availability.map(|_| metrics.outages_ns.iter().max().map_or(0, |ns| *ns));
+    let all = OUTAGE_WINDOWS.into_iter().zip([failover_ns, outage_ns]);
+    all.filter_map(|(name, ns)| Some((name.to_owned(), ns? as f64 / 1e9))).collect()
+}
+
 /// Summarizes a validation as if it were one run.
 fn summarize_scorecard(card: &Scorecard) -> RunSummary {
     let record = |finding: &scorecard::ScorecardFinding| {
@@ -76,12 +88,13 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
         FindingRecord {
             faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),
             impact: finding.impact,
-            // How far a reduction gets differs from night to night.
-            ..FindingRecord::new(
-                Signature { needs: None, ..finding.signature.clone() },
-                Severity::Violation,
-            )
+            ..FindingRecord::new(finding.signature.clone(), Severity::Violation)
         }
+    };
+    let metrics = Metrics {
+        failover_ns: card.failovers.iter().map(|failovers| failovers.longest_ns).collect(),
+        lost_writes: card.failovers.as_ref().and_then(|failovers| failovers.lost_writes),
+        ..Metrics::default()
     };
     RunSummary {
         version: card.version.clone(),
@@ -92,6 +105,9 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
         is_validation: true,
         gap: card.shortfall(),
         findings: card.findings.iter().map(record).collect(),
+        longest: longest_outages(&metrics),
+        figures: Figure::measured(&metrics),
+        unsupported_faults: card.unsupported_faults.iter().cloned().collect(),
         ..RunSummary::default()
     }
 }
@@ -103,7 +119,7 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         let card: Scorecard = serde_json::from_slice(&json).ok()?;
         return Some((card.verdict(), summarize_scorecard(&card)));
     }
-    let Results { run, verdict, reason, ending, gaps, checks, findings, upgrade } =
+    let Results { run, verdict, reason, ending, gaps, checks, findings, upgrade, metrics } =
         serde_json::from_slice(&read("results.json").ok()?).ok()?;
     let mut summary = RunSummary {
         seed: run.seed,
@@ -113,6 +129,8 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         build: run.build,
         findings,
         reason,
+        longest: longest_outages(&metrics),
+        figures: Figure::measured(&metrics),
         complete: ending == Ending::Normal
             || ending == Ending::Interrupted { by: FAIL_FAST.into() },
         ..RunSummary::default()

@@ -22,9 +22,14 @@ use crate::{Failure, exit};
 pub(crate) const SUITES_DIR: &str = "suites";
 const MANIFEST: &str = "suite.json";
 const PROBLEM: &str = "problem.txt";
+/// Exists from the start of an execution until its end. If nothing runs any more, the execution has died.
+const UNFINISHED: &str = "unfinished";
+/// Exists from the start of an execution until somebody has been told how it went.
+const UNTOLD: &str = "untold";
+const DEATH: &str = "the suite was killed, or its machine went down";
 
 /// One execution of a suite on disk.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct SuiteDir {
     pub(crate) path: PathBuf,
     pub(crate) manifest: Manifest,
@@ -59,7 +64,8 @@ impl SuiteDir {
         let entries = fs::read_dir(root).into_iter().flatten().flatten();
         let dirs = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         // CI artifacts turn the link `latest` into a copy.
-        let dirs = dirs.filter(|entry| entry.file_name() != "latest");
+        let dirs =
+            dirs.filter(|it| it.file_name() != "latest" || !it.path().join(MANIFEST).exists());
         let mut all: Vec<_> = dirs.flat_map(|entry| Self::all(&entry.path(), warn)).collect();
         all.sort_by_key(|dir| dir.manifest.started);
         all
@@ -82,11 +88,41 @@ impl SuiteDir {
         self.path.ancestors().nth(3).unwrap_or(&self.path)
     }
 
-    /// Records why the execution could not start or finish, or clears the record.
-    pub(crate) fn set_problem(&self, problem: Option<&str>) -> Result<(), Failure> {
-        let path = self.path.join(PROBLEM);
-        match problem {
-            Some(problem) => write(&path, problem),
+    /// Records that the execution starts or is resumed. Its lock must be held.
+    pub(crate) fn begin(&self) -> Result<(), Failure> {
+        self.set_file(UNTOLD, Some(""))?;
+        self.set_file(UNFINISHED, Some(""))?;
+        self.set_file(PROBLEM, None)
+    }
+
+    /// Records that the execution has ended, with the reason why it could not start or finish, if any.
+    pub(crate) fn end(&self, problem: Option<&str>) -> Result<(), Failure> {
+        // Removing a file works on a full disk too.
+        let recorded = self.set_file(UNTOLD, Some("")).and(self.set_file(PROBLEM, problem));
+        recorded.and(self.set_file(UNFINISHED, None))
+    }
+
+    /// Returns whether the execution has died, and that has not been [recorded](Self::record_death).
+    pub(crate) fn is_newly_dead(&self) -> bool {
+        self.path.join(UNFINISHED).exists()
+            && !self.path.join(PROBLEM).exists()
+            && !is_locked(&self.path.join(".lock"))
+    }
+
+    pub(crate) fn record_death(&self) -> Result<(), Failure> {
+        self.set_file(PROBLEM, Some(DEATH))
+    }
+
+    /// Records that somebody has been told how the execution went.
+    pub(crate) fn mark_told(&self) -> Result<(), Failure> {
+        self.set_file(UNTOLD, None)
+    }
+
+    /// Writes a file in the directory, or removes it.
+    fn set_file(&self, name: &str, text: Option<&str>) -> Result<(), Failure> {
+        let path = self.path.join(name);
+        match text {
+            Some(text) => write(&path, text),
             None if path.exists() => fs::remove_file(&path).map_err(io_failure("delete", &path)),
             None => Ok(()),
         }
@@ -214,16 +250,22 @@ impl SuiteDir {
                 runs: attempts.into_iter().filter_map(|attempt| attempt.run).collect(),
             }
         };
-        let cells: Vec<_> = self.manifest.cells.iter().map(result).collect();
+        let mut in_file_order = Vec::from_iter(&self.manifest.cells);
+        in_file_order.sort_by_key(|cell| cell.number);
+        let cells: Vec<_> = in_file_order.into_iter().map(result).collect();
         // Slurm tasks go on without their coordinator.
         let in_progress = is_locked(&self.path.join(".lock")) || cells.iter().any(|c| c.running);
+        let has_died = !in_progress && self.path.join(UNFINISHED).exists();
+        let problem = fs::read_to_string(self.path.join(PROBLEM)).ok();
         Night {
             suite: name.clone(),
             path,
             started: *started,
             label: label.clone(),
-            problem: fs::read_to_string(self.path.join(PROBLEM)).ok(),
+            problem: problem.or_else(|| has_died.then(|| DEATH.into())),
             in_progress,
+            has_died,
+            is_untold: self.path.join(UNTOLD).exists(),
             cells,
             known_issues: known_issues.clone(),
             fail_on: self.manifest.fail_on,

@@ -4,10 +4,11 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
-use deposed_analysis::nightly::{CellStatus, RunSummary};
+use deposed_analysis::nightly::{CellStatus, Figure, RunSummary};
+use deposed_report::measure;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, OUTAGE_WINDOWS};
 use crate::child::ChildExit;
 use crate::exit;
 
@@ -32,6 +33,13 @@ pub(crate) struct Expectation {
     window_min: Option<Duration>,
     #[serde(with = "humantime_serde")]
     window_max: Option<Duration>,
+    /// The bounds of each [`Figure`].
+    #[serde(with = "humantime_serde")]
+    failover_max: Option<Duration>,
+    availability_min: Option<f64>,
+    lost_writes_max: Option<u32>,
+    #[serde(with = "humantime_serde")]
+    two_leaders_max: Option<Duration>,
 }
 
 /// The state of a cell after some attempts.
@@ -60,6 +68,8 @@ impl Expectation {
             Some("expect: `within`, `allow` and `window-min` need `finds`")
         } else if self.window.is_none() && self.window_min.or(self.window_max).is_some() {
             Some("expect: `window-min` and `window-max` need `window`")
+        } else if self.availability_min.is_some_and(|min| !(0.0..=1.0).contains(&min)) {
+            Some("expect: `availability-min` is a fraction, such as 0.95")
         } else if self.finds.iter().any(|name| self.absent.contains(name)) {
             Some("expect: an anomaly is in both `finds` and `absent`")
         } else {
@@ -74,7 +84,43 @@ impl Expectation {
             (names.iter().try_for_each(|name| deposed_core::check_anomaly_name(name)))
                 .map_err(|error| format!("expect.{field}: {error}"))?;
         }
-        Ok(())
+        let is_measure =
+            |name: &&String| OUTAGE_WINDOWS.contains(&name.as_str()) || !measure(name).is_empty();
+        match self.window.as_ref().filter(|name| !is_measure(name)) {
+            Some(name) => deposed_core::check_anomaly_name(name).map_err(|error| {
+                format!(
+                    "expect.window takes `failover`, `outage`, a measure or an anomaly: {error}"
+                )
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns each figure that has a bound, with the worst value that is allowed.
+    fn bounds(&self) -> impl Iterator<Item = (Figure, f64)> {
+        let bounds = [
+            (Figure::Failover, self.failover_max.map(|max| max.as_secs_f64())),
+            (Figure::Availability, self.availability_min),
+            (Figure::LostWrites, self.lost_writes_max.map(f64::from)),
+            (Figure::TwoLeaders, self.two_leaders_max.map(|max| max.as_secs_f64())),
+        ];
+        bounds.into_iter().filter_map(|(figure, bound)| Some((figure, bound?)))
+    }
+
+    /// Describes the first figure of a run that is worse than its bound.
+    fn broken_bound(&self, run: &RunSummary) -> Option<String> {
+        self.bounds().find_map(|(figure, bound)| {
+            let value = *run.figures.get(&figure)?;
+            let [shown, limit] = [value, bound].map(|value| figure.format(value));
+            (figure.harm(value) > figure.harm(bound))
+                .then(|| format!("{}: {shown}, against a bound of {limit}", figure.title()))
+        })
+    }
+
+    /// A failover that never happens has no duration, and shows only as an outage. Returns its seconds.
+    fn outage_beyond_failover_bound(&self, run: &RunSummary) -> Option<f64> {
+        let ([_, outage], bound) = (OUTAGE_WINDOWS, self.failover_max?.as_secs_f64());
+        run.longest.get(outage).copied().filter(|&seconds| seconds > bound)
     }
 
     pub(crate) fn trials_max(&self) -> u32 {
@@ -148,6 +194,9 @@ impl Expectation {
                 break;
             }
         }
+        if state.status == CellStatus::Missed && !state.finished {
+            state.status = CellStatus::NotRun;
+        }
         state
     }
 
@@ -171,6 +220,8 @@ impl Expectation {
         let seconds = longest.map_or(0.0, |(_, seconds)| seconds);
         if let Some(max) = self.window_max.filter(|max| seconds > max.as_secs_f64()) {
             (CellStatus::Failed, format!("the window exceeds {max:?}{window}"))
+        } else if let Some(broken) = self.broken_bound(run) {
+            (CellStatus::Failed, broken)
         } else if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
             (CellStatus::Unknown, gap.clone())
         } else if found.is_empty() && !self.finds.is_empty() {
@@ -179,6 +230,21 @@ impl Expectation {
             (
                 CellStatus::Unknown,
                 "`expect.window` was not measured, so its bound is unchecked".into(),
+            )
+        } else if let Some((figure, _)) = self.bounds().find(|it| !run.figures.contains_key(&it.0))
+        {
+            let title = figure.title();
+            (
+                CellStatus::Unknown,
+                format!("the run did not measure the {title}, so that bound is unchecked"),
+            )
+        } else if let Some(outage) = self.outage_beyond_failover_bound(run) {
+            let outage = Figure::Failover.format(outage);
+            (
+                CellStatus::Unknown,
+                format!(
+                    "writes stopped for {outage} without a failover, which may have failed to happen"
+                ),
             )
         } else if let Some(min) = self.window_min.filter(|min| seconds < min.as_secs_f64()) {
             (CellStatus::Missed, format!("the window is below {min:?}{window}"))
@@ -212,7 +278,8 @@ mod tests {
     fn attempt(words: &str) -> Attempt {
         let mut run = RunSummary {
             complete: true,
-            longest: [("w".into(), 2.0)].into(),
+            longest: [("w".into(), 2.0), ("outage".into(), 2.5)].into(),
+            figures: [(Figure::Failover, 2.0), (Figure::Availability, 0.9)].into(),
             ..RunSummary::default()
         };
         let found = |name, severity| FindingRecord::new(Signature::new("", name), severity);
@@ -253,7 +320,7 @@ mod tests {
             ("", "known+gap", CellStatus::Unknown, true),
             ("", "known+cut", CellStatus::NotRun, false),
             ("absent = ['waived']", "waived", CellStatus::Failed, true),
-            (canary, "valid", CellStatus::Missed, false),
+            (canary, "valid", CellStatus::NotRun, false),
             (canary, "valid valid", CellStatus::Missed, true),
             (canary, "gap infra a", CellStatus::Passed, true),
             (canary, "a+b", CellStatus::Failed, true),
@@ -265,7 +332,12 @@ mod tests {
             ("finds = ['a']\nwindow = 'w'\nwindow-min = '3s'", "a", CellStatus::Missed, true),
             ("window = 'w'\nwindow-max = '1s'", "valid", CellStatus::Failed, true),
             ("window = 'w'\nwindow-max = '3s'", "valid", CellStatus::Passed, true),
-            ("window = 'typo'\nwindow-max = '3s'", "valid", CellStatus::Unknown, true),
+            ("window = 'other'\nwindow-max = '3s'", "valid", CellStatus::Unknown, true),
+            ("failover-max = '3s'\navailability-min = 0.8", "valid", CellStatus::Passed, true),
+            ("failover-max = '2200ms'", "valid", CellStatus::Unknown, true),
+            ("failover-max = '1s'", "gap", CellStatus::Failed, true),
+            ("availability-min = 0.95", "valid", CellStatus::Failed, true),
+            ("lost-writes-max = 0", "valid", CellStatus::Unknown, true),
         ] {
             let expectation: Expectation = toml::from_str(expect).unwrap();
             let parsed: Vec<_> = attempts.split_whitespace().map(attempt).collect();

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use super::expectation::Expectation;
-use super::manifest::{Cell, Manifest, Task, expand_variables, slug};
+use super::manifest::{Cell, Manifest, Task, expand_variables, hide_variables, slug};
 use crate::Failure;
 use crate::plan::{Plan, random_seed};
 use crate::redact::REDACTED;
@@ -198,8 +198,8 @@ impl SuiteFile {
             ));
         }
         let args = self.arguments(&entry)?;
-        let (plan, mut errors) =
-            (planner(&expand_variables(&args)?), Vec::from_iter(entry.expect.error()));
+        let plan = planner(&expand_variables(&args)?).map_err(|error| hide_variables(&args, error));
+        let mut errors = Vec::from_iter(entry.expect.error());
         let set = entry.flags.get("set").and_then(Value::as_table).map(pairs).unwrap_or_default();
         errors.extend(plan.as_ref().err().map(String::as_str));
         if !errors.is_empty() {

@@ -26,6 +26,7 @@ pub(crate) struct Manifest {
     pub(crate) retries: u32,
     pub(crate) known_issues: Vec<KnownIssue>,
     pub(crate) fail_on: FailOn,
+    /// The cells in the order in which they are started.
     pub(crate) cells: Vec<Cell>,
 }
 
@@ -162,6 +163,18 @@ pub(crate) fn expand_variables(args: &[String]) -> Result<Vec<String>, String> {
         Ok(text)
     };
     args.iter().map(expand).collect()
+}
+
+/// Puts the variables of `args` back in place of their values, which may be secrets, in a message.
+pub(crate) fn hide_variables(args: &[String], mut message: String) -> String {
+    let uses = args.iter().flat_map(|arg| arg.split("${").skip(1));
+    for (name, _) in uses.filter_map(|rest| rest.split_once('}')) {
+        // A shorter value would match parts of other words.
+        if let Some(value) = std::env::var(name).ok().filter(|value| value.len() >= 4) {
+            message = message.replace(&value, &format!("${{{name}}}"));
+        }
+    }
+    message
 }
 
 /// Reduces a name to characters that are safe in paths and URLs.

@@ -12,5 +12,7 @@ pub(crate) mod file;
 pub(crate) mod manifest;
 pub(crate) mod prune;
 pub(crate) mod publish;
+pub(crate) mod rotation;
 pub(crate) mod slurm;
+pub(crate) mod webhook;
 pub(crate) mod worker;

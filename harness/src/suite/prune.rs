@@ -1,18 +1,22 @@
-//! Lists stored runs, and selects those that a retention policy deletes.
+//! Lists stored runs and cached builds, and selects those that a retention policy deletes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::FindingRecord;
-use deposed_analysis::nightly::TestedConfig;
+use deposed_analysis::nightly::{CellStatus, TestedConfig};
 use deposed_checkers::Verdict;
+use deposed_workloads::CachedBuild;
 
 use super::attempt::summarize;
 use super::publish::Archive;
 use crate::Failure;
 use crate::run_dir::{RunDir, io_failure};
+
+/// The time after its last use for which a build may be in use by a run with another results directory.
+const BUILD_IN_USE: TimeDelta = TimeDelta::days(1);
 
 /// A run directory, whether or not it belongs to a suite.
 #[derive(Debug)]
@@ -23,6 +27,8 @@ pub(crate) struct StoredRun {
     pub(crate) verdict: Option<Verdict>,
     pub(crate) findings: Vec<FindingRecord>,
     pub(crate) path: PathBuf,
+    /// The directories of the builds and images that it tested.
+    builds: Vec<PathBuf>,
 }
 
 impl StoredRun {
@@ -36,7 +42,10 @@ impl StoredRun {
                 .filter(|plan| !plan.id.is_empty() && dir.file("status").is_file())?;
             let (verdict, summary) = summarize(dir.path()).unzip();
             let summary = summary.unwrap_or_default();
+            let upgrade = plan.system.upgrade.iter().flat_map(|upgrade| &upgrade.build);
+            let builds = plan.system.build.iter().chain(plan.system.other_images.values());
             Some(Self {
+                builds: builds.chain(upgrade).map(|build| build.dir.clone()).collect(),
                 created: plan.created,
                 subject: TestedConfig {
                     system: plan.system.name,
@@ -58,65 +67,142 @@ impl StoredRun {
     }
 
     /// Deletes the directory, unless it is in use.
-    pub(crate) fn delete(&self) -> Result<(), Failure> {
+    fn delete(&self) -> Result<(), Failure> {
         // The lock is released first, because NFS cannot remove a directory with an open file.
         self.lock()?;
-        fs::remove_dir_all(&self.path).map_err(io_failure("delete", &self.path))
+        fs::remove_dir_all(&self.path).map_err(io_failure("delete", &self.path))?;
+        // Of an attempt in a suite only the record stays, and of a repetition nothing.
+        let is_repetition = self.path.ancestors().nth(2).is_some_and(|it| it.ends_with("repeats"));
+        if is_repetition || self.path.with_extension("json").exists() {
+            let _ = fs::remove_file(self.path.with_extension("log"));
+        }
+        Ok(())
+    }
+
+    /// Returns the reason to keep the run although it exceeds the limits, if there is one.
+    fn reason_to_keep(&self, evidence: &BTreeSet<PathBuf>) -> Option<&'static str> {
+        let is_attempt =
+            self.path.parent().and_then(Path::parent).is_some_and(|it| it.ends_with("cells"));
+        if evidence.contains(&self.path) {
+            Some("first or latest evidence of a finding")
+        } else if self.path.ancestors().any(|dir| dir.join(".keep").exists()) {
+            Some("pinned by a .keep file")
+        } else if self.verdict.is_none() && self.path.join("results.json").exists() {
+            Some("its results are unreadable")
+        } else if !RunDir::all(&self.path).is_empty() {
+            Some("it contains another run")
+        } else if self.lock().is_err() {
+            Some("in use")
+        } else if is_attempt && !self.path.with_extension("json").exists() {
+            Some("its suite has not recorded the result")
+        } else {
+            None
+        }
     }
 }
 
-/// A run that exceeds the limits.
+/// Something that can be deleted.
+pub(crate) enum Stored {
+    Run(StoredRun),
+    Build(CachedBuild),
+}
+
+impl Stored {
+    pub(crate) fn path(&self) -> &Path {
+        match self {
+            Self::Run(run) => &run.path,
+            Self::Build(build) => &build.dir,
+        }
+    }
+
+    pub(crate) fn delete(&self) -> Result<(), Failure> {
+        match self {
+            Self::Run(run) => run.delete(),
+            Self::Build(build) => build.delete().map_err(io_failure("delete", &build.dir)),
+        }
+    }
+
+    /// The time at which a run began, or at which a build was last used.
+    fn time(&self) -> DateTime<Utc> {
+        match self {
+            Self::Run(run) => run.created,
+            Self::Build(build) => build.used.into(),
+        }
+    }
+}
+
+/// A run or a build that exceeds the limits.
 pub(crate) struct Candidate {
-    pub(crate) run: StoredRun,
+    pub(crate) stored: Stored,
     pub(crate) bytes: u64,
     /// The reason to keep it nevertheless.
     pub(crate) kept: Option<&'static str>,
 }
 
-/// Selects the runs created before `cutoff`, then the oldest others until the rest fit into
-/// `max_bytes`. Also returns the size of the runs that would remain.
+/// The bytes that would remain.
+pub(crate) struct Usage {
+    /// The whole results directory, with the records of nights and all else that is never deleted.
+    pub(crate) results: u64,
+    /// The cached builds and images.
+    pub(crate) cache: u64,
+}
+
+/// Selects the runs and builds from before `cutoff`, then the oldest others until the results and the
+/// cache together fit into `max_bytes`.
 pub(crate) fn select(
     results: &Path,
     cutoff: Option<DateTime<Utc>>,
     max_bytes: Option<u64>,
     warn: &dyn Fn(&str),
-) -> (Vec<Candidate>, u64) {
+) -> (Vec<Candidate>, Usage) {
     let results = &results.canonicalize().unwrap_or_else(|_| results.into());
-    let runs = StoredRun::all(results);
+    let (runs, builds) = (StoredRun::all(results), CachedBuild::all());
     let evidence = evidence(results, &runs, warn);
-    let sizes: Vec<u64> = runs.iter().map(|run| size(&run.path)).collect();
-    let (mut candidates, mut total) = (Vec::new(), sizes.iter().sum());
-    for (run, bytes) in runs.into_iter().zip(sizes) {
-        if cutoff.is_none_or(|cutoff| run.created >= cutoff)
-            && max_bytes.is_none_or(|max| total <= max)
-        {
-            break;
-        }
-        let mut parents = run.path.ancestors();
-        let kept = if evidence.contains(&run.path) {
-            Some("first or latest evidence of a finding")
-        } else if parents.any(|dir| dir.join(".keep").exists()) {
-            Some("pinned by a .keep file")
-        } else if run.verdict.is_none() && run.path.join("results.json").exists() {
-            Some("its results are unreadable")
-        } else if !RunDir::all(&run.path).is_empty() {
-            Some("it contains another run")
-        } else if run.lock().is_err() {
-            Some("in use")
-        } else if run.path.with_extension("log").exists()
-            && !run.path.with_extension("json").exists()
-        {
-            Some("its suite has not recorded the result")
-        } else {
-            total -= bytes;
-            None
-        };
-        candidates.push(Candidate { run, bytes, kept });
+    let cache = builds.iter().map(|build| size(&build.dir)).sum();
+    let mut usage = Usage { results: size(results), cache };
+    let mut users = BTreeMap::<PathBuf, usize>::new();
+    for dir in runs.iter().flat_map(|run| &run.builds) {
+        *users.entry(dir.clone()).or_default() += 1;
     }
-    (candidates, total)
+    let mut all = Vec::from_iter(runs.into_iter().map(Stored::Run));
+    all.extend(builds.into_iter().map(Stored::Build));
+    // A build comes after the runs that tested it.
+    all.sort_by_key(|stored| match stored {
+        Stored::Run(_) => stored.time(),
+        Stored::Build(_) => stored.time() + BUILD_IN_USE,
+    });
+    let mut candidates = Vec::new();
+    for stored in all {
+        let is_old = cutoff.is_some_and(|cutoff| stored.time() < cutoff);
+        if !is_old && max_bytes.is_none_or(|max| usage.results + usage.cache <= max) {
+            continue;
+        }
+        let kept = match &stored {
+            Stored::Run(run) => run.reason_to_keep(&evidence),
+            Stored::Build(build) if users.get(&build.dir) > Some(&0) => {
+                Some("a run that is kept tested it")
+            }
+            Stored::Build(_) if stored.time() + BUILD_IN_USE > Utc::now() => {
+                Some("it may be in use")
+            }
+            Stored::Build(_) => None,
+        };
+        let bytes = size(stored.path());
+        match (&stored, kept) {
+            (_, Some(_)) => {}
+            (Stored::Build(_), None) => usage.cache = usage.cache.saturating_sub(bytes),
+            (Stored::Run(run), None) => {
+                usage.results = usage.results.saturating_sub(bytes);
+                run.builds.iter().for_each(|dir| *users.entry(dir.clone()).or_default() -= 1);
+            }
+        }
+        candidates.push(Candidate { stored, bytes, kept });
+    }
+    (candidates, usage)
 }
 
-/// The first and latest run of every signature, overall and within each suite.
+/// The first and latest run of every signature, overall and within each suite, and the latest failure of
+/// every cell.
 fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet<PathBuf> {
     let mut ends = BTreeMap::new();
     for run in runs {
@@ -126,13 +212,21 @@ fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet
         }
     }
     let archive = Archive::load(results, warn);
-    let sightings = archive
-        .triage()
-        .into_iter()
-        .flat_map(|suite| suite.findings)
-        .flat_map(|f| [f.first, f.first_bad, f.last]);
-    let linked = sightings
-        .filter_map(|seen| Some(results.join(seen.cell.link.as_ref()?).parent()?.to_owned()));
+    let mut cells = Vec::new();
+    for suite in archive.triage() {
+        cells.extend(
+            suite
+                .findings
+                .iter()
+                .flat_map(|it| [it.first, it.first_bad, it.last].map(|seen| seen.cell)),
+        );
+        let all = suite.nights.iter().flat_map(|night| &night.cells);
+        let failed = all.filter(|cell| cell.status >= CellStatus::Missed);
+        cells.extend(BTreeMap::from_iter(failed.map(|cell| (&cell.name, cell))).into_values());
+    }
+    let linked = cells
+        .iter()
+        .filter_map(|cell| Some(results.join(cell.link.as_ref()?).parent()?.to_owned()));
     linked.chain(ends.into_values().flatten().cloned()).collect()
 }
 

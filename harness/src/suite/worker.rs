@@ -19,11 +19,18 @@ use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::run_dir::{RunDir, io_failure};
 use crate::{Failure, exit};
 
+/// The time for which a suite without a budget waits for hosts that somebody else is using.
+const WAIT_WITHOUT_BUDGET: Duration = Duration::from_secs(12 * 3600);
+/// The time in which hosts must boot and be healed.
+const HEAL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+
 /// The settings of one invocation. They include the user's consent, so they are not in the manifest.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// The pool of cluster files. If it is empty, each attempt starts a lab.
     pub(crate) clusters: Vec<PathBuf>,
+    /// The numbers of the cells that may run beyond the deadline.
+    pub(crate) assured: Vec<usize>,
     /// Flags added to every run.
     pub(crate) run_flags: Vec<String>,
     /// The end of the time budget.
@@ -58,6 +65,15 @@ impl Worker<'_> {
 
     /// Makes attempts until the cell is finished or the suite has to stop.
     pub(crate) fn run_cell(&self, cell: &Cell) -> Result<(), Failure> {
+        let deadline = self.settings.deadline;
+        let is_assured = self.settings.assured.contains(&cell.number);
+        let settings =
+            &Settings { deadline: deadline.filter(|_| !is_assured), ..self.settings.clone() };
+        Worker { settings, ..*self }.make_attempts(cell, deadline)
+    }
+
+    /// `wait_until` limits the wait for hosts that are in use.
+    fn make_attempts(&self, cell: &Cell, wait_until: Option<DateTime<Utc>>) -> Result<(), Failure> {
         if !self.may_start(cell) {
             return Ok(());
         }
@@ -67,13 +83,7 @@ impl Worker<'_> {
         let Some(_lock) = self.wait_for(|| try_lock(&cell_dir.join(".lock")))? else {
             return Ok(());
         };
-        if let Some(orphan) = self.dir.run_dirs(cell).last().filter(|_| self.dir.is_running(cell)) {
-            // The run of a killed worker heals and checks before it exits.
-            let end = Instant::now() + 2 * GRACE;
-            let has_exited = || RunDir::open(orphan).is_none_or(|run| run.lock().is_ok());
-            self.wait_for(|| Ok((has_exited() || Instant::now() > end).then_some(())))?;
-            self.record(cell, orphan, None)?;
-        }
+        self.record_orphan(cell)?;
         let mut failed_clusters = Vec::new();
         loop {
             let state = self.dir.evaluate(cell);
@@ -83,6 +93,9 @@ impl Worker<'_> {
             let backoff = Instant::now() + Duration::from_secs(5) * state.failures.min(5).pow(2);
             self.wait_for(|| Ok((Instant::now() >= backoff).then_some(())))?;
             let cluster = self.lease_cluster(&failed_clusters)?;
+            if let Some((file, _)) = cluster.as_ref().filter(|_| cell.task != Task::Trials) {
+                self.make_ready(cell, file, wait_until)?;
+            }
             if !self.may_start(cell) || cluster.is_none() != self.settings.clusters.is_empty() {
                 return Ok(());
             }
@@ -105,6 +118,48 @@ impl Worker<'_> {
                 failed_clusters.extend(cluster.map(|(file, _)| file));
             }
         }
+    }
+
+    /// Records the attempts that a dead execution left under way, except those whose workers live on.
+    pub(crate) fn record_orphans(&self) -> Result<(), Failure> {
+        for cell in self.dir.manifest.cells.iter().filter(|cell| self.dir.is_running(cell)) {
+            if let Some(_lock) = try_lock(&self.dir.cell_dir(cell).join(".lock"))? {
+                self.record_orphan(cell)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the last attempt at a cell, if its worker was killed. The cell's lock must be held.
+    fn record_orphan(&self, cell: &Cell) -> Result<(), Failure> {
+        let orphan = self.dir.run_dirs(cell).pop().filter(|_| self.dir.is_running(cell));
+        let Some(orphan) = &orphan else { return Ok(()) };
+        // The run of a killed worker heals and checks before it exits.
+        let end = Instant::now() + 2 * GRACE;
+        let has_exited = || RunDir::open(orphan).is_none_or(|run| run.lock().is_ok());
+        self.wait_for(|| Ok((has_exited() || Instant::now() > end).then_some(())))?;
+        self.record(cell, orphan, None)
+    }
+
+    /// Waits until nobody else uses a cluster, for as long as the cell would still fit into the budget.
+    /// Then powers its hosts on, heals them and removes leftovers. A host on which that fails also fails
+    /// the attempt, which says why.
+    fn make_ready(
+        &self,
+        cell: &Cell,
+        cluster: &Path,
+        deadline: Option<DateTime<Utc>>,
+    ) -> Result<(), Failure> {
+        let left = deadline.map(|end| (end - Utc::now()).to_std().unwrap_or_default());
+        let wait = left.map_or(WAIT_WITHOUT_BUDGET, |left| left.saturating_sub(cell.estimate()));
+        let args = [
+            "heal".to_owned(),
+            format!("--cluster={}", cluster.display()),
+            format!("--wait={}s", wait.as_secs() + 1),
+        ];
+        let log = self.dir.cell_dir(cell).join("heal.log");
+        let healed = child::run(&args, &log, wait + HEAL_TIMEOUT, || self.level());
+        healed.map(drop).map_err(io_failure("start deposed for", &log))
     }
 
     fn spawn(&self, cell: &Cell, args: &[String], run_dir: &Path) -> Result<ChildExit, Failure> {
@@ -177,7 +232,9 @@ impl Worker<'_> {
 
     /// Whether the suite is still going, and an attempt at the cell fits into the time budget.
     pub(super) fn may_start(&self, cell: &Cell) -> bool {
-        self.level() == InterruptLevel::None && self.has_time_for(cell.estimate())
+        let fits =
+            self.settings.assured.contains(&cell.number) || self.has_time_for(cell.estimate());
+        self.level() == InterruptLevel::None && fits
     }
 
     pub(crate) fn has_time_for(&self, duration: Duration) -> bool {

@@ -25,7 +25,7 @@ use crate::analysis::load_history;
 use crate::event::Events;
 use crate::run_dir::{RunDir, ensure_self_contained, io_failure, link_latest, read_json};
 use crate::runner::FAIL_FAST;
-use crate::suite::dir::{try_lock, write, write_json};
+use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
 use crate::suite::manifest::slug;
 
 /// The directory below the results directory that holds all validations.
@@ -267,14 +267,19 @@ impl ValidationDir {
     }
 }
 
-/// Finds the newest validation below `results` whose scorecard has a finding with this id.
+/// Finds the newest validation below `results`, on its own or in a suite, whose scorecard has a finding with this id.
 pub(crate) fn find_finding(
     results: &Path,
     id: &str,
 ) -> Option<(PathBuf, scorecard::ScorecardFinding)> {
     let entries =
         |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
-    let found = entries(results.join(VALIDATIONS_DIR)).flat_map(entries).filter_map(|path| {
+    // The links named `latest` lead to directories that are found anyway.
+    let real = |path: PathBuf| entries(path).filter(|path| !path.is_symlink());
+    let own = real(results.join(VALIDATIONS_DIR)).flat_map(real);
+    let nights = real(results.join(SUITES_DIR)).flat_map(real);
+    let attempts = nights.flat_map(|night| real(night.join("cells"))).flat_map(real);
+    let found = own.chain(attempts).filter_map(|path| {
         let card: Scorecard = read_json(&path.join(SCORECARD_FILE)).ok()?;
         let finding = card.findings.into_iter().find(|finding| finding.id() == id)?;
         Some((card.started, path, finding))

@@ -57,6 +57,13 @@ impl Validation<'_> {
             version: outcomes().find_map(|o| o.version.clone()).or(plan.system.version.clone()),
             build: outcomes().find_map(|o| o.build.clone()),
             set: plan.system.set.clone(),
+            hosts: (plan.cluster.nodes.iter().filter(|_| !plan.cluster.is_embedded()))
+                .map(|node| format!("{} ({})", node.name, node.addr))
+                .collect(),
+            unsupported_faults: (outcomes().flat_map(|outcome| outcome.unsupported.keys()))
+                .filter(|need| !need.ends_with(AT_CRASH_POINTS))
+                .cloned()
+                .collect(),
             deposed: plan.deposed.clone(),
             started: plan.created,
             budget_seconds: self.manifest.budget.as_secs(),
@@ -163,6 +170,13 @@ impl Validation<'_> {
     fn scope(&self) -> Scope {
         let valid = || self.checked().filter(|(verdict, _)| *verdict == Verdict::Valid);
         let works = |need: &String| valid().all(|(_, it)| !it.unsupported.contains_key(need));
+        let columns = self.columns(works);
+        let unsupported = &self.columns(|_| true) - &columns;
+        Scope { unsupported, ..scope(self.store, columns, &self.coverage()) }
+    }
+
+    /// Returns the columns of the faults whose needs are met.
+    fn columns(&self, works: impl Fn(&String) -> bool) -> BTreeSet<Column> {
         let mut columns = BTreeSet::from([Column::NoFaults]);
         for fault in &self.store.clusters[0].faults {
             let has_moves = !fault.targets.is_empty() || fault.family == FaultFamily::Upgrade;
@@ -176,7 +190,7 @@ impl Validation<'_> {
         if self.shows_no_crash_points() {
             columns.remove(&Column::CrashPoints);
         }
-        scope(self.store, columns, &self.coverage())
+        columns
     }
 
     /// Whether every site has been surveyed without the store passing any point.
@@ -333,7 +347,8 @@ fn lost_writes(outcome: &Outcome) -> Option<u64> {
 pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverage) -> Scope {
     let site = Site::taking_writes(&store.clusters[0]).name();
     let (guarantees, waived) = (store.guarantees(), store.waived.clone());
-    Scope { columns, guarantees, waived, writes_unseen: coverage.has_no_points(&site) }
+    let (unsupported, writes_unseen) = (BTreeSet::new(), coverage.has_no_points(&site));
+    Scope { columns, unsupported, guarantees, waived, writes_unseen }
 }
 
 /// Returns the table of a scorecard, without the ids of its findings.

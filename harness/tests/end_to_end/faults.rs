@@ -1,5 +1,8 @@
 //! A correct store is valid under faults, each of which is proven and healed.
 
+use deposed_lab::control::Action;
+
+use crate::lab::DetachedLab;
 use crate::sandbox::{Finished, Sandbox};
 
 #[test]
@@ -150,4 +153,39 @@ fn a_damaged_replica_is_compared_with_its_peers_before_it_is_repaired() {
     let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/end_to_end/unverified_journal");
     let run = format!("run {store} --rate 40 --scenario flip.toml --time 5m --recovery-time 5s");
     sandbox.run(&run).exits(1).prints(&["digest"]);
+}
+
+#[test]
+fn a_host_without_a_data_disk_gets_one_for_the_run() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "plain", 1);
+    // Make the node an ordinary host: one file system, and loop devices.
+    lab.on("n1", "umount /var/lib/deposed").exits(0);
+    let pid = lab.control("n1").request(Action::Status).unwrap().processes[0];
+    let devices =
+        "mknod loop-control c 10 237; for n in $(seq 0 255); do mknod loop$n b 7 $n; done";
+    let mut mknod = sandbox.command("sh".as_ref(), "-ec");
+    assert!(mknod.arg(format!("cd /proc/{pid}/root/dev; {devices}")).status().unwrap().success());
+
+    let run = |store: &str, faults: &str| {
+        let steps = format!(
+            r#"steps = [{{ wait = "writes:20" }}, {{ inject = "{faults}:victim" }}, {{ wait = "1s" }},
+                {{ heal = "{faults}:victim" }}, {{ wait = "ready:victim" }}, {{ wait = "writes:10" }}]"#
+        );
+        sandbox.write("steps.toml", &steps);
+        let finished =
+            lab.run(&format!("run {store} --workload set --time 5m --scenario steps.toml"));
+        sandbox.assert_proven_and_healed(&[faults]);
+        lab.on("n1", "! mountpoint /var/lib/deposed && ! ls /var/lib/deposed-state/*.img").exits(0);
+        finished
+    };
+    let correct = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
+    run(correct, "disk-power-loss").exits(0);
+    assert!(
+        sandbox.command("cp".as_ref(), &format!("-r {correct} lazy")).status().unwrap().success()
+    );
+    let source = std::fs::read_to_string(format!("{correct}/raftkv.py")).unwrap();
+    sandbox.write("lazy/raftkv.py", &source.replace("os.fdatasync(self.log.fileno())", "pass"));
+    run("lazy", "disk-power-loss").exits(1).prints(&["lost"]);
+    run(correct, "disk-full").exits(0);
 }

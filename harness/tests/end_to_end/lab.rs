@@ -1,6 +1,11 @@
 //! A detached lab for tests that need access to the nodes.
 
-use std::process::Command;
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use deposed_lab::control::ControlClient;
+use nix::sched::{CloneFlags, setns};
 
 use crate::sandbox::{Finished, Sandbox, with_test_defaults};
 
@@ -34,6 +39,24 @@ impl<'a> DetachedLab<'a> {
         let mut ssh = self.sandbox.deposed(&format!("lab ssh --name {} {node}", self.name));
         ssh.arg(script);
         ssh
+    }
+
+    /// The power switch of a node.
+    pub(crate) fn control(&self, node: &str) -> ControlClient {
+        ControlClient::new(format!("/run/deposed/labs/{}/control", self.name), node)
+    }
+
+    /// Calls a function in the network of the lab's controller.
+    pub(crate) fn in_network<T: Send>(&self, call: fn() -> T) -> T {
+        let hold = format!("lab exec --name {} -- sh -c", self.name);
+        let mut hold = self.sandbox.deposed(&hold);
+        hold.arg("echo $$; exec cat").stdin(Stdio::piped()).stdout(Stdio::piped());
+        let (mut holder, mut pid) = (hold.spawn().unwrap(), String::new());
+        BufReader::new(holder.stdout.take().unwrap()).read_line(&mut pid).unwrap();
+        let network = File::open(format!("/proc/{}/ns/net", pid.trim())).unwrap();
+        holder.wait().unwrap();
+        let enter = || setns(&network, CloneFlags::CLONE_NEWNET).map(|()| call()).unwrap();
+        std::thread::scope(|scope| scope.spawn(enter).join().unwrap())
     }
 
     pub(crate) fn on(&self, node: &str, script: &str) -> Finished {

@@ -3,11 +3,14 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use deposed_lab::control::Action;
+
 use crate::interruptions::HEALED_WITHIN;
 use crate::lab::DetachedLab;
 use crate::processes::process_tree;
 use crate::sandbox::{Sandbox, until_writes};
-use crate::waiting::within;
+use crate::toy;
+use crate::waiting::{until, within};
 
 #[test]
 fn whole_nodes_lose_their_power() {
@@ -63,12 +66,11 @@ fn powered_off_nodes_recover_without_their_controller() {
         }
 
         run.wait().unwrap();
-        if healed {
-            lab.run("heal").exits(0);
+        if !healed {
+            within(3 * HEALED_WITHIN, "etcd on every node", || stores() == 3);
         }
-        within(3 * HEALED_WITHIN, "etcd on every node", || stores() == 3);
-
-        lab.run("heal").exits(0);
+        lab.run("heal").exits(0).prints(&["n2  healed; removed etcd"]);
+        assert_eq!(stores(), 0);
     }
     lab.run(&format!("run etcd {}", until_writes(100))).exits(0);
 }
@@ -87,4 +89,24 @@ fn machine_faults_are_refused_without_machine_control() {
         .exits(3)
         .prints(&["power-off:n1", "n1: no machine control"]);
     lab.on("n1", "test ! -e /var/lib/deposed/etcd").exits(0);
+}
+
+#[test]
+fn heal_spares_a_run_whose_nodes_are_all_off_and_data_outside_its_own_directory() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "dark", 1);
+    toy::write_store(&sandbox, ":", "");
+    let system =
+        toy::SYSTEM.replace("DEFECT", ":").replace("/var/lib/deposed/toy", "/var/lib/mine");
+    sandbox.write("toy/system.toml", &system);
+    sandbox.write("off.toml", "steps = [{ inject = 'power-off:all' }, { wait = '1h' }]");
+    let mut run = lab.deposed("run toy --scenario off.toml --time 2h");
+    let mut run = run.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    until("the outage", || lab.control("n1").request(Action::Status).unwrap().is_off);
+    lab.run("heal").exits(3).prints(&["still using this cluster"]);
+    run.kill().unwrap();
+    run.wait().unwrap();
+    lab.on("n1", "touch /var/lib/mine/precious").exits(0);
+    lab.run("heal").exits(0).prints(&["/var/lib/mine stays"]);
+    lab.on("n1", "test -e /var/lib/mine/precious && ! pgrep -f 'sleep 60[0]'").exits(0);
 }

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use deposed_agent::Observation;
 use deposed_core::{
     Choice, ClusterView, Evidence, FaultContext, FaultError, InputError, Nemesis, Service,
-    TargetBias,
+    TargetBias, data_disk,
 };
 use deposed_history::Disturbance;
 use futures_util::future::join_all;
@@ -320,6 +320,19 @@ impl<F: NodeFault> Adapter<F> {
         self.reaches.extend(found);
     }
 
+    /// Gives a file system of its own to the data that is in deposed's directory. Returns the reason why
+    /// some node does not allow that.
+    async fn make_disks(&self, cx: &FaultContext) -> Result<Option<String>> {
+        let is_ours = |data: &String| std::path::Path::new(data).starts_with(data_disk::DATA_ROOT);
+        let mut nodes = self.candidates.clone();
+        nodes.retain(|node| {
+            self.services[node].iter().filter_map(|it| it.data.as_ref()).any(is_ours)
+        });
+        let gib = cx.system.info().lab_disk_gib;
+        let make = |node| async move { Ok(data_disk::make(&**cx.remote(node)?, gib).await?) };
+        Ok(on_nodes(&nodes, make).await?.into_values().flatten().next())
+    }
+
     async fn check(&self, cx: &FaultContext, deployed: bool) -> Result<Vec<TargetNode>> {
         let check = |name| async move {
             let node = self.resolve(cx, name, deployed).await?;
@@ -336,7 +349,13 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         if F::SCOPE == FaultScope::Disk && cx.system.info().attached {
             return Ok(());
         }
-        self.check(cx, false).await.map(drop)
+        let obstacle = if F::SCOPE == FaultScope::Disk { self.make_disks(cx).await? } else { None };
+        match (self.check(cx, false).await, obstacle) {
+            (Err(FaultError::Unsupported(reason)), Some(obstacle)) => Err(FaultError::Unsupported(
+                format!("{reason} (deposed could not make one: {obstacle})"),
+            )),
+            (checked, _) => checked.map(drop),
+        }
     }
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {

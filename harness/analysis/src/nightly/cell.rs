@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::figure::Figure;
 use crate::FindingRecord;
 
 /// The outcome of a cell, from best to worst.
@@ -136,6 +137,10 @@ pub struct RunSummary {
     pub findings: Vec<FindingRecord>,
     /// The longest duration of each measure and anomaly, in seconds.
     pub longest: BTreeMap<String, f64>,
+    /// The figures that the run measured, each in its own unit.
+    pub figures: BTreeMap<Figure, f64>,
+    /// The faults that a validation left out because they do not work on its nodes.
+    pub unsupported_faults: Vec<String>,
 }
 
 impl RunSummary {

@@ -4,15 +4,19 @@
 //! suite, and every report on a suite is rendered from it.
 
 mod cell;
+mod figure;
 mod known_issue;
 mod night;
 mod reopen;
 #[cfg(test)]
 mod tests;
+mod trend;
 mod triage;
 
 pub use cell::{CellResult, CellStatus, RunSummary, TestedConfig};
+pub use figure::Figure;
 pub use known_issue::{KnownIssue, Occurrence};
 pub use night::Night;
 pub use reopen::reopen_known_issues;
+pub use trend::{LastingChange, Trend};
 pub use triage::{FindingState, Sighting, TrackedFinding, Triage};

@@ -1,5 +1,7 @@
 //! The results of one execution of a suite.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
@@ -22,6 +24,12 @@ pub struct Night {
     pub problem: Option<String>,
     /// Whether the execution was still going on when its results were read.
     pub in_progress: bool,
+    /// Whether its process was killed, or its machine went down, before it ended.
+    pub has_died: bool,
+    /// Whether nobody has been told of it: its message has not arrived or, without a webhook, it has
+    /// not printed its summary.
+    #[serde(skip)]
+    pub is_untold: bool,
     /// One result for each planned cell, whether or not it ran.
     pub cells: Vec<CellResult>,
     /// The known issues that applied.
@@ -50,6 +58,12 @@ impl Night {
     /// The impact of the worst finding that no cell expected, known issues included.
     pub fn worst_impact(&self) -> Option<Impact> {
         self.cells.iter().flat_map(|cell| &cell.unexpected).map(|found| found.impact).min()
+    }
+
+    /// The faults that a validation wanted to inject, and that do not work on its nodes.
+    pub fn unsupported_faults(&self) -> BTreeSet<&str> {
+        let runs = self.cells.iter().filter_map(|cell| cell.runs.last());
+        runs.flat_map(|run| &run.unsupported_faults).map(String::as_str).collect()
     }
 
     /// Counts the cells that have a status.

@@ -6,12 +6,13 @@ use super::cell::{CellResult, CellStatus, RunSummary};
 use super::known_issue::{KnownIssue, Occurrence};
 use super::night::Night;
 use super::reopen::{first_without_faults, growth};
+use super::trend::{LastingChange, Trend};
 use crate::{FindingRecord, HitRate, Impact, Signature};
 
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FindingState {
-    /// Seen for the first time.
+    /// Seen for the first time, or only on nights of which nobody was told.
     New,
     /// Seen again after it was [`FindingState::Gone`].
     Regressed,
@@ -58,7 +59,7 @@ pub struct TrackedFinding<'a> {
     pub signature: &'a Signature,
     /// The state after the latest night.
     pub state: FindingState,
-    /// Whether the latest night made the finding new, regressed, changed or gone.
+    /// Whether it became new, regressed, changed or gone since somebody was last told of a night.
     pub is_news: bool,
     /// The way in which it changed, if its state is [`FindingState::Changed`].
     pub change: Option<String>,
@@ -111,30 +112,43 @@ pub struct Triage<'a> {
     pub nights: &'a [Night],
     /// The findings of all nights, most urgent first.
     pub findings: Vec<TrackedFinding<'a>>,
+    /// The figures of each experiment over the nights.
+    pub trends: Vec<Trend<'a>>,
 }
 
 impl<'a> Triage<'a> {
     /// Compares the nights of one suite, given oldest first. Returns `None` if there are none.
     pub fn new(nights: &'a [Night]) -> Option<Self> {
         let latest = nights.last()?;
-        let mut groups: BTreeMap<&Signature, Vec<Sighting<'a>>> = BTreeMap::new();
+        // Two signatures with one id differ only in the name that a workload has for the anomaly.
+        let mut groups: BTreeMap<String, Vec<Sighting<'a>>> = BTreeMap::new();
         for night in nights {
             for cell in &night.cells {
                 for occurrence in night.occurrences(cell) {
-                    let group = groups.entry(&occurrence.found.signature).or_default();
+                    let group = groups.entry(occurrence.found.signature.id()).or_default();
                     group.push(Sighting { night, cell, occurrence });
                 }
             }
         }
         let mut findings: Vec<_> = groups.values().map(|seen| follow(seen, nights)).collect();
-        findings.sort_by_key(TrackedFinding::urgency);
-        Some(Self { latest, nights, findings })
+        findings.sort_by_key(|finding| (finding.urgency(), finding.signature));
+        Some(Self { latest, nights, findings, trends: Trend::all(nights) })
     }
 
-    /// The cells whose status differs from the last time that they were planned, with that status.
-    /// A cell that is planned for the first time is compared with `passed`.
+    /// The lasting changes of figures that were confirmed since somebody was last told of a night.
+    pub fn new_changes(&self) -> impl Iterator<Item = (&Trend<'a>, &LastingChange)> {
+        let earlier = &self.nights[..self.nights.len() - 1];
+        let last_told = earlier.iter().rposition(|night| !night.is_untold);
+        let all =
+            self.trends.iter().flat_map(|trend| trend.changes.iter().map(move |it| (trend, it)));
+        all.filter(move |(_, change)| Some(change.confirmed) > last_told)
+    }
+
+    /// The cells whose status differs from the last time that they ran, with that status. A cell that
+    /// has never run is compared with `passed`.
     pub fn changed_cells(&self) -> impl Iterator<Item = (&CellResult, CellStatus)> {
         let earlier = self.nights[..self.nights.len() - 1].iter().flat_map(|night| &night.cells);
+        let earlier = earlier.filter(|cell| cell.status != CellStatus::NotRun);
         let before: BTreeMap<_, _> = earlier.map(|cell| (&cell.name, cell.status)).collect();
         let with_before = move |cell: &'a CellResult| {
             (cell, *before.get(&cell.name).unwrap_or(&CellStatus::Passed))
@@ -161,6 +175,7 @@ fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> TrackedFinding
         clean_runs: 0,
     };
     let (mut experiments, mut earlier) = (BTreeSet::new(), Vec::new());
+    let mut is_untold = false;
     for night in nights.iter().skip_while(|night| night.path != first.night.path) {
         let hits: Vec<_> = sightings.iter().filter(|seen| seen.night.path == night.path).collect();
         let change =
@@ -171,6 +186,13 @@ fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> TrackedFinding
         finding.rate.hits += hits.len() as u32;
         finding.rate.runs += hits.len() as u32 + clean;
         finding.clean_runs = if hits.is_empty() { finding.clean_runs + clean } else { 0 };
+        // News stays as it is until somebody has heard it.
+        if is_untold && (finding.state != FindingState::Gone || hits.is_empty()) {
+            let worst = hits.iter().copied().max_by_key(|seen| seen.cell.status);
+            finding.last = worst.copied().unwrap_or(finding.last);
+            is_untold = night.is_untold;
+            continue;
+        }
         (finding.state, finding.is_news) = match finding.state {
             _ if night.path == first.night.path => (FindingState::New, true),
             FindingState::Gone if hits.is_empty() => (FindingState::Gone, false),
@@ -179,6 +201,7 @@ fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> TrackedFinding
             _ if finding.clean_runs >= finding.clean_runs_needed() => (FindingState::Gone, true),
             _ => (FindingState::SeenBefore, false),
         };
+        is_untold = finding.is_news && night.is_untold;
         if finding.state == FindingState::Regressed {
             finding.first_bad = *hits[0];
         }
@@ -216,9 +239,9 @@ fn clean_runs<'a>(
     let cells = night.cells.iter().filter(|cell| experiments.contains(cell.experiment()));
     // A validation that has moved on to other crash points says nothing about such a finding.
     let may_need_point = signature.crash_point.is_some() || signature.message.is_some();
-    let runs = cells.flat_map(|cell| &cell.runs);
+    let (runs, id) = (cells.flat_map(|cell| &cell.runs), signature.id());
     runs.filter(move |run| !(run.is_validation && may_need_point)).filter(move |run| {
-        run.complete && run.gap.is_none() && run.findings.iter().all(|f| f.signature != *signature)
+        run.complete && run.gap.is_none() && run.findings.iter().all(|f| f.signature.id() != id)
     })
 }
 

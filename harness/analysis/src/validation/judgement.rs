@@ -16,6 +16,8 @@ use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact
 pub struct Scope {
     /// The faults that can work on the store and its nodes.
     pub columns: BTreeSet<Column>,
+    /// The faults that would apply to the store, but do not work on its nodes.
+    pub unsupported: BTreeSet<Column>,
     /// The guarantees that its workloads exist to test.
     pub guarantees: BTreeSet<Guarantee>,
     /// The guarantees that the store does not promise with the user's settings.
@@ -111,6 +113,9 @@ pub struct Judgement {
     pub stalls: Vec<Suspicion>,
     /// The headings of the columns in the scope whose faults took effect in no trial that is evidence.
     pub untested_families: Vec<String>,
+    /// The headings of the columns whose faults do not work on the nodes. They do not affect the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsupported_families: Vec<String>,
     /// The number of trials with a violation.
     pub invalid_trials: u64,
     /// The reason why the validation ended before its budget did, such as `SIGINT`.
@@ -134,7 +139,7 @@ fn is_local(gap: &Gap) -> bool {
 impl Judgement {
     /// Judges a validation by its trials, reduction trials included, in whatever order they ended.
     pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {
-        let mut table = GuaranteeTable::new(scope.columns.iter().copied());
+        let mut table = GuaranteeTable::new(&scope.columns | &scope.unsupported);
         for &guarantee in &scope.guarantees {
             table.record(guarantee, Column::NoFaults, CellResult::NotChallenged { why: None });
         }
@@ -150,7 +155,13 @@ impl Judgement {
                 }
             }
         }
-        scope.mark_inapplicable(&mut table, &columns);
+        let unsupported = &scope.unsupported - &columns;
+        scope.mark_inapplicable(&mut table, &(&columns | &unsupported));
+        for guarantee in Vec::from_iter(table.rows.iter().map(|row| row.guarantee)) {
+            for &column in &unsupported {
+                table.record(guarantee, column, CellResult::Unsupported);
+            }
+        }
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
         let mut doubts = Vec::from_iter(trials.iter().filter_map(TrialResult::doubt));
         doubts.sort_by_key(|doubt| doubt.impact);
@@ -159,6 +170,7 @@ impl Judgement {
             doubts,
             stalls: trials.iter().flat_map(TrialResult::stalls).collect(),
             untested_families: untested.iter().map(|it| it.title().into()).collect(),
+            unsupported_families: unsupported.iter().map(|it| it.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
             interrupted,
         }

@@ -56,6 +56,8 @@ pub enum CellResult {
         /// The missing condition, if a trial had the faults and a workload for the guarantee.
         why: Option<String>,
     },
+    /// The faults could challenge the guarantee, but do not work on these nodes.
+    Unsupported,
     /// No trial could challenge the guarantee.
     NotApplicable {
         /// The reason, if it lies with the store and not with the kind of fault.
@@ -71,7 +73,7 @@ impl CellResult {
         match self {
             Self::NotChallenged { why: None } => 0,
             Self::NotChallenged { .. } => 1,
-            Self::NotApplicable { .. } => 2,
+            Self::NotApplicable { .. } | Self::Unsupported => 2,
             Self::Waived { anomalies: 0 } => 3,
             Self::Held { .. } => 4,
             Self::Waived { .. } => 5,
@@ -119,6 +121,7 @@ impl CellResult {
             Self::InDoubt { .. } => "in doubt",
             Self::Waived { .. } => "waived",
             Self::NotChallenged { .. } => "not challenged",
+            Self::Unsupported => "not tested",
             Self::NotApplicable { .. } => "n/a",
         }
     }

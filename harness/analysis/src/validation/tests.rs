@@ -241,7 +241,8 @@ fn merit(cell: Option<&CellResult>) -> u64 {
         Some(
             CellResult::Waived { .. }
             | CellResult::NotChallenged { .. }
-            | CellResult::NotApplicable { .. },
+            | CellResult::NotApplicable { .. }
+            | CellResult::Unsupported,
         )
         | None => 3,
         Some(held @ CellResult::Held { trials, .. }) => 3 + trials + held.challenges(),

@@ -4,6 +4,7 @@
 //! services without the controller.
 
 mod control;
+pub mod data_disk;
 mod error;
 mod image;
 pub(crate) mod lifecycle;

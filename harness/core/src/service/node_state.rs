@@ -25,6 +25,41 @@ impl NodeState {
         Self { id: format!("{}/{}", component(system), component(&node.name)) }
     }
 
+    /// Lists the systems that deposed has set up on a node's machine and not torn down, under any name of
+    /// the node.
+    ///
+    /// # Errors
+    /// [`SystemError::Remote`] if the node is unreachable.
+    pub async fn leftovers(remote: &dyn Remote) -> Result<Vec<Self>, SystemError> {
+        let script = r#"cd /var/lib/deposed-state 2>/dev/null || exit 0
+            for id in */*; do
+                own_data=$(grep -ls '^/var/lib/deposed/' "$id"/data/*)
+                for record in "$id"/services/* "$id"/files/* $own_data; do
+                    [ ! -e "$record" ] || { printf '%s\n' "$id" && break; }
+                done
+            done"#;
+        let ids = run_step(remote, "look for leftovers", Command::new(script).idempotent()).await?;
+        Ok(ids.lines().map(|id| Self { id: id.to_owned() }).collect())
+    }
+
+    /// The name of the system.
+    pub fn system(&self) -> &str {
+        self.id.split('/').next().unwrap_or_default()
+    }
+
+    /// Tears down what a run has left, without the user's consent to destroy any data. If a directory was
+    /// handed over to that run or is in use again, this only stops the services, and returns the reason.
+    ///
+    /// # Errors
+    /// As for [`Self::teardown`].
+    pub async fn remove_leftover(
+        &self,
+        remote: &dyn Remote,
+    ) -> Result<Option<String>, SystemError> {
+        let reason = self.run(remote, "remove leftovers", "remove_leftover").await?;
+        Ok(Some(reason).filter(|reason| !reason.is_empty()))
+    }
+
     /// The absolute path of a file in the record's directory, which only root can read.
     pub fn path(&self, relative: &str) -> String {
         // Outside /var/lib/deposed, which disk faults may fill or cut off.
@@ -119,11 +154,12 @@ impl NodeState {
     /// Prefixes `body` with the shared shell functions.
     pub(super) fn script(&self, body: &str) -> String {
         format!(
-            "id={}\nstate={}\n{}\n{}\n{body}\n",
+            "id={}\nstate={}\n{}\n{}\n{}\n{body}\n",
             quote(&self.id),
             quote(self.path("").trim_end_matches('/')),
             include_str!("scripts/node.sh"),
             include_str!("scripts/ownership.sh"),
+            super::data_disk::SCRIPT,
         )
     }
 }

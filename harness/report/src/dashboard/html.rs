@@ -9,7 +9,7 @@ use deposed_analysis::nightly::{
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use super::wording;
+use super::{trends, wording};
 use crate::summary::glossary;
 use crate::text::sentence;
 
@@ -73,7 +73,7 @@ pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
                         }
                     }
                 }
-                @for suite in suites { (grid(suite)) }
+                @for suite in suites { (grid(suite)) (trends::table(suite)) }
                 footer { @for status in CellStatus::ALL { span { (square(status)) " " (status.as_str()) } }
                     span { "updated " (now.format("%Y-%m-%d %H:%M")) " UTC" } }
                 script { (PreEscaped(concat!(include_str!("filter.js"), include_str!("overdue.js")))) }
@@ -93,6 +93,7 @@ fn title(suites: &[Triage<'_>], problem_cells: usize) -> String {
     let broken = nights().filter(|night| night.problem.is_some());
     let mut parts = Vec::from_iter(broken.map(|night| match night.cells.is_empty() {
         true => format!("The suite {} could not start", night.suite),
+        false if night.has_died => format!("The suite {} died", night.suite),
         false => format!("The suite {} has a problem", night.suite),
     }));
     let findings = suites.iter().flat_map(|suite| &suite.findings);

@@ -2,12 +2,17 @@
 //! [`Triage`](deposed_analysis::nightly::Triage), and decides nothing.
 
 mod html;
-mod integrations;
+mod junit;
+mod message;
+mod metrics;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod trends;
 mod wording;
 
 pub use html::{HEARTBEAT, dashboard};
-pub use integrations::{junit, metrics, notification, problem_notification};
+pub use junit::junit;
+pub use message::{notification, problem_notification};
+pub use metrics::metrics;
 pub use summary::{markdown, terminal, text_table};

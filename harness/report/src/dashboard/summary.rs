@@ -25,7 +25,11 @@ fn remarks(triage: &Triage<'_>) -> Vec<[String; 2]> {
     let tested =
         Some(wording::stores(triage.latest).join(", ")).filter(|stores| !stores.is_empty());
     let remarks = [("tested", tested), ("problem", triage.latest.problem.clone())];
-    remarks.into_iter().filter_map(|(label, text)| Some([label.into(), text?])).collect()
+    let changes = triage.new_changes().map(|(trend, change)| {
+        ("lasting change", Some(wording::change_line(trend, change, triage.nights)))
+    });
+    let all = remarks.into_iter().chain(changes);
+    all.filter_map(|(label, text)| Some([label.into(), text?])).collect()
 }
 
 fn current_findings<'a>(triage: &'a Triage<'_>) -> impl Iterator<Item = &'a TrackedFinding<'a>> {

@@ -1,17 +1,17 @@
 //! The formats of a suite's report, on scripted nights.
 
 use chrono::DateTime;
-use deposed_analysis::nightly::{CellResult, CellStatus, Night, Triage};
+use deposed_analysis::nightly::{CellResult, CellStatus, Figure, Night, RunSummary, Triage};
 use deposed_analysis::{FindingRecord, Severity, Signature};
 
 use super::*;
 
 #[test]
-fn a_notification_names_and_links_a_finding_only_while_it_is_news() {
+fn every_red_night_has_a_message_and_a_finding_is_new_until_it_was_told() {
     let signature = Signature::new("toy", "crash").with_message("data corrupt", &[]);
     let id = signature.id();
     let found = FindingRecord::new(signature, Severity::Violation);
-    let nights = ["0", "1"].map(|day| {
+    let mut nights = ["0", "1"].map(|day| {
         let cell = CellResult {
             status: CellStatus::Failed,
             unexpected: vec![found.clone()],
@@ -20,19 +20,65 @@ fn a_notification_names_and_links_a_finding_only_while_it_is_news() {
         };
         Night { path: day.into(), cells: vec![cell], ..Night::default() }
     });
-    let text = |nights| notification(&Triage::new(nights).unwrap(), "https://lab/");
+    let text = |nights: &[Night]| notification(&Triage::new(nights).unwrap(), "https://lab/");
     let first = text(&nights[..1]).unwrap();
     for part in ["new: crash “data corrupt”", &id, "https://lab/0/report.html"] {
         assert!(first.contains(part), "{part}: {first}");
     }
-    assert_eq!(text(&nights), None);
+    let second = text(&nights).unwrap();
+    assert!(second.contains("is still failed") && !second.contains("new: "), "{second}");
+
+    nights[0].is_untold = true;
+    nights[1].cells = vec![CellResult { status: CellStatus::Passed, ..CellResult::default() }];
+    assert!(text(&nights).unwrap().contains("new: crash “data corrupt”"));
+    assert_eq!(text(&nights[1..]), None);
+}
+
+#[test]
+fn a_message_fits_the_strictest_receiver() {
+    let cell = |number| CellResult {
+        name: format!("cell-{number}"),
+        status: CellStatus::Error,
+        detail: "<é>".repeat(500),
+        link: Some("report.html".repeat(20)),
+        ..CellResult::default()
+    };
+    let (cells, problem) = ((0..200).map(cell).collect(), Some("&".repeat(9000)));
+    let nights = [Night { cells, problem, label: Some("<".repeat(900)), ..Night::default() }];
+    let text = notification(&Triage::new(&nights).unwrap(), "https://lab").unwrap();
+    assert!(text.len() <= 2000 && text.contains("cell-0") && text.contains(" more"), "{text}");
+    assert!(problem_notification("suite run", &"<".repeat(9000)).len() <= 2000);
+}
+
+#[test]
+fn a_slower_failover_is_posted_plotted_and_exported_although_its_cell_passes() {
+    let night = |seconds: f64| {
+        let figures = [(Figure::Failover, seconds)].into();
+        let runs = vec![RunSummary { complete: true, figures, ..RunSummary::default() }];
+        let (name, status) = ("kills".into(), CellStatus::Passed);
+        Night {
+            cells: vec![CellResult { name, status, runs, ..CellResult::default() }],
+            ..Night::default()
+        }
+    };
+    let nights = [1.0, 1.0, 1.0, 10.0, 10.0, 10.0, 10.0].map(night);
+    let posted = |count| notification(&Triage::new(&nights[..count]).unwrap(), "");
+    assert_eq!([5, 7].map(posted), [None, None]);
+    assert!(posted(6).unwrap().contains("longest failover of kills went from 1.00 s to 10.00 s"));
+    let suites = [Triage::new(&nights).unwrap()];
+    assert!(dashboard(&suites, DateTime::UNIX_EPOCH).contains("from 1.00 s to 10.00 s"));
+    let sample = "deposed_cell_failover_seconds{suite=\"\",cell=\"kills\"} 10\n";
+    assert!(metrics(&suites, DateTime::UNIX_EPOCH).contains(sample));
 }
 
 #[test]
 fn a_night_that_cannot_start_is_red_in_every_format() {
     let nights = [Night { problem: Some("no such option".into()), ..Night::default() }];
     let triage = &Triage::new(&nights).unwrap();
-    assert!(metrics(triage).contains("deposed_suite_success{suite=\"\"} 0"));
+    assert!(
+        metrics(std::slice::from_ref(triage), DateTime::UNIX_EPOCH)
+            .contains("deposed_suite_success{suite=\"\"} 0")
+    );
     let page = dashboard(std::slice::from_ref(triage), DateTime::UNIX_EPOCH);
     assert!(!page.contains("No new findings"));
     for text in [page, junit(triage), markdown(triage), notification(triage, "").unwrap()] {

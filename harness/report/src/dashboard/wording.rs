@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use deposed_analysis::Impact;
 use deposed_analysis::nightly::{
-    CellResult, CellStatus, Night, RunSummary, Sighting, TrackedFinding,
+    CellResult, CellStatus, LastingChange, Night, RunSummary, Sighting, TrackedFinding, Trend,
 };
 
 use crate::text::counted;
@@ -25,7 +25,11 @@ pub(super) fn headline(night: &Night) -> String {
         Some(impact) => format!("; {none}, and the worst finding is one of {impact}"),
         None => format!("; {none}"),
     };
-    format!("{}{}: {}{worst}", night.suite, String::from_iter(label), tally(night))
+    let untested = match Vec::from_iter(night.unsupported_faults()).join(", ") {
+        faults if faults.is_empty() => faults,
+        faults => format!("; not tested on these nodes: {faults}"),
+    };
+    format!("{}{}: {}{worst}{untested}", night.suite, String::from_iter(label), tally(night))
 }
 
 /// Counts the cells by status: `1 failed, 2 not-run, 9 passed`.
@@ -79,6 +83,18 @@ pub(super) fn finding_line(finding: &TrackedFinding<'_>) -> String {
         Some(why) => format!("not covered by the known issue {}: {why}", issue.link),
     }));
     format!("{}: {}", title(finding), parts.join("; "))
+}
+
+/// Describes a lasting change: `from 1.02 s to 9.80 s since 2026-01-05 02:00, a1b2c3`.
+pub(super) fn change(trend: &Trend<'_>, change: &LastingChange, nights: &[Night]) -> String {
+    let [before, after] = [change.before, change.after].map(|value| trend.figure.format(value));
+    format!("from {before} to {after} since {}", build(&nights[change.since], None))
+}
+
+/// Does the same, and names the figure and the experiment.
+pub(super) fn change_line(trend: &Trend<'_>, it: &LastingChange, nights: &[Night]) -> String {
+    let (figure, step) = (trend.figure.title(), change(trend, it, nights));
+    format!("the {figure} of {} went {step}", trend.experiment)
 }
 
 /// Names the night and the build of a sighting.

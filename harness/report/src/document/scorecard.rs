@@ -113,7 +113,8 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
             "Held: no violation in so many challenges, which are faults during which a store without \
              the guarantee would have been caught. That is evidence and not proof, and it is gray if \
              there were fewer than three. In doubt: the store did something that may have broken it. \
-             Waived: the system's description does not promise it. N/a: these faults cannot challenge it."
+             Waived: the system's description does not promise it. Not tested: these faults do not work on these \
+             nodes. N/a: these faults cannot challenge it."
                 .into(),
         ),
         Block::Collapsed(
@@ -154,7 +155,9 @@ fn entry(card: &Scorecard, cell: &CellResult) -> Entry {
         }
         CellResult::Waived { anomalies: 0, .. } => (None, Text::default()),
         CellResult::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
-        CellResult::NotChallenged { .. } => (Some(Verdict::Unknown), Text::default()),
+        CellResult::NotChallenged { .. } | CellResult::Unsupported => {
+            (Some(Verdict::Unknown), Text::default())
+        }
         CellResult::NotApplicable { .. } => (None, Text::default()),
     };
     Entry { color: color.map(Color::Verdict), label: cell.label(), detail }

@@ -32,6 +32,12 @@ pub struct Scorecard {
     pub upgrade_to: Option<String>,
     /// The system options that the user set for all trials.
     pub set: BTreeMap<String, String>,
+    /// The name and address of each host of the first cluster. Empty for temporary labs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
+    /// The faults that do not work on the nodes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unsupported_faults: BTreeSet<String>,
     /// The version of deposed.
     pub deposed: String,
     /// The start of the validation.

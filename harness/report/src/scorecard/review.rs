@@ -31,8 +31,16 @@ impl Scorecard {
             ("Survived", self.survived()),
             ("Failovers", self.failovers.as_ref().map(Failovers::describe)),
             ("Assumed", Some(self.assumed())),
+            ("Tested on", Some(self.place())),
         ];
         answers.into_iter().filter_map(|(label, text)| Some((label, text?))).collect()
+    }
+
+    fn place(&self) -> String {
+        match &self.hosts[..] {
+            [] => "A lab, whose nodes share one machine.".into(),
+            hosts => format!("The hosts {}.", list(hosts)),
+        }
     }
 
     /// Counts the faults under which some guarantee of safety held. Those that overlapped are in two
@@ -156,6 +164,7 @@ impl Scorecard {
                 "waived; seen under other or mixed faults".into()
             }
             Some(CellResult::Waived { .. }) => "waived".into(),
+            Some(CellResult::Unsupported) => "not tested on these nodes".into(),
             Some(CellResult::NotApplicable { .. }) => "does not apply".into(),
             Some(CellResult::NotChallenged { .. }) | None => "not challenged".into(),
         }

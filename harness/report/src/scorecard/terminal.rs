@@ -60,6 +60,7 @@ impl Scorecard {
             CellResult::Violated { .. } => " X".into(),
             CellResult::Waived { .. } => " w".into(),
             CellResult::NotChallenged { .. } => " !".into(),
+            CellResult::Unsupported => " -".into(),
             CellResult::NotApplicable { .. } => " .".into(),
         };
         for row in &table.rows {
@@ -67,7 +68,8 @@ impl Scorecard {
             text += &format!(" {:GUARANTEE$}{marks}\n", cut(row.guarantee.title(), GUARANTEE));
         }
         text + " (1-9 held in so many challenges, + in ten or more, or without faults,\n  \
-                ! not challenged, X violated, ? in doubt, w waived, . does not apply)\n\n"
+                ! not challenged, X violated, ? in doubt, w waived, . does not apply,\n  \
+                - cannot be tested on these nodes)\n\n"
     }
 }
 

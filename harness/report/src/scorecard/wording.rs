@@ -26,8 +26,16 @@ impl Scorecard {
         text
     }
 
-    /// States the worst finding, or else how much the store withstood, without a full stop.
+    /// States the result, and the families of faults that the nodes do not allow, without a full stop.
     pub fn title(&self) -> String {
+        match &self.judgement.unsupported_families[..] {
+            [] => self.result(),
+            families => format!("{}; not tested on these nodes: {}", self.result(), list(families)),
+        }
+    }
+
+    /// States the worst finding, or else how much the store withstood.
+    fn result(&self) -> String {
         let store = self.store();
         let challenges = counted(self.safety_challenges(), "challenge");
         let mut safe = format!("{store}: no safety violation in {challenges}");

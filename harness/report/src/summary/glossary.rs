@@ -332,7 +332,10 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "Two clients updated the same version of a value, and both succeeded.",
             SNAPSHOT,
         ),
-        Kind::Transactional("G-single-item") | Kind::WrongTotal => (
+        Kind::Transactional("G-cursor") => {
+            ("", "A transaction wrote a key that another had changed since it read it.", SNAPSHOT)
+        }
+        Kind::Transactional("G-single-item" | "OTV" | "fractured-read") | Kind::WrongTotal => (
             "",
             "A transaction saw some effects of another and missed the rest (read skew).",
             SNAPSHOT,
@@ -424,7 +427,7 @@ pub(crate) fn property(checker: &str) -> &'static str {
 }
 
 /// Describes a duration that a checker measures. Empty for an unknown name.
-pub(crate) fn measure(name: &str) -> &'static str {
+pub fn measure(name: &str) -> &'static str {
     match name {
         "two_leaders_window" | "dual-leader" => "Two nodes served as leader",
         "two_leaders_believed_window" => "Two nodes considered themselves leader",

@@ -10,17 +10,17 @@ use deposed_core::plan::ClusterPlan;
 
 use super::executor::ExecutorArgs;
 use super::progress::Progress;
-use super::publish::PublishArgs;
+use super::publish::{Deathwatch, PublishArgs};
 use super::select::SelectArgs;
 use crate::cli::hosts::Hosts;
 use crate::cli::{duration, lab, note, signals, sudo};
 use crate::interrupt::Interrupt;
-use crate::suite::builds;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Manifest, slug};
-use crate::suite::publish::write_dashboard;
+use crate::suite::publish::{load_suite, write_dashboard};
 use crate::suite::worker::{Settings, Worker};
+use crate::suite::{builds, rotation};
 use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, clap::Args)]
@@ -74,11 +74,13 @@ impl ExecuteArgs {
         };
         let _owner = sudo::UserOwned::new(&dir.path);
         let interrupt = &Interrupt::new();
+        let deathwatch = self.publish.watch_for_death(&name);
         let problem = self.execute(&dir, &clusters, interrupt, registry);
         let problem = problem.err().map(|error| error.to_string());
         problem.iter().for_each(|problem| note(problem));
-        drop(lock);
-        Ok(match (self.publish.publish(&dir, problem), interrupt.by()) {
+        let code = self.publish.publish(&dir, lock, problem);
+        deathwatch.into_iter().for_each(Deathwatch::dismiss);
+        Ok(match (code, interrupt.by()) {
             (exit::INVALID, _) => exit::INVALID,
             (_, Some("SIGINT")) => exit::INTERRUPTED,
             (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
@@ -98,12 +100,16 @@ impl ExecuteArgs {
         let clusters = Hosts::files(&pool);
         self.executor.check(&clusters)?;
         file.name = name.into();
-        let manifest = Manifest {
+        let mut manifest = Manifest {
             label: self.label.clone(),
             fail_on: self.fail_on,
             ..self.select.plan(file, &pool, registry)?
         };
-        Ok((SuiteDir::create(&self.publish.results.results, manifest)?, clusters))
+        let results = &self.publish.results.results;
+        if self.budget.or(manifest.budget).is_some() {
+            rotation::sort(&mut manifest.cells, &load_suite(results, name, &|_| {}).1);
+        }
+        Ok((SuiteDir::create(results, manifest)?, clusters))
     }
 
     /// Finds the execution to resume, and makes sure that it would go on with the same builds.
@@ -137,9 +143,16 @@ impl ExecuteArgs {
         interrupt: &Interrupt,
         registry: &Registry,
     ) -> Result<(), Failure> {
-        dir.set_problem(None)?;
+        dir.begin()?;
+        // Earlier nights that died, or whose message did not arrive, need not wait for this one to end.
+        self.publish.report(&dir.manifest.name);
         let budget = self.budget.or(dir.manifest.budget);
-        let settings = &self.executor.settings(clusters, self.select.allow_data_loss, budget)?;
+        let settings = &Settings {
+            assured: budget
+                .map(|budget| rotation::assured(&dir.pending(), budget))
+                .unwrap_or_default(),
+            ..self.executor.settings(clusters, self.select.allow_data_loss, budget)?
+        };
         let tested_before = builds::tested(dir);
         let progress = Progress::new(dir);
         let refresh = || {

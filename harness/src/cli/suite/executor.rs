@@ -72,6 +72,7 @@ impl ExecutorArgs {
         let flags = [("--no-install", self.no_install), ("--allow-data-loss", allow_data_loss)];
         let given = flags.into_iter().filter(|(_, given)| *given);
         Ok(Settings {
+            assured: Vec::new(),
             clusters: clusters.collect::<Result<_, _>>().map_err(Failure::usage)?,
             run_flags: given.map(|(flag, _)| flag.into()).collect(),
             deadline: budget.map(|budget| Utc::now() + budget),

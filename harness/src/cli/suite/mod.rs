@@ -14,6 +14,7 @@ use deposed_report::dashboard::text_table;
 use self::execute::ExecuteArgs;
 pub(super) use self::execute::listen;
 pub(super) use self::executor::ExecutorArgs;
+use self::publish::PublishArgs;
 use self::select::SelectArgs;
 use super::{ResultsArgs, note, out};
 use crate::suite::file::SuiteFile;
@@ -55,6 +56,19 @@ enum Command {
         #[command(flatten)]
         select: SelectArgs,
     },
+    /// Report the executions of a suite that died, and post the messages that did not arrive
+    ///
+    /// Each execution begins with this. Run it after a reboot, so as not to wait for the next.
+    Report {
+        /// A suite file, or the name of a suite
+        #[arg(value_name = "FILE|NAME")]
+        suite: String,
+        /// First wait for the standard input to end, and do nothing if a line comes instead
+        #[arg(long, hide = true)]
+        deathwatch: bool,
+        #[command(flatten)]
+        publish: PublishArgs,
+    },
     /// Rebuild the dashboard of all suites from their run directories
     Dashboard(ResultsArgs),
     /// Execute one cell as a Slurm task
@@ -72,6 +86,19 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             let row = |(name, _)| SuiteFile::find(name).map(|file| vec![file.name, file.about]);
             let rows: Result<Vec<_>, _> = deposed_workloads::SUITES.into_iter().map(row).collect();
             out(&text_table(&rows?)).map(|()| exit::VALID)
+        }
+        Command::Report { suite, deathwatch: true, publish } => {
+            // The name is that of the results, which a file of the same name must not replace.
+            let is_dismissed = std::io::stdin().lines().next().is_some();
+            Ok(if is_dismissed || publish.report(suite) {
+                exit::VALID
+            } else {
+                exit::INFRASTRUCTURE
+            })
+        }
+        Command::Report { suite, publish, .. } => {
+            let has_worked = publish.report(&SuiteFile::name_of(suite));
+            Ok(if has_worked { exit::VALID } else { exit::INFRASTRUCTURE })
         }
         Command::Dashboard(results) => dashboard(results),
         Command::Worker { dir, cell, settings } => execute::work(dir, *cell, settings),

@@ -1,17 +1,26 @@
 //! Makes the outcome of an execution known: on the terminal, in files, and to the webhook.
 
-use deposed_analysis::nightly::{Night, Triage};
-use deposed_report::dashboard::{notification, problem_notification, terminal};
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
 
+use deposed_analysis::nightly::{Night, Triage};
+use deposed_report::dashboard::{problem_notification, terminal};
+
+use crate::child::PROGRAM;
 use crate::cli::{ResultsArgs, note, out, sudo};
+use crate::interrupt::Interrupt;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::manifest::Manifest;
-use crate::suite::publish::{Archive, Webhook, write_dashboard, write_summaries};
+use crate::suite::publish::{load_suite, write_dashboard, write_summaries};
+use crate::suite::webhook::Webhook;
+use crate::suite::worker::{Settings, Worker};
 use crate::{Failure, exit};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PublishArgs {
-    /// Post problems, and changes since the previous execution, to this Slack-compatible webhook
+    /// Post every night that is not green, and all news, to this Slack-compatible webhook
     #[arg(long, value_name = "URL", env = "DEPOSED_WEBHOOK", hide_env_values = true)]
     webhook: Option<String>,
     /// The address at which the results directory is served, for links in messages [default: its path]
@@ -21,10 +30,61 @@ pub(super) struct PublishArgs {
     pub(super) results: ResultsArgs,
 }
 
+/// A process that reports the execution if this one is killed. It acts when its input ends.
+pub(super) struct Deathwatch(Child);
+
+impl Deathwatch {
+    pub(super) fn dismiss(mut self) {
+        if let Some(mut input) = self.0.stdin.take() {
+            let _ = input.write_all(b"\n");
+        }
+        let _ = self.0.wait();
+    }
+}
+
 impl PublishArgs {
+    /// Starts the [`Deathwatch`] of a suite. Without one, the next execution reports this one's death.
+    pub(super) fn watch_for_death(&self, name: &str) -> Option<Deathwatch> {
+        let mut command = Command::new(&*PROGRAM);
+        command.args(["suite", "report", "--deathwatch", "--results"]).arg(&self.results.results);
+        command.args(["--", name]);
+        // The URL is a credential, and other users can read a command line.
+        command.envs(self.webhook.iter().map(|url| ("DEPOSED_WEBHOOK", url)));
+        command.envs(self.results_url.iter().map(|url| ("DEPOSED_RESULTS_URL", url)));
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.process_group(0).spawn().ok().map(Deathwatch)
+    }
+
+    /// Completes the results of a suite's executions that have died, and posts every message that is due.
+    /// Returns whether all of that has worked.
+    pub(super) fn report(&self, name: &str) -> bool {
+        let (results, mut has_worked) = (&self.results.results, true);
+        let dirs = SuiteDir::all(&results.join(SUITES_DIR).join(name), &note);
+        for dir in dirs.iter().filter(|dir| dir.is_newly_dead()) {
+            let _owner = sudo::UserOwned::new(&dir.path);
+            has_worked &= self.complete_dead(dir).inspect_err(|it| note(&it.to_string())).is_ok();
+        }
+        let _turn = self.take_turn(name);
+        let (dirs, mut nights) = load_suite(results, name, &|_| {});
+        self.tell(&dirs, &mut nights) && has_worked
+    }
+
+    /// Checks the runs that a dead execution left behind, and writes what it would have written.
+    fn complete_dead(&self, dir: &SuiteDir) -> Result<(), Failure> {
+        let (settings, interrupt) = (&Settings::default(), &Interrupt::new());
+        Worker { dir, settings, interrupt, warn: &note }.record_orphans()?;
+        let (_, nights) = self.load_until(dir);
+        // It may have been resumed meanwhile, or its tasks may live on in Slurm.
+        if nights.last().is_some_and(|night| night.has_died) {
+            dir.record_death()?;
+            write_summaries(dir, &triage(&nights))?;
+        }
+        write_dashboard(&self.results.results, &|_| {}).map(drop)
+    }
+
     /// Publishes and prints an execution that has ended, perhaps with a problem. Returns its exit code.
-    pub(super) fn publish(&self, dir: &SuiteDir, problem: Option<String>) -> u8 {
-        let (code, text) = self.write_and_notify(dir, problem);
+    pub(super) fn publish(&self, dir: &SuiteDir, lock: File, problem: Option<String>) -> u8 {
+        let (code, text) = self.write_and_notify(dir, Some(lock), problem);
         match out(&format!("\n{text}")) {
             Err(failure) if code != exit::INVALID => failure.code(),
             _ => code,
@@ -44,7 +104,8 @@ impl PublishArgs {
             return self.alert(&command, failure);
         };
         let _owner = sudo::UserOwned::new(&dir.path);
-        self.write_and_notify(&dir, Some(failure.to_string()));
+        self.report(&dir.manifest.name);
+        self.write_and_notify(&dir, None, Some(failure.to_string()));
         failure
     }
 
@@ -61,16 +122,54 @@ impl PublishArgs {
         self.webhook.as_deref().filter(|url| !url.is_empty()).map(Webhook)
     }
 
+    /// Keeps other processes from posting about a suite until the file is closed, where that can be done.
+    fn take_turn(&self, name: &str) -> Option<File> {
+        let suite = File::open(self.results.results.join(SUITES_DIR).join(name)).ok()?;
+        suite.lock().ok().map(|()| suite)
+    }
+
+    /// Reads the executions of a suite, up to and including one.
+    fn load_until(&self, dir: &SuiteDir) -> (Vec<SuiteDir>, Vec<Night>) {
+        let (mut dirs, mut nights) = load_suite(&self.results.results, &dir.manifest.name, &note);
+        let own = dirs.iter().position(|other| other.path == dir.path);
+        // Its directory may have been deleted meanwhile.
+        let count = own.map_or(dirs.len(), |position| position + 1);
+        dirs.truncate(count);
+        nights.truncate(count);
+        if own.is_none() {
+            nights.push(dir.night());
+            dirs.push(dir.clone());
+        }
+        (dirs, nights)
+    }
+
+    /// Posts the messages that are due, if there is a webhook. Returns false if one did not arrive.
+    fn tell(&self, dirs: &[SuiteDir], nights: &mut [Night]) -> bool {
+        let results = &self.results.results;
+        let path = std::path::absolute(results).unwrap_or_else(|_| results.clone());
+        let base = self.results_url.clone().unwrap_or_else(|| path.display().to_string());
+        let told = self.webhook().map_or(Ok(()), |webhook| webhook.tell(dirs, nights, &base));
+        told.inspect_err(|error| note(&format!("the webhook failed: {error}"))).is_ok()
+    }
+
     /// Returns the exit code and the text for the terminal. No step depends on the success of
     /// another, because a full disk fails all but the webhook.
-    fn write_and_notify(&self, dir: &SuiteDir, problem: Option<String>) -> (u8, String) {
-        let results = &self.results.results;
-        let recorded = dir.set_problem(problem.as_deref());
-        let mut nights = Archive::load(results, &note).nights_until(dir);
+    fn write_and_notify(
+        &self,
+        dir: &SuiteDir,
+        lock: Option<File>,
+        problem: Option<String>,
+    ) -> (u8, String) {
+        let _turn = self.take_turn(&dir.manifest.name);
+        let recorded = dir.end(problem.as_deref());
+        drop(lock);
+        let (dirs, mut nights) = self.load_until(dir);
         let last = nights.len() - 1;
-        nights[last].problem = problem;
+        (nights[last].problem, nights[last].is_untold) = (problem, true);
+        // A Slurm task may still hold the lock of its cell.
+        nights[last].in_progress = false;
         let summarized = write_summaries(dir, &triage(&nights));
-        let dashboard = write_dashboard(results, &|_| {});
+        let dashboard = write_dashboard(&self.results.results, &|_| {});
 
         let mut paths = String::new();
         if summarized.is_ok() {
@@ -84,15 +183,12 @@ impl PublishArgs {
             nights[last].problem.get_or_insert(format!("the results could not be stored: {error}"));
         }
 
-        let triage = triage(&nights);
-        let path = std::path::absolute(results).unwrap_or_else(|_| results.clone());
-        let base = self.results_url.clone().unwrap_or_else(|| path.display().to_string());
-        if let Some(webhook) = self.webhook()
-            && let Err(error) = webhook.notify(dir, notification(&triage, &base))
-        {
-            note(&format!("the webhook failed: {error}"));
+        let text = terminal(&triage(&nights)) + &paths;
+        self.tell(&dirs, &mut nights);
+        if self.webhook().is_none() {
+            let _ = dir.mark_told();
         }
-        (dir.exit_code(triage.latest.status()), terminal(&triage) + &paths)
+        (dir.exit_code(nights[last].status()), text)
     }
 }
 

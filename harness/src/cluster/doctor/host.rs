@@ -1,10 +1,10 @@
 //! Checks of a node's operating system: privileges, tools, addresses, cgroups and disk.
 
-use deposed_core::{Command, Node, Remote};
+use deposed_core::{Command, Node, NodeState, Remote};
 
 use super::diagnosis::Diagnosis;
 
-/// The check for active faults and for another run's lock.
+/// The check for active faults, for stores that were not torn down, and for another run's lock.
 pub(super) const LEFTOVERS: &str = "leftovers";
 
 /// Prints one `KEY VALUE` fact per line.
@@ -23,7 +23,10 @@ true"#;
 
 pub(super) async fn check(remote: &dyn Remote) -> Vec<Diagnosis> {
     match remote.run(Command::new(SCRIPT).idempotent()).await {
-        Ok(facts) => evaluate(remote.node(), &facts),
+        Ok(facts) => {
+            let stores = NodeState::leftovers(remote).await.unwrap_or_default();
+            evaluate(remote.node(), &facts, &stores)
+        }
         // Whether another run is using the node is then unknown as well.
         Err(error) => {
             vec![Diagnosis::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
@@ -31,7 +34,7 @@ pub(super) async fn check(remote: &dyn Remote) -> Vec<Diagnosis> {
     }
 }
 
-fn evaluate(node: &Node, facts: &str) -> Vec<Diagnosis> {
+fn evaluate(node: &Node, facts: &str, stores: &[NodeState]) -> Vec<Diagnosis> {
     let values =
         |key| facts.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
     let list = |key| values(key).collect::<Vec<_>>().join(", ");
@@ -77,7 +80,12 @@ fn evaluate(node: &Node, facts: &str) -> Vec<Diagnosis> {
             _ => disk,
         },
         match (&*list("run"), &*list("fault")) {
-            ("", "") => diagnosis(LEFTOVERS, "none"),
+            ("", "") if stores.is_empty() => diagnosis(LEFTOVERS, "none"),
+            ("", "") => {
+                let names = Vec::from_iter(stores.iter().map(NodeState::system)).join(", ");
+                diagnosis(LEFTOVERS, &format!("a run that was killed or kept has left {names}"))
+                    .warn("run `deposed heal` on this cluster")
+            }
             ("", faults) => diagnosis(LEFTOVERS, &format!("active faults: {faults}"))
                 .fail("run `deposed heal` on this cluster"),
             (run, _) => diagnosis(LEFTOVERS, &format!("run {run} is using the node"))

@@ -1,7 +1,7 @@
 //! `deposed doctor`: checks whether a cluster is ready for a run, and suggests fixes.
 //!
 //! The agent and the faults are checked by the same code that a run calls, so the two
-//! cannot disagree. The only change to a node is the installation of the agent.
+//! cannot disagree. The only lasting change to a node is the installation of the agent.
 
 mod diagnosis;
 mod faults;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::{Cluster, FaultContext, Node, Remote, ServicePort, System};
-use deposed_nemeses::Nemeses;
+use deposed_nemeses::{Nemeses, release_nodes};
 use futures_util::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -43,7 +43,7 @@ pub async fn examine(
     }
     diagnoses.extend(join_all(remotes.iter().map(|remote| host::check(&**remote))).await.concat());
     // Starting an agent would replace the one that a live run is using.
-    let is_idle = diagnoses.iter().all(|f| f.check != host::LEFTOVERS || f.state == Severity::Ok);
+    let is_idle = diagnoses.iter().all(|f| f.check != host::LEFTOVERS || f.state != Severity::Fail);
     let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
     let own_clocks = own_clocks.map(|spec| spec.node.name.to_string()).collect();
     let cx = FaultContext {
@@ -57,6 +57,7 @@ pub async fn examine(
     diagnoses.extend(clients.await.into_iter().flatten());
     if is_idle && !cx.cluster.remotes().is_empty() {
         diagnoses.extend(faults::check(&cx, nemeses).await);
+        release_nodes(&cx.cluster).await;
     }
     diagnoses
         .sort_by_key(|diagnosis| nodes.iter().position(|spec| spec.node.name == diagnosis.node));

@@ -26,14 +26,19 @@ fn the_documented_examples_are_valid() {
         assert!(guide.contains(&example(name)), "the guide differs from {name}");
         sandbox.write(name, &example(name));
     }
-    let listed = sandbox.run("suite list suite.toml").exits(0).prints(&["13 cells"]).text;
+    let listed = sandbox.run("suite list suite.toml").exits(0).prints(&["14 cells"]).text;
     let fourth = listed.lines().nth(4).unwrap();
     assert!(fourth.contains("etcd/3.4.16/register/kill,pause#2"), "{listed}");
 
-    let text =
-        [guide, &example("deposed-nightly.service"), &example("github-workflow.yml")].concat();
+    let others = [
+        "deposed-nightly.service",
+        "deposed-recover.service",
+        "github-workflow.yml",
+        "gitlab-ci.yml",
+    ];
+    let text = others.map(example).concat() + guide;
     let command =
-        regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|prune)[^#\n]*)").unwrap();
+        regex::Regex::new(r"(?m)(?:^|run: |bin/|- )(deposed (?:suite|prune|heal)[^#\n]*)").unwrap();
     for found in command.captures_iter(&text) {
         deposed::cli::command().try_get_matches_from(found[1].split_whitespace()).unwrap();
     }
@@ -50,6 +55,7 @@ fn all_errors_are_reported_before_anything_starts() {
             { matrix.set.reads = ['any', 'psychic'] }, { exclude = [{ faults = 'kill' }] },
             { expect.within = 2 }, { allow-data-loss = true }, { set.port = '${NOT_SET}' },
             { expect.absent = ['stale-raed'] }, { validate = '1m', faults = 'kill' },
+            { expect.window = 'fialover' },
         ]",
     );
     sandbox.run("suite run s.toml").exits(64).prints(&[
@@ -64,6 +70,7 @@ fn all_errors_are_reported_before_anything_starts() {
         "NOT_SET",
         "a validation chooses `faults` by itself",
         "unknown anomaly `stale-raed`",
+        "expect.window takes `failover`",
     ]);
     assert!(!sandbox.night("cells").exists());
 }
@@ -81,6 +88,10 @@ fn secrets_come_from_the_environment_and_are_not_stored() {
     sandbox.write_suite("cells = [{ system = 'store.toml', set.password = '${PASSWORD}' }]");
     Finished::of(sandbox.deposed("suite run s.toml").env("PASSWORD", "hunter22").output().unwrap())
         .exits(0);
+    sandbox.write_suite("cells = [{ set.reads = '${PASSWORD}' }]");
+    Finished::of(sandbox.deposed("suite run s.toml").env("PASSWORD", "hunter22").output().unwrap())
+        .exits(64)
+        .prints(&["${PASSWORD}"]);
     Finished::of(sandbox.command("grep".as_ref(), "-r hunter22 results").output().unwrap())
         .exits(1);
 }

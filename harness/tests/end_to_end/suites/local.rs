@@ -1,9 +1,12 @@
 //! The local executor: resumption, limits, failing cells and cluster pools.
 
+use std::process::Stdio;
+
 use super::{CANARY, ENDLESS};
 use crate::lab::DetachedLab;
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Finished, Sandbox};
 use crate::toy::write_store;
+use crate::waiting::until;
 
 #[test]
 fn a_killed_suite_resumes_without_repeating_finished_cells() {
@@ -19,11 +22,11 @@ fn a_killed_suite_resumes_without_repeating_finished_cells() {
     );
     let mut suite = sandbox.start_until(sandbox.deposed("suite run s.toml"), "002-b");
     sandbox.run("suite run s.toml --resume").exits(3).prints(&["still running"]);
-    suite.kill().unwrap();
-    suite.wait().unwrap();
     let dashboard = std::fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
     // Without the space, this would match a cell's `09:42 passed` too.
     assert!(dashboard.contains("Running: ") && !dashboard.contains(" 2 passed"), "{dashboard}");
+    suite.kill().unwrap();
+    suite.wait().unwrap();
     sandbox
         .run("suite run s.toml --resume --label other")
         .exits(64)
@@ -91,4 +94,32 @@ fn cells_hold_and_break_as_expected() {
     sandbox.write_suite(&format!("cells = [{control}, {CANARY}]"));
     let finished = sandbox.run("suite run s.toml --jobs 2").exits(0);
     finished.prints(&["held", "broke as expected", "duplicate-token", "2 passed"]);
+}
+
+#[test]
+fn a_night_waits_for_a_colleague_and_removes_what_a_killed_run_has_left() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "busy", 1);
+    sandbox.run("new first").exits(0);
+    sandbox.run("new second").exits(0);
+    let mut colleague = sandbox.start_recording(lab.deposed("run first --faults none --time 1h"));
+    let cell = "system = 'second/', scenario.steps = [{ wait = 'writes:20' }], time = '5m'";
+    sandbox.write("s.toml", &format!("cells = [{{ name = 'a', {cell} }}]"));
+    let mut suite = lab.deposed("suite run s.toml");
+    let suite = suite.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let log = || std::fs::read_to_string(sandbox.night("cells/001-a/heal.log")).unwrap_or_default();
+    until("the wait", || log().contains("waiting for the run"));
+    colleague.kill().unwrap();
+    colleague.wait().unwrap();
+    Finished::of(suite.wait_with_output().unwrap()).exits(0);
+    assert_eq!(sandbox.cells(), ["a passed 1"]);
+    assert!(log().contains("removed first"), "{}", log());
+}
+
+#[test]
+fn the_canary_runs_whatever_the_budget() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite(&format!("cells = [{{ name = 'a' }}, {CANARY}]"));
+    sandbox.run("suite run s.toml --budget 1s").exits(2);
+    assert_eq!(sandbox.cells(), ["a not-run 0", "canary passed 1"]);
 }

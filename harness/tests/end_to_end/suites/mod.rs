@@ -4,12 +4,16 @@ mod files;
 mod local;
 mod nights;
 mod slurm;
+mod soak;
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
 
 use deposed_lab::packages::{self, Install, Requirement};
-use serde_json::Value;
+use serde_json::{Deserializer, Value};
 
 use crate::sandbox::Sandbox;
 
@@ -48,6 +52,25 @@ impl Sandbox {
         crate::waiting::until(cell, || history.metadata().is_ok_and(|file| file.len() > 2000));
         child
     }
+}
+
+/// Serves a webhook on the loopback interface. Returns its URL and the messages that it receives.
+fn webhook() -> (String, Receiver<String>) {
+    let (listener, (sender, messages)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
+    let url = format!("http://{}/hook", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut request = BufReader::new(&stream);
+            (&mut request).lines().find(|line| line.as_ref().unwrap().is_empty());
+            let body: Value =
+                Deserializer::from_reader(request).into_iter().next().unwrap().unwrap();
+            sender.send(body["text"].as_str().unwrap().to_owned()).unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                .unwrap();
+        }
+    });
+    (url, messages)
 }
 
 /// Installs the packages whose programs are missing.

@@ -1,35 +1,15 @@
 //! Consecutive executions of one suite: triage, notifications, metrics and retention.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 
 use deposed::checkers::Verdict;
 use deposed::run_dir::RunDir;
-use serde_json::{Deserializer, Value};
+use regex::Regex;
 
-use super::install;
+use super::{ENDLESS, install, webhook};
 use crate::sandbox::{Finished, Sandbox};
-
-/// Serves a webhook on the loopback interface. Returns its URL and the messages that it receives.
-fn webhook() -> (String, Receiver<String>) {
-    let (listener, (sender, messages)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
-    let url = format!("http://{}/hook", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let mut request = BufReader::new(&stream);
-            (&mut request).lines().find(|line| line.as_ref().unwrap().is_empty());
-            let body: Value =
-                Deserializer::from_reader(request).into_iter().next().unwrap().unwrap();
-            sender.send(body["text"].as_str().unwrap().to_owned()).unwrap();
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
-                .unwrap();
-        }
-    });
-    (url, messages)
-}
+use crate::toy;
 
 #[test]
 fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning() {
@@ -54,7 +34,7 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     );
     night("shared-token", "").exits(1).prints(&["2 of 2 runs"]);
     assert!(summary().contains("**seen before**: duplicate-token"), "{}", summary());
-    assert_eq!(received(), [""; 0]);
+    assert!(matches!(&received()[..], [text] if text.contains("is still failed")));
 
     sandbox.write("known.toml", "[[issues]]\nsystem = 'standby'\nanomalies = ['duplicate-token']\nlink = 'BUG-7'\nreason = 'planted'");
     night("shared-token", "--known-issues known.toml --webhook http://127.0.0.1:1")
@@ -65,7 +45,7 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     assert!(summary().contains("BUG-7"));
 
     install(&[("promtool", "prometheus")]);
-    let metrics = File::open(sandbox.night("metrics.prom")).unwrap();
+    let metrics = File::open(sandbox.results().join("metrics.prom")).unwrap();
     Finished::of(
         sandbox.command("promtool".as_ref(), "check metrics").stdin(metrics).output().unwrap(),
     )
@@ -151,11 +131,48 @@ fn a_night_that_cannot_start_is_red_and_calls_the_webhook() {
         [("run broken.toml", 64, "broken.toml"), ("run s.toml", 64, "meteor")]
     {
         fails(command, code, reason);
-        let metrics = fs::read_to_string(sandbox.night("metrics.prom")).unwrap();
+        let metrics = fs::read_to_string(sandbox.results().join("metrics.prom")).unwrap();
         assert!(metrics.contains("deposed_suite_success{suite=\"s\"} 0"), "{metrics}");
         let page = fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
         assert!(page.contains("could not start") && page.contains(reason), "{page}");
     }
     sandbox.write_suite("cells = [{}]");
     fails("run s.toml --results /dev/full/results", 3, "/dev/full/results");
+}
+
+#[test]
+fn a_finding_of_a_killed_night_is_posted_once_and_can_be_worked_on() {
+    let sandbox = Sandbox::new();
+    let (url, messages) = webhook();
+    toy::write_store(&sandbox, ":", toy::FORGETS_WRITES);
+    sandbox.write_suite(&format!(
+        "cells = [{{ name = 'a', system = 'toy/' }}, {{ name = 'b', {ENDLESS} }}]"
+    ));
+    let command = |words: &str| {
+        let mut command = sandbox.deposed(words);
+        command.envs([("DEPOSED_WEBHOOK", &*url), ("NO_PROXY", "127.0.0.1")]);
+        command
+    };
+    let has_state = |state: &str| {
+        let metrics = fs::read_to_string(sandbox.results().join("metrics.prom")).unwrap();
+        metrics.contains(&format!("state=\"{state}\"}} 1"))
+    };
+    let mut suite = sandbox.start_until(command("suite run s.toml"), "002-b");
+    assert!(has_state("running"));
+    suite.kill().unwrap();
+    suite.wait().unwrap();
+    let text = messages.recv_timeout(Duration::from_secs(600)).unwrap();
+    assert!(text.contains("was killed") && text.contains("• new: "), "{text}");
+    assert!(has_state("died"));
+    Finished::of(command("suite report s.toml").output().unwrap()).exits(0);
+    assert!(messages.try_recv().is_err());
+
+    let id = &Regex::new(r"\[([0-9a-f]{8})\]").unwrap().captures(&text).unwrap()[1];
+    sandbox.run(&format!("check {id}")).exits(1);
+    sandbox.run(&format!("export {id} --out bug")).exits(0);
+    let repeat = format!("run --plan {id} --repeat 2 --trust-plan");
+    sandbox.run(&repeat).exits(1).prints(&["2 of 2"]);
+    toy::write_store(&sandbox, ":", "");
+    sandbox.run(&repeat).exits(0).prints(&["0 of 2"]);
+    sandbox.run(&format!("{repeat} --store-path nowhere")).exits(125);
 }

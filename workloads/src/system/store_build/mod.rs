@@ -1,5 +1,6 @@
 //! Builds of a store other than the installed one: `--store-version`, `--store-path` and images.
 
+pub(super) mod cache;
 pub(super) mod image;
 
 use std::io::{BufRead, BufReader};
@@ -54,6 +55,7 @@ pub fn fetch_store(
     let [dir, version, origin] = output.lines().collect::<Vec<_>>()[..] else {
         return Err(unavailable(format!("its entry in the cache is damaged: {output}")));
     };
+    cache::touch(dir.as_ref(), cache::BUILD_STAMP);
     let build = inspect(Path::new(dir), &builds.program, |_| node_dir)?;
     Ok(StoreBuild { version: Some(version.into()), origin: origin.into(), ..build })
 }

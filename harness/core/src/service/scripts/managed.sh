@@ -106,6 +106,7 @@ bootstrap() {
 start() {
     lock
     running && return
+    mount_data_disk || exit 1
     if [ -e "$run/first" ]; then
         # A fault has interrupted the setup, which itself starts the services that it has not got to.
         [ ! -s "$run/main" ] || launch bootstrap_command

@@ -183,12 +183,30 @@ name_hosts() {
         echo "$1" >/etc/hostname && seal_file /etc/hostname && hostname -F /etc/hostname
 }
 
-teardown() {
-    [ -d "$state" ] || return 0
+release_services() {
     # Reverse start order.
     tac "$state/order" 2>/dev/null | while read -r name; do
         [ ! -e "$state/services/$name.sh" ] || sh "$state/services/$name.sh" release </dev/null || exit 1
     done || exit 1
+}
+
+# Prints the reason if the files have to stay. Nodes that share a machine find the same leftovers.
+remove_leftover() {
+    mkdir -p /run/deposed && exec 7>/run/deposed/leftovers.lock && flock 7 || exit 1
+    release_services >&2 7>&-
+    (check_leftover_data false) 2>&1 || return 0
+    # Nobody has asked for this store, and its owner may have filled a directory of theirs since.
+    data_to_delete=/var/lib/deposed/
+    teardown >&2 7>&-
+    for record in "$state"/data/*; do
+        [ ! -e "$record" ] || echo "its data in $(sed -n 3p "$record") stays until its next run"
+    done
+}
+
+teardown() {
+    [ -d "$state" ] || return 0
+    release_services
+    mount_data_disk || exit 1
     rm -rf "$state/services" "$state/order" "$state/faults" "$state/upgraded"
     for record in "$state"/files/*; do
         restore_file "$record" && rm -f "$record/path" && rm -rf "$record" || exit 1
@@ -198,6 +216,7 @@ teardown() {
         [ -e "$record" ] || continue
         real=
         { read -r _ && read -r owner mode && IFS= read -r real; } <"$record"
+        case $real in "${data_to_delete:-}"*) ;; *) continue ;; esac
         if owns data "$real"; then
             empty_directory "$real"
             if [ -n "$owner" ]; then chown "$owner" "$real" && chmod "$mode" "$real"; else rmdir "$real"; fi || exit 1

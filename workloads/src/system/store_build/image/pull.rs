@@ -16,6 +16,7 @@ use tempfile::NamedTempFile;
 use super::manifest::Image;
 use super::{ImageReference, is_sha256};
 use crate::system::LoadError;
+use crate::system::store_build::cache::{IMAGE_STAMP, touch, user_cache};
 
 /// The location of images on nodes.
 const IMAGES_DIR: &str = "/opt/deposed/images";
@@ -41,6 +42,7 @@ pub fn pull_image(
         let advice = advice(&reason);
         LoadError::Unavailable(format!("cannot pull the image {reference}: {reason}{advice}"))
     })?;
+    touch(&dir, IMAGE_STAMP);
     let version = match reference {
         ImageReference::Registry { tag: Some(tag), .. } if tag != "latest" => tag.clone(),
         _ => format!("sha256:{sha256:.12}"),
@@ -82,7 +84,7 @@ fn cached(
     let dir = cache.join(&digest);
     let failed = |error: io::Error| format!("write to {}: {error}", cache.display());
     // Parallel runs wait for one copy.
-    let lock = File::create(dir.with_extension("lock")).map_err(failed)?;
+    let lock = File::create(dir.with_extension(IMAGE_STAMP)).map_err(failed)?;
     lock.lock().map_err(failed)?;
     if !dir.is_dir() {
         notice(&format!("pulling {reference}"));
@@ -97,10 +99,8 @@ fn cached(
 
 /// Only its owner can read the cache, since an image may be private.
 fn cache_directory() -> io::Result<PathBuf> {
-    let base = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let base = base.or_else(|| Some(std::env::home_dir()?.join(".cache")));
-    let base = base.ok_or_else(|| io::Error::other("set HOME or XDG_CACHE_HOME"))?;
-    let cache = std::path::absolute(base.join("deposed/images"))?;
+    let root = user_cache().ok_or_else(|| io::Error::other("set HOME or XDG_CACHE_HOME"))?;
+    let cache = root.join("images");
     DirBuilder::new().recursive(true).mode(0o700).create(&cache).map(|()| cache)
 }
 

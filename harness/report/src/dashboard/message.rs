@@ -1,0 +1,107 @@
+//! The message about a night, for a chat service that takes Slack's format.
+
+use deposed_analysis::nightly::{CellResult, CellStatus, Night, Triage};
+
+use super::wording;
+use crate::text::{clean, counted, cut};
+
+/// The size of a message after escaping. Discord refuses more, and Slack and Mattermost allow it.
+const BYTES_MAX: usize = 2000;
+/// The length of one item, so that several fit.
+const ITEM_CHARS_MAX: usize = 300;
+/// The space that is kept for the number of items that did not fit.
+const REST_BYTES: usize = 24;
+
+/// One point of a message, and the report on it, relative to the results directory.
+type Item<'a> = (String, Option<&'a str>);
+
+/// Words the latest night, unless it is green and has no news. `base` is the address or path at which
+/// the reader finds the results directory.
+pub fn notification(triage: &Triage<'_>, base: &str) -> Option<String> {
+    let (night, items) = (triage.latest, items(triage));
+    if items.is_empty() && night.status().is_green() {
+        return None;
+    }
+    let (base, date) = (base.trim_end_matches('/'), wording::date(night));
+    let heading = format!("deposed {} ({date} UTC)", wording::headline(night));
+    Some(assemble(&heading, &items, Some(base)))
+}
+
+/// Words a problem that could not be recorded in any night.
+pub fn problem_notification(command: &str, problem: &str) -> String {
+    assemble(&format!("deposed {command} failed"), &[(problem.to_owned(), None)], None)
+}
+
+/// Lists what the reader has to know, the most important first.
+fn items<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
+    let night = triage.latest;
+    let mut items = Vec::from_iter(night.problem.iter().map(|problem| (problem.clone(), None)));
+    for finding in triage.findings.iter().filter(|it| it.is_news) {
+        if night.fail_on.includes(finding.impact()) {
+            let text = format!("{}: {}", finding.state.as_str(), wording::finding_line(finding));
+            items.push((text, finding.last.cell.link.as_deref()));
+        }
+    }
+    for (trend, change) in triage.new_changes() {
+        items.push((wording::change_line(trend, change, triage.nights), None));
+    }
+    let changed = Vec::from_iter(triage.changed_cells());
+    let mut cells = Vec::from_iter(night.cells.iter().filter(|it| it.status != CellStatus::NotRun));
+    cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
+    for cell in cells {
+        let before = changed.iter().find(|(other, _)| other.name == cell.name).map(|it| it.1);
+        match before {
+            // An intermittent known issue is not news.
+            _ if cell.status.is_green() && before.is_none_or(CellStatus::is_green) => {}
+            Some(_) => items.push(cell_item(cell, "now")),
+            None => items.push(cell_item(cell, "still")),
+        }
+    }
+    if let left @ 1.. = night.count(CellStatus::NotRun) as u64 {
+        items.push((format!("{} did not run to the end", counted(left, "cell")), None));
+    }
+    if night.problem.is_none() && matches!(triage.nights, [.., Night { problem: Some(_), .. }, _]) {
+        items.push(("the problem of the previous execution is gone".into(), None));
+    }
+    items
+}
+
+fn cell_item<'a>(cell: &'a CellResult, adverb: &str) -> Item<'a> {
+    let (status, result) = (cell.status.as_str(), wording::result(cell));
+    (format!("{} is {adverb} {status}: {result}", cell.name), cell.link.as_deref())
+}
+
+/// Joins as many items as fit. If not all do, their links go first.
+fn assemble(heading: &str, items: &[Item<'_>], base: Option<&str>) -> String {
+    let footer = base.map(|base| escape(&format!("\n{base}/dashboard.html")));
+    let footer = footer.filter(|footer| footer.len() < BYTES_MAX / 4).unwrap_or_default();
+    let mut text = shorten(heading);
+    let line = |(item, link): &Item<'_>, with_link: bool| {
+        let link = base.zip(*link).filter(|_| with_link);
+        let link = link.map(|(base, link)| escape(&format!("\n  {base}/{link}")));
+        format!("\n• {}{}", shorten(item), link.unwrap_or_default())
+    };
+    let room = BYTES_MAX - footer.len() - REST_BYTES;
+    let with_links =
+        text.len() + items.iter().map(|it| line(it, true).len()).sum::<usize>() <= room;
+    for (count, item) in items.iter().enumerate() {
+        let line = line(item, with_links);
+        if text.len() + line.len() > room {
+            text += &format!("\n• and {} more", items.len() - count);
+            break;
+        }
+        text += &line;
+    }
+    text + &footer
+}
+
+/// Makes one escaped line of at most a quarter of a message.
+fn shorten(text: &str) -> String {
+    let (text, lengths) = (clean(text), (1..=ITEM_CHARS_MAX).rev());
+    let mut candidates = lengths.map(|chars| escape(&cut(&text, chars)));
+    candidates.find(|line| line.len() <= BYTES_MAX / 4).unwrap_or_default()
+}
+
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}

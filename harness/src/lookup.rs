@@ -1,0 +1,61 @@
+//! Finds the run that a word on the command line stands for, which may be the id of a finding.
+
+use std::path::Path;
+
+use anyhow::anyhow;
+use deposed_analysis::Signature;
+use deposed_report::scorecard::ScorecardFinding;
+
+use crate::Failure;
+use crate::run_dir::{RunDir, resolve_inside};
+use crate::suite::prune::StoredRun;
+use crate::suite::publish::Archive;
+use crate::validate::dir::find_finding;
+
+/// The number of hexadecimal digits in the id of a finding.
+const ID_DIGITS: usize = 8;
+
+/// Finds a run as [`RunDir::find`] does, or else the latest that shows the finding with this id. In that
+/// case it also returns the finding.
+pub(crate) fn find_run(
+    results: &Path,
+    wanted: &str,
+) -> Result<(RunDir, Option<Signature>), Failure> {
+    let is_id = wanted.len() == ID_DIGITS && wanted.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match RunDir::find(results, wanted) {
+        Err(_) if is_id => {}
+        found => return found.map(|run| (run, None)),
+    }
+    if let Some((validation, finding)) = find_finding(results, wanted) {
+        return Ok((trial_of(&validation, &finding)?, Some(finding.signature)));
+    }
+    let has_id = |signature: &Signature| {
+        signature.id() == wanted || signature.clone().without_crash_point().id() == wanted
+    };
+    // A later run may be a canary, whose configuration shows the same anomaly on any build.
+    let archive = Archive::load(results, &|_| {});
+    for finding in archive.triage().iter().flat_map(|suite| &suite.findings) {
+        let report = finding.last.cell.link.as_ref().filter(|_| has_id(finding.signature));
+        if let Some(run) = report.and_then(|report| RunDir::open(results.join(report).parent()?)) {
+            return Ok((run, Some(finding.signature.clone())));
+        }
+    }
+    for run in StoredRun::all(results).into_iter().rev() {
+        let found = run.findings.into_iter().map(|found| found.signature).find(has_id);
+        if let Some((signature, run)) = found.zip(RunDir::open(&run.path)) {
+            return Ok((run, Some(signature)));
+        }
+    }
+    let results = results.display();
+    Err(Failure::nothing_selected(anyhow!("no run below {results} shows the finding {wanted}")))
+}
+
+/// Returns the simplest trial of a validation that shows one of its findings.
+pub(crate) fn trial_of(validation: &Path, finding: &ScorecardFinding) -> Result<RunDir, Failure> {
+    let plan = finding.report.as_ref().map(|it| Path::new(it).with_file_name("plan.json"));
+    let plan = plan.and_then(|plan| resolve_inside(validation, plan).ok());
+    plan.and_then(|plan| RunDir::open(plan.parent()?)).ok_or_else(|| {
+        let (id, validation) = (finding.id(), validation.display());
+        Failure::nothing_selected(anyhow!("the run of {id} is no longer in {validation}"))
+    })
+}
