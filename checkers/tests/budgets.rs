@@ -419,7 +419,7 @@ fn long_chains_need_no_stack() {
         builder.finish()
     };
     let unlimited = || Budget::new(|| Duration::ZERO, Duration::MAX, u64::MAX, 2);
-    // Unique values: the zone algorithm.
+    // Unique values: the precedence graph.
     let analysis = on_a_small_stack(move || {
         let history = chain(scaled(1_000_000) as i64, i64::MAX);
         Linearizable::new(ModelKind::CasRegister).check(&history, &unlimited())

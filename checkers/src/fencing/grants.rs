@@ -1,16 +1,14 @@
 //! Checks that the lock service grants unique, increasing tokens.
 //!
-//! Each acquire is compared with the greatest token returned before it was invoked, and with the
-//! previous acquire of its own token. If client 1 is granted token 7, and client 2 then asks and is
-//! granted 6, that is `token-grant-order`. If client 2 is granted 7, that is `duplicate-token`.
-
-use std::cmp::Reverse;
+//! If client 1 is granted token 7, and client 2 then asks and is granted 6, the two grants form a cycle
+//! of real time and token order: `token-grant-order`. If client 2 is granted 7, that is `duplicate-token`.
 
 use deposed_history::Position;
 
 use super::facts::{Facts, Granted, Resource};
 use super::findings::SweepResults;
-use super::lookup::{MaxBelow, MultiMap};
+use super::lookup::MultiMap;
+use super::precedence::{Event, superseded_in_real_time};
 use crate::AnomalyKind::{DuplicateToken, TokenGrantOrder};
 use crate::EdgeKind;
 
@@ -71,23 +69,18 @@ fn report_duplicate(
 
 /// Reports acquires that got a smaller token than one that completed before they began.
 fn check_increasing(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepResults) {
-    // Of the acquires with the greatest token, the first to complete is the witness.
-    let greatest_returned =
-        MaxBelow::new(lock.acquires.iter().map(|Granted { span, grant, .. }| {
-            (span.completion, (grant.token, Reverse(span.completion), span.invocation))
-        }));
-    for acquire in &lock.acquires {
-        let (token, later) = (acquire.grant.token, acquire.span.invocation);
-        if let Some((greatest, _, earlier)) = greatest_returned.get(later)
-            && greatest > token
-        {
-            findings.note(TokenGrantOrder, facts.guarantees.fencing, None, || {
-                let summary =
-                    format!("token {token} of {} was granted after token {greatest}", lock.name);
-                let because = format!("token {token} is smaller than token {greatest}");
-                let proof = facts.proof(lock, &[earlier, later], summary).real_time(earlier, later);
-                proof.edge(later, earlier, EdgeKind::TokenOrder, because)
-            });
-        }
+    let events =
+        Vec::from_iter(lock.acquires.iter().map(|it| Event::during(it.span, it.grant.token)));
+    for (stale, newer) in events.iter().zip(superseded_in_real_time(&events)) {
+        let Some(newer) = newer.map(|at| events[at]) else { continue };
+        findings.note(TokenGrantOrder, facts.guarantees.fencing, None, || {
+            let [(earlier, greatest), (later, token)] =
+                [newer, *stale].map(|it| (it.during.0, it.token));
+            let summary =
+                format!("token {token} of {} was granted after token {greatest}", lock.name);
+            let because = format!("token {token} is smaller than token {greatest}");
+            let proof = facts.proof(lock, &[earlier, later], summary).real_time(earlier, later);
+            proof.edge(later, earlier, EdgeKind::TokenOrder, because)
+        });
     }
 }

@@ -18,6 +18,7 @@ use super::explain::{Proof, duration};
 use super::facts::{Facts, NodeId, Resource, Span};
 use super::findings::SweepResults;
 use super::lookup::{BestOfOthers, MinAbove};
+use super::precedence::{Event, superseded_in_real_time};
 use crate::AnomalyKind::{DualLeader, DualLeaderEffect};
 use crate::{DualLeaderWindow, EdgeKind};
 
@@ -107,20 +108,19 @@ fn check_deposed<'f>(
     windows: &mut BTreeMap<Term, Window<'f>>,
     findings: &mut SweepResults,
 ) {
-    let mut by_completion = Vec::from_iter(ops);
-    by_completion.sort_by_key(|op| op.span.completion);
-    let mut pending = by_completion.iter().copied().peekable();
-    let mut latest_epoch = BestOfOthers::new();
+    let event = |op: &ServedOp<'_>| Event {
+        leader: Some(op.term.node),
+        ..Event::during(op.span, op.term.epoch)
+    };
+    let successors = superseded_in_real_time(&Vec::from_iter(ops.iter().map(event)));
     let (mut first_completed, mut last_deposed) = (BTreeMap::new(), BTreeMap::new());
-    for op in ops {
-        while let Some(earlier) = pending.next_if(|e| e.span.completion < op.span.invocation) {
-            latest_epoch.add(earlier.term.node, earlier.term.epoch, earlier);
-            first_completed.entry(earlier.term).or_insert(earlier);
+    for (op, successor) in ops.iter().zip(successors) {
+        let first: &mut &ServedOp<'_> = first_completed.entry(op.term).or_insert(op);
+        if op.span.completion < first.span.completion {
+            *first = op;
         }
-        if let Some((epoch, successor)) = latest_epoch.get(op.term.node)
-            && epoch > op.term.epoch
-        {
-            report_effect(facts, successor, op, findings);
+        if let Some(successor) = successor {
+            report_effect(facts, &ops[successor], op, findings);
             last_deposed.insert(op.term, op);
         }
     }

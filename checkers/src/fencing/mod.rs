@@ -5,8 +5,8 @@
 //! `harness/docs/anomalies.md` defines. An anomaly that breaks one of the [`Guarantees`] is a
 //! violation; any other is counted in [`Figures::permitted`].
 //!
-//! Tokens state the order that other checkers have to search for, so an anomaly is a pair of events
-//! on which two orders disagree. Here, real time puts T2 first and the tokens put T3 first:
+//! The anomalies that are about order are cycles of a graph (`precedence`). Here, real time puts T2
+//! first and the tokens put T3 first:
 //!
 //! ```text
 //! T1  client 1  acquire: token 33, and then a long pause
@@ -14,8 +14,7 @@
 //! T3  client 1  write under 33: ok                        stale-token-accepted
 //! ```
 //!
-//! Real time, token order and log order are each transitive, so a longer cycle through two of them
-//! implies such a pair (see `PROOFS.md`). Six independent sweeps find the pairs in O(n log n).
+//! Those about durations and about missing writes are found by sweeps. Each takes O(n log n) time.
 //!
 //! Uncertainty never counts against the system. An indeterminate acquire holds nothing but may have
 //! obtained any token, an indeterminate write is never lost, a retried write may have taken effect
@@ -30,6 +29,7 @@ mod grants;
 mod holds;
 mod leaders;
 mod lookup;
+mod precedence;
 #[cfg(test)]
 mod tests;
 mod token_validity;

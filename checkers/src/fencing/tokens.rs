@@ -1,19 +1,18 @@
 //! Checks that a resource never accepts a token after a greater one.
 //!
 //! The order in which writes took effect comes from the resource's log if it has one, else from
-//! real time, and also from the lists that reads and snapshots return. One pass over each order
-//! keeps the greatest token so far. With the accepted tokens 33, 35, 34, 34, both 34s are
-//! `stale-token-accepted`, and the step from 35 to 34 in a log is also a `token-regression`.
-
-use std::cmp::Reverse;
+//! real time, and also from the lists that reads and snapshots return. Each forms a
+//! [graph](super::precedence) with the order of the tokens. With the accepted tokens 33, 35, 34, 34, both
+//! 34s lie on a cycle with 35 and are `stale-token-accepted`. A cycle between two neighbours in a log, here
+//! 35 and the first 34, is also a `token-regression`.
 
 use deposed_history::Position;
 use rustc_hash::FxHashSet;
 
 use super::explain::Proof;
-use super::facts::{Attempt, Facts, Resource, WriteId};
+use super::facts::{Facts, Resource, WriteId};
 use super::findings::SweepResults;
-use super::lookup::MaxBelow;
+use super::precedence::{Event, superseded_in_log, superseded_in_real_time};
 use super::token_validity::{self, Accepted};
 use crate::AnomalyKind::{StaleTokenAccepted, TokenRegression};
 use crate::EdgeKind;
@@ -39,7 +38,7 @@ fn accepted_in_log(
     findings: &mut SweepResults,
 ) -> Vec<Accepted> {
     let mut accepted: Vec<Accepted> = Vec::new();
-    let (mut greatest, mut without_token) = (None, 0);
+    let mut without_token = 0;
     for line in resource.log.iter().filter(|line| line.accepted) {
         let write = line.write.map(|write| &resource.writes[write]);
         // A resource that ignores tokens may not log them; use the one that the client sent.
@@ -47,8 +46,6 @@ fn accepted_in_log(
             without_token += 1;
             continue;
         };
-        let superseded_by = greatest.filter(|&at: &usize| accepted[at].token > token);
-        greatest = superseded_by.or(Some(accepted.len()));
         let sent_ns = write.and_then(|write| Some(facts.history.op(write.first_attempt?).time()));
         accepted.push(Accepted {
             position: line.position,
@@ -57,43 +54,45 @@ fn accepted_in_log(
             write: line.write,
             earliest_ns: line.at.map(|at| at.earliest_ns()).max(sent_ns),
             latest_ns: line.at.map_or(u64::MAX, |at| at.latest_ns()),
-            superseded_by,
+            superseded_by: None,
         });
     }
     findings.count("accepted_without_token", without_token);
-    accepted
+    let superseded = superseded_in_log(accepted.iter().map(|write| write.token));
+    with_superseded(accepted, superseded)
 }
 
 /// Returns the accepted writes according to clients, in invocation order.
 fn accepted_by_clients(facts: &Facts<'_>, resource: &Resource<'_>) -> Vec<Accepted> {
-    let succeeded = || {
-        let attempts = resource.attempts.iter().filter(|attempt| attempt.span.is_ok());
-        attempts.filter_map(|attempt| Some((attempt, attempt.token?)))
-    };
-    // A write retried with different tokens may have taken effect under any of them, so it has no
-    // token of its own and is not compared.
-    let greatest_returned =
-        MaxBelow::new(succeeded().enumerate().filter_map(|(at, (attempt, _))| {
-            let (token, completion) =
-                (resource.writes[attempt.write].token?, attempt.span.completion);
-            Some((completion, (token, Reverse(completion), at)))
-        }));
-    let accepted = |(attempt, token): (&Attempt, i64)| {
-        let write = &resource.writes[attempt.write];
-        // A retried write may have taken effect on an earlier attempt.
+    let (mut accepted, mut events) = (Vec::new(), Vec::new());
+    for attempt in resource.attempts.iter().filter(|attempt| attempt.span.is_ok()) {
+        let (Some(token), write) = (attempt.token, &resource.writes[attempt.write]) else {
+            continue;
+        };
+        // A retried write may have taken effect on an earlier attempt. If those had other tokens, it
+        // is compared with no other write.
         let begin = write.first_possible_attempt.unwrap_or(attempt.span.invocation);
-        let greatest = greatest_returned.get(begin).filter(|_| write.token.is_some());
-        Accepted {
+        let during = match write.token {
+            Some(_) => (begin, attempt.span.completion),
+            None => (Position::FIRST, Position::NEVER),
+        };
+        events.push(Event { token, during, leader: None });
+        accepted.push(Accepted {
             position: attempt.span.invocation,
             token,
             records_token: true,
             write: Some(attempt.write),
             earliest_ns: Some(facts.history.op(begin).time()),
             latest_ns: attempt.span.end_ns,
-            superseded_by: greatest.and_then(|(greatest, _, at)| (greatest > token).then_some(at)),
-        }
-    };
-    succeeded().map(accepted).collect()
+            superseded_by: None,
+        });
+    }
+    with_superseded(accepted, superseded_in_real_time(&events))
+}
+
+fn with_superseded(accepted: Vec<Accepted>, superseded: Vec<Option<usize>>) -> Vec<Accepted> {
+    let both = accepted.into_iter().zip(superseded);
+    both.map(|(write, superseded_by)| Accepted { superseded_by, ..write }).collect()
 }
 
 /// Reports the steps back in a log, and the superseded writes with a lower bound on their delay.
@@ -146,17 +145,20 @@ fn check_listed_order(
     for (list, observed) in
         snapshots.chain(reads.map(|read| (read.span.invocation, &read.observed)))
     {
-        let mut greatest: Option<(i64, Position)> = None;
-        for &id in observed.listed() {
-            let write = &resource.writes[id];
-            let Some((token, stale)) = write.token.zip(write.first_attempt) else { continue };
-            let Some((_, newer)) = greatest.filter(|&(greatest, _)| greatest > token) else {
-                greatest = Some((token, stale));
+        let known = |&id: &WriteId| {
+            Some((id, resource.writes[id].token?, resource.writes[id].first_attempt?))
+        };
+        let listed = Vec::from_iter(observed.listed().iter().filter_map(known));
+        let tokens = || listed.iter().map(|&(_, token, _)| token);
+        // Reads repeat the same writes many times, so only one that has a cycle gets a graph.
+        if tokens().is_sorted() {
+            continue;
+        }
+        for (&(id, token, stale), newer) in listed.iter().zip(superseded_in_log(tokens())) {
+            let Some((_, _, newer)) = newer.filter(|_| reported.insert(id)).map(|at| listed[at])
+            else {
                 continue;
             };
-            if !reported.insert(id) {
-                continue;
-            }
             findings.note(StaleTokenAccepted, facts.guarantees.fencing, None, || {
                 let summary = format!(
                     "{} accepted token {token} after it had seen a newer one",

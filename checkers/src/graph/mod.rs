@@ -1,6 +1,12 @@
-//! Graphs of dependencies and of witnesses. petgraph stores and searches them.
+//! The precedence graph that the checkers of registers, transactions and fencing share, and the graph
+//! of a witness. petgraph stores and searches them.
+//!
+//! A checker adds a node for each operation, and an edge for each reason that one must precede another
+//! (`digraph`, `relation`, `order`). A topological order then explains the history. Otherwise there
+//! is a cycle (`scc`), and a short one (`paths`) becomes the witness that reports draw (`witness`).
 
 mod digraph;
+mod order;
 mod paths;
 mod reachability;
 mod relation;

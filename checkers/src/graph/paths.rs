@@ -7,7 +7,39 @@ use super::{Edge, Graph, Node, Relations};
 /// Edges of which each begins where the previous one ends. In a cycle, so does the first.
 pub(crate) type Path = Vec<Edge>;
 
+/// The number of nodes that the searches for a short cycle may visit together, after the first.
+const VISITS_MAX: usize = 1 << 18;
+
 impl Graph {
+    /// A cycle of primary nodes that has only `relations`, if there is one. It lies in the first
+    /// strongly connected component, and is a shortest one there unless that has over 500 nodes.
+    pub(crate) fn short_cycle(&self, relations: Relations) -> Option<Path> {
+        let members = self.cyclic_components(relations).into_iter().next()?;
+        let component = self.induced(&members);
+        // Real time does not lead back from the latest operation, so that one is part of the anomaly.
+        let starts =
+            Node::range(component.primary_count()).rev().take(1 + VISITS_MAX / members.len());
+        let mut best: Option<Path> = None;
+        for start in starts {
+            let cycle =
+                component.cheapest_path(start, start, relations, |e| component.is_primary(e.from));
+            best = best
+                .into_iter()
+                .chain(cycle.map(|it| component.skip_auxiliary(it)))
+                .min_by_key(Vec::len);
+            if best.as_ref().is_some_and(|best| best.len() <= 2) {
+                break;
+            }
+        }
+        let mut cycle = best?;
+        for edge in &mut cycle {
+            (edge.from, edge.to) = (members[edge.from.index()], members[edge.to.index()]);
+        }
+        let earliest = (0..cycle.len()).min_by_key(|&at| cycle[at].from)?;
+        cycle.rotate_left(earliest);
+        Some(cycle)
+    }
+
     /// A non-empty path with the fewest edges that satisfy `is_counted`. If `from == to`, it is a
     /// cycle.
     pub(crate) fn cheapest_path(

@@ -11,6 +11,10 @@ pub(crate) enum Relation {
     Rw,
     /// Real-time or process order.
     Order,
+    /// The order of a resource's log.
+    Log,
+    /// The target has a greater fencing token, or a later epoch.
+    Token,
     /// An edge out of an auxiliary node, which continues the dependency that entered it.
     Aux,
     /// A dependency that is guessed rather than observed.

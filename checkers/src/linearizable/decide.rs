@@ -1,4 +1,4 @@
-//! The decision for one object, and the steps from a search result to a verified anomaly.
+//! The decision for one object, and the steps from an algorithm's result to a verified one.
 
 use deposed_history::Call;
 
@@ -7,10 +7,10 @@ use super::object::Scope;
 use super::operation::{MalformedOp, TimedOp, parse_view};
 use super::reductions::Reductions;
 use super::search::automaton::{Automaton, Entries, EntryId};
-use super::search::dfs::SearchOutcome;
+use super::search::dfs::{SearchOutcome, SearchResult};
 use super::search::effort::{Effort, GaveUp};
 use super::time::Time;
-use super::verify::{VerifyError, verify};
+use super::verify::{ReplayError, VerifyError, replay, verify};
 use super::witness::classify::classify;
 use super::witness::explain::explain_dead_ends;
 use super::witness::minimize::{minimize, minimize_window};
@@ -22,6 +22,7 @@ use crate::{Anomaly, AnomalyKind, Exhausted};
 /// The result for one object.
 #[derive(Debug)]
 pub(crate) enum Decision {
+    /// A linearization has been verified.
     Linearizable(Method),
     /// A violation whose witness has been verified.
     Violation(Box<Anomaly>),
@@ -120,16 +121,32 @@ pub(crate) fn decide_unparsed<M: Reductions>(
     }
 }
 
-/// Turns the outcome of a search into a decision. `encode` is called only if a witness is needed;
+/// Accepts an object if the verifier can replay `order`, the invocation times of a linearization.
+pub(super) fn certify<M: Reductions>(
+    model: &M,
+    scope: Scope<'_>,
+    order: &[Time],
+    method: Method,
+) -> Decision {
+    // The search may have used all the time, so the replay gets the grace period.
+    let reason = match replay(model, Scope { budget: &scope.budget.late(), ..scope }, order) {
+        Ok(()) => return Decision::Linearizable(method),
+        Err(ReplayError::Exhausted(exhausted)) => format!("{exhausted} before it was verified"),
+        Err(error) => format!("it failed verification ({error}): {CHECKER_BUG}"),
+    };
+    Decision::undecidable(format!("a legal order was found, but {reason}"))
+}
+
+/// Turns the result of a search into a decision. `encode` is called only if a witness is needed;
 /// its automaton must know the unknown state and the relaxed operations.
 pub(crate) fn conclude<M: Reductions, A: Automaton>(
     model: &M,
     scope: Scope<'_>,
-    outcome: SearchOutcome,
+    result: SearchResult,
     encode: impl FnOnce() -> (A, Entries),
 ) -> Decision {
-    let reached = match outcome {
-        SearchOutcome::Legal => return Decision::Linearizable(Method::Search),
+    let reached = match result.outcome {
+        SearchOutcome::Legal => return certify(model, scope, &result.order, Method::Search),
         SearchOutcome::Illegal { reached } => reached,
         SearchOutcome::GaveUp { reached, why } => {
             let retry = !matches!(why, GaveUp::Budget(_));

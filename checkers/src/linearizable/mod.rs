@@ -18,15 +18,15 @@
 //!
 //! The history is split by key, and each object goes through these steps until one decides it:
 //!
-//! 1. for registers and queues whose values are unique, as the workloads make them, an algorithm
-//!    that takes O(n log n) time (`register`, `unique_queue`);
+//! 1. for registers and queues whose values are unique, as the workloads make them, a graph of the
+//!    order that operations must have, in O(n log n) time (`register`, `unique_queue`);
 //! 2. a search of bounded size (`search`);
 //! 3. a look for a violation within a short window (`witness::window`);
 //! 4. a search for the rest of the budget.
 //!
-//! A violation is reduced to a few operations (`witness`) and checked against the raw history
-//! (`verify`) before it is reported. To check an object of your own, implement [`Model`] and
-//! [`Reductions`].
+//! A violation is reduced to a few operations (`witness`). Both that and a linearization are checked
+//! against the raw history (`verify`) before they count. To check an object of your own, implement
+//! [`Model`] and [`Reductions`].
 
 mod checker;
 mod decide;

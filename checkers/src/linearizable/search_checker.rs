@@ -35,7 +35,7 @@ impl<M: Reductions> SearchChecker<M> {
         Self { model, direct: Some(direct) }
     }
 
-    fn decide_parsed(
+    pub(super) fn decide_parsed(
         &self,
         scope: Scope<'_>,
         ops: &[TimedOp<M::Op>],
@@ -57,8 +57,8 @@ impl<M: Reductions> SearchChecker<M> {
         let share = if effort == Effort::Quick { REDUCTION_SHARE / 10.0 } else { REDUCTION_SHARE };
         drop_dispensable(&automaton, &mut entries.raw, |entry| *entry, &scope.budget.share(share));
         let limits = effort.limits(scope.budget, entries.len());
-        let outcome = search(&mut automaton, StateId::INITIAL, &entries, limits).outcome;
-        Ok(conclude(model, scope, outcome, || (automaton.with_weakenings(), entries)))
+        let result = search(&mut automaton, StateId::INITIAL, &entries, limits);
+        Ok(conclude(model, scope, result, || (automaton.with_weakenings(), entries)))
     }
 }
 

@@ -20,13 +20,14 @@ use std::ops::Range;
 use deposed_history::Value;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::decide::{Decision, Method, report};
+use super::decide::{Decision, Method, certify, report};
 use super::models::{FifoQueue, QueueOp};
 use super::object::{CallId, Scope};
 use super::operation::TimedOp;
 use super::time::Time;
 use super::witness::{Start, Witness};
 use crate::AnomalyKind;
+use crate::graph::{Graph, Node, Relation};
 
 /// The fraction of the remaining time for verifying a witness. If that fails, the search decides.
 const VERIFICATION_SHARE: f64 = 0.5;
@@ -37,8 +38,12 @@ type Operation = TimedOp<QueueOp>;
 /// not accept it.
 pub(crate) fn decide(scope: Scope<'_>, ops: &[Operation]) -> Option<Decision> {
     let repeated = repeated_values(ops);
-    let Err(violation) = check(ops, &repeated) else {
-        return repeated.is_empty().then_some(Decision::Linearizable(Method::Direct));
+    let violation = match check(ops, &repeated) {
+        Ok(_) if !repeated.is_empty() => return None,
+        Ok(lifetimes) => {
+            return Some(certify(&FifoQueue, scope, &linearize(ops, &lifetimes)?, Method::Direct));
+        }
+        Err(violation) => violation,
     };
     let scope = Scope { budget: &scope.budget.share(VERIFICATION_SHARE), ..scope };
     report(&FifoQueue, scope, &violation.witness(ops), |_| violation.kind).violation()
@@ -107,7 +112,10 @@ fn indeterminate_dequeues(ops: &[Operation]) -> impl Iterator<Item = &Operation>
 }
 
 /// Checks the four properties for all values other than `ignored`.
-fn check<'a>(ops: &'a [Operation], ignored: &FxHashSet<&Value>) -> Result<(), Violation<'a>> {
+fn check<'a>(
+    ops: &'a [Operation],
+    ignored: &FxHashSet<&Value>,
+) -> Result<Vec<Lifetime<'a>>, Violation<'a>> {
     let mut lifetimes = match_dequeues(ops, ignored)?;
     // An indeterminate enqueue whose value was never dequeued can be ignored (Q1).
     lifetimes.retain(|value| value.dequeue.is_some() || !value.enqueue.is_optional());
@@ -119,7 +127,7 @@ fn check<'a>(ops: &'a [Operation], ignored: &FxHashSet<&Value>) -> Result<(), Vi
     }
     let missing = missing.into_iter().map(|value| value.enqueue).collect();
     let find = |values: &[Lifetime<'a>]| overtaking(values).or_else(|| false_empty(ops, values));
-    let Some(found) = find(&lifetimes) else { return Ok(()) };
+    let Some(found) = find(&lifetimes) else { return Ok(lifetimes) };
     // A violation among dequeued values is preferable: its witness needs no indeterminate dequeues.
     lifetimes.retain(|value| value.dequeue.is_some());
     Err(find(&lifetimes).unwrap_or(Violation { missing, ..found }))
@@ -185,28 +193,44 @@ fn overtaking<'a>(lifetimes: &[Lifetime<'a>]) -> Option<Violation<'a>> {
     None
 }
 
+/// A maximal period in which the queue is certainly not empty, and the values that are in it then.
+type Occupied<'a> = (Range<Time>, Vec<Lifetime<'a>>);
+
+fn occupied_periods<'a>(lifetimes: &[Lifetime<'a>]) -> Vec<Occupied<'a>> {
+    let mut stays = lifetimes.to_vec();
+    stays.retain(|value| value.enqueue.returned < value.stays_until);
+    stays.sort_unstable_by_key(|value| value.enqueue.returned);
+    let mut occupied: Vec<Occupied<'a>> = Vec::new();
+    for value in stays {
+        match occupied.last_mut() {
+            Some((period, values)) if value.enqueue.returned < period.end => {
+                period.end = period.end.max(value.stays_until);
+                values.push(value);
+            }
+            _ => occupied.push((value.enqueue.returned..value.stays_until, vec![value])),
+        }
+    }
+    occupied
+}
+
+/// Each dequeue that returned nil, with the occupied period in which it was invoked, if any.
+fn empty_dequeues<'a, 'o>(
+    ops: &'a [Operation],
+    occupied: &'o [Occupied<'a>],
+) -> impl Iterator<Item = (&'a Operation, Option<&'o Occupied<'a>>)> {
+    ops.iter().filter(|timed| timed.op == QueueOp::DequeueEmpty).map(|empty| {
+        let begun = occupied.partition_point(|(period, _)| period.start < empty.invoked);
+        (empty, occupied[..begun].last().filter(|(period, _)| period.end > empty.invoked))
+    })
+}
+
 /// Finds a dequeue that returned nil although, throughout its interval, some value had been
 /// enqueued and its dequeue not yet invoked.
 fn false_empty<'a>(ops: &'a [Operation], lifetimes: &[Lifetime<'a>]) -> Option<Violation<'a>> {
-    let mut stays: Vec<&Lifetime<'a>> =
-        lifetimes.iter().filter(|value| value.enqueue.returned < value.stays_until).collect();
-    stays.sort_unstable_by_key(|value| value.enqueue.returned);
-    // The maximal periods in which the queue is not empty, each with its part of `stays`.
-    let mut occupied: Vec<(Range<Time>, Range<usize>)> = Vec::new();
-    for (index, value) in stays.iter().enumerate() {
-        match occupied.last_mut() {
-            Some((period, values)) if value.enqueue.returned < period.end => {
-                (period.end, values.end) = (period.end.max(value.stays_until), index + 1);
-            }
-            _ => occupied.push((value.enqueue.returned..value.stays_until, index..index + 1)),
-        }
-    }
-    let (empty, values) =
-        ops.iter().filter(|timed| timed.op == QueueOp::DequeueEmpty).find_map(|empty| {
-            let begun = occupied.partition_point(|(period, _)| period.start < empty.invoked);
-            let (period, values) = occupied[..begun].last()?;
-            (period.end > empty.returned).then(|| (empty, &stays[values.clone()]))
-        })?;
+    let occupied = occupied_periods(lifetimes);
+    let (empty, values) = empty_dequeues(ops, &occupied).find_map(|(empty, around)| {
+        around.filter(|(period, _)| period.end > empty.returned).map(|(_, values)| (empty, values))
+    })?;
     // Cover the dequeue's interval greedily, to keep the witness small.
     let (mut involved, mut covered) = (vec![empty], empty.invoked);
     while covered < empty.returned {
@@ -217,4 +241,36 @@ fn false_empty<'a>(ops: &'a [Operation], lifetimes: &[Lifetime<'a>]) -> Option<V
         covered = longest.stays_until;
     }
     Some(Violation::new(AnomalyKind::FalseEmpty, involved))
+}
+
+/// Builds a linearization of a history that has the four properties (Q3).
+fn linearize(ops: &[Operation], lifetimes: &[Lifetime<'_>]) -> Option<Vec<Time>> {
+    // A passage through the queue has an interval for each end, and the invocations there. Finding the
+    // queue empty is a passage of no duration, at the first moment at which it may be empty.
+    let mut passages = Vec::from_iter(lifetimes.iter().map(|value| {
+        let Operation { invoked, returned, .. } = *value.enqueue;
+        let left_by = value.dequeue.map_or(Time::NEVER, |dequeue| dequeue.returned);
+        let intervals = [(invoked, returned), (invoked.max(value.stays_until), left_by)];
+        (intervals, [Some(invoked), Some(value.stays_until)])
+    }));
+    for (empty, around) in empty_dequeues(ops, &occupied_periods(lifetimes)) {
+        let moment = around.map_or(empty.invoked, |(period, _)| period.end);
+        passages.push(([(moment, moment); 2], [None, Some(empty.invoked)]));
+    }
+    let mut graph = Graph::new(passages.len());
+    for end in 0..2 {
+        let nodes = Node::range(passages.len()).zip(&passages);
+        graph.add_order(Relation::Order, nodes.map(|(node, (at, _))| (node, at[end].0, at[end].1)));
+    }
+    let (mut order, mut moments) = (Vec::new(), [Time::START; 2]);
+    for node in graph.topological_order()? {
+        let (intervals, invocations) = passages[node.index()];
+        moments[0] = moments[0].max(intervals[0].0);
+        moments[1] = moments[1].max(intervals[1].0);
+        order.extend((0..2).filter_map(|end| Some((moments[end], invocations[end]?))));
+    }
+    // What stays in the queue is never dequeued. The sort is stable.
+    order.retain(|&(moment, _)| moment != Time::NEVER);
+    order.sort_by_key(|&(moment, _)| moment);
+    Some(order.into_iter().map(|(_, invoked)| invoked).collect())
 }

@@ -8,7 +8,7 @@ use super::operation::{Action, Operation, RegisterHistory, ValueId};
 use crate::linearizable::search::automaton::{
     Automaton, Entries, Entry, KindId, Properties, StateId,
 };
-use crate::linearizable::search::dfs::{SearchOutcome, search};
+use crate::linearizable::search::dfs::{SearchResult, search};
 use crate::linearizable::search::effort::Effort;
 use crate::linearizable::search::visited::table_bytes;
 use crate::linearizable::time::Time;
@@ -32,7 +32,7 @@ pub(crate) fn search_register(
     register: &RegisterHistory,
     effort: Effort,
     budget: &Budget,
-) -> Result<SearchOutcome, Exhausted> {
+) -> Result<SearchResult, Exhausted> {
     let observed_until = observed_until(register, budget)?;
     let failed = register.ops.iter().filter(|op| matches!(op.action, Action::FailedCas(_)));
     let fails_until = failed.map(|op| op.returned).max().unwrap_or(Time::START);
@@ -46,7 +46,7 @@ pub(crate) fn search_register(
         };
     }
     let limits = effort.limits(budget, entries.len());
-    Ok(search(&mut automaton, StateId::INITIAL, &entries, limits).outcome)
+    Ok(search(&mut automaton, StateId::INITIAL, &entries, limits))
 }
 
 /// For each value, the last return of a definite operation that may observe it, directly or through

@@ -1,14 +1,14 @@
-//! The register checker: the zone algorithm first, then a search if that is inconclusive.
+//! The register checker: the precedence graph first, then a search if that is inconclusive.
 
 use super::automaton::{RegisterAutomaton, search_register};
 use super::explain::explain_proof;
 use super::operation::RegisterHistory;
+use super::precedence::{GraphOutcome, check_precedence};
 use super::proof::{Proof, prove};
 use super::shorten::shorten;
-use super::zone::{ZoneOutcome, check_zones};
 use crate::Exhausted;
 use crate::linearizable::decide::{
-    Decision, Method, ObjectChecker, conclude, decide_unparsed, refute_window,
+    Decision, Method, ObjectChecker, certify, conclude, decide_unparsed, refute_window,
 };
 use crate::linearizable::model::Model as _;
 use crate::linearizable::models::Register;
@@ -46,22 +46,25 @@ impl ObjectChecker for RegisterChecker {
 }
 
 impl RegisterChecker {
-    fn decide_parsed(
+    pub(crate) fn decide_parsed(
         &self,
         scope: Scope<'_>,
         register: &RegisterHistory,
         effort: Effort,
     ) -> Result<Decision, Exhausted> {
-        let proof = match check_zones(register) {
-            ZoneOutcome::Linearizable => return Ok(Decision::Linearizable(Method::Direct)),
-            ZoneOutcome::Violation(violation) => prove(register, violation),
-            ZoneOutcome::Undecided => None,
+        let proof = match check_precedence(register) {
+            GraphOutcome::Linearizable(order) => {
+                let order = Vec::from_iter(order.into_iter().map(|op| register.ops[op].invoked));
+                return Ok(certify(&self.0, scope, &order, Method::Direct));
+            }
+            GraphOutcome::Violation(violation) => prove(register, violation),
+            GraphOutcome::Undecided => None,
         };
-        let by_zones = proof.map(|proof| match shorten(register, &proof) {
+        let by_graph = proof.map(|proof| match shorten(register, &proof) {
             Some((register, proof)) => self.report(scope, &register, &proof),
             None => self.report(scope, register, &proof),
         });
-        if let Some(violation @ Decision::Violation(_)) = by_zones {
+        if let Some(violation @ Decision::Violation(_)) = by_graph {
             return Ok(violation);
         }
         let encode = || RegisterAutomaton::encode_with_weakenings(register);
@@ -71,9 +74,9 @@ impl RegisterChecker {
         {
             return Ok(violation);
         }
-        let outcome = search_register(register, effort, scope.budget)?;
-        Ok(match (by_zones, conclude(&self.0, scope, outcome, encode)) {
-            // Zones and the search cannot both be right.
+        let result = search_register(register, effort, scope.budget)?;
+        Ok(match (by_graph, conclude(&self.0, scope, result, encode)) {
+            // The graph and the search cannot both be right.
             (Some(unverified), Decision::Linearizable(_)) => unverified,
             (_, by_search) => by_search,
         })

@@ -1,6 +1,6 @@
-//! Groups the operations of a register by value, for the zone algorithm.
+//! Groups the operations of a register by value, and puts the values in order.
 //!
-//! An optional write counts only if it is *needed* (Z1): a definite operation observed its value,
+//! An optional write counts only if it is *needed* (R1): a definite operation observed its value,
 //! or a needed cas replaced it. If `write 1`, `cas 1→2` and `write 3` all time out and a read
 //! returns 2, the first two took effect and the third can be ignored.
 
@@ -18,11 +18,11 @@ pub(super) struct Cluster {
     /// The only operation that can have written the value.
     pub(super) writer: Option<OpId>,
     /// The value that the first cas to observe this one replaced it with.
-    pub(super) successor: Option<ValueId>,
+    successor: Option<ValueId>,
     /// The earliest return among the writer and the readers.
-    pub(super) first_return: Time,
+    first_return: Time,
     /// The latest invocation among them.
-    pub(super) last_invocation: Time,
+    last_invocation: Time,
     is_written_by_cas: bool,
 }
 
@@ -36,7 +36,7 @@ impl Cluster {
     };
 
     /// Whether the value is neither written, nor read, nor the initial value.
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.first_return == Time::NEVER && self.last_invocation == Time::START
     }
 }
@@ -61,9 +61,7 @@ impl Clusters {
         }
         clusters.0[ValueId::INITIAL].first_return = Time::START;
         for (id, op) in register.ops.iter_enumerated() {
-            let Some(value) = op.action.resulting().filter(|_| clusters.took_effect(id, op)) else {
-                continue;
-            };
+            let Some(value) = clusters.value_of(id, op) else { continue };
             let cluster = &mut clusters.0[value];
             cluster.first_return = cluster.first_return.min(op.returned);
             cluster.last_invocation = cluster.last_invocation.max(op.invoked);
@@ -115,19 +113,39 @@ impl Clusters {
         value != ValueId::INITIAL && self.0[value].writer.replace(writer).is_none()
     }
 
-    /// Whether an operation is definite or needed.
-    pub(super) fn took_effect(&self, id: OpId, op: &Operation) -> bool {
-        !op.is_optional() || op.action.written().is_some_and(|value| self[value].writer == Some(id))
+    /// The value whose cluster an operation is in. A failed cas is in none, nor is a write that is not
+    /// needed.
+    pub(super) fn value_of(&self, id: OpId, op: &Operation) -> Option<ValueId> {
+        op.action.resulting().filter(|&value| !op.is_optional() || self[value].writer == Some(id))
     }
 
-    /// The values that the register held.
-    pub(super) fn values(&self) -> impl Iterator<Item = ValueId> {
-        self.0.indices().filter(|&value| !self[value].is_empty())
+    /// The operations of all clusters, each with its value.
+    pub(super) fn members<'r>(
+        &self,
+        register: &'r RegisterHistory,
+    ) -> impl Iterator<Item = (OpId, &'r Operation, ValueId)> {
+        register.ops.iter_enumerated().filter_map(|(id, op)| Some((id, op, self.value_of(id, op)?)))
     }
 
-    /// The values that start a chain.
-    pub(super) fn heads(&self) -> impl Iterator<Item = ValueId> {
-        self.values().filter(|&value| !self[value].is_written_by_cas)
+    /// The first cas that replaced a value.
+    pub(super) fn replacing_cas(&self, value: ValueId) -> Option<OpId> {
+        self[self[value].successor?].writer
+    }
+
+    /// The first value of each chain, in an order that real time allows if it allows any (R3).
+    pub(super) fn chains_in_order(&self) -> Vec<ValueId> {
+        let is_head = |value: &ValueId| !self[*value].is_empty() && !self[*value].is_written_by_cas;
+        let mut heads = Vec::from_iter(self.0.indices().filter(is_head));
+        heads.sort_by_cached_key(|&head| self.moment(head));
+        heads
+    }
+
+    /// The moment by which chains are sorted: the first return in one or, if that is earlier, its last
+    /// invocation.
+    pub(super) fn moment(&self, head: ValueId) -> Time {
+        let first_return = self.chain(head).map(|value| self[value].first_return).min();
+        let last_invocation = self.chain(head).map(|value| self[value].last_invocation).max();
+        first_return.min(last_invocation).unwrap_or(Time::START)
     }
 
     /// `value` and its successors. The sequence is endless if `value` lies on a cycle.

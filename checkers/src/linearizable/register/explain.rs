@@ -1,4 +1,4 @@
-//! Turns a zone proof into an [`Anomaly`] with a step-by-step explanation.
+//! Turns a proof into an [`Anomaly`] with a step-by-step explanation.
 
 use deposed_history::{Call, Outcome, Value};
 use rustc_hash::FxHashMap;

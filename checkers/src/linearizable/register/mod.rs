@@ -1,7 +1,7 @@
 //! Algorithms for registers, the model of the `register` workload.
 //!
-//! Values are interned (`operation`). If each is written once, the zone algorithm (`zone`) decides
-//! the history, and a violation becomes a short argument (`proof`, `shorten`, `explain`). Otherwise
+//! Values are interned (`operation`). If each is written once, a graph (`precedence`) decides the
+//! history, and a cycle becomes a short argument (`proof`, `shorten`, `explain`). Otherwise
 //! the general search runs (`automaton`). On top of that, `diagnosis` tells lost writes from stale
 //! reads, and `read_lag` measures how stale reads are.
 
@@ -12,8 +12,8 @@ pub(super) mod diagnosis;
 mod explain;
 mod failed_cas;
 pub(super) mod operation;
+mod precedence;
 mod proof;
 pub(super) mod read_lag;
 mod shorten;
 pub(super) mod versions;
-mod zone;

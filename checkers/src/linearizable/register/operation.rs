@@ -7,6 +7,7 @@ use index_vec::{IndexVec, index_vec};
 use indexmap::IndexSet;
 use rustc_hash::FxBuildHasher;
 
+use crate::graph::Node;
 use crate::id::id_type;
 use crate::linearizable::model::Model as _;
 use crate::linearizable::models::Register;
@@ -19,6 +20,18 @@ id_type! {
     pub(crate) struct ValueId;
     /// An operation of a [`RegisterHistory`].
     pub(crate) struct OpId;
+}
+
+impl From<OpId> for Node {
+    fn from(op: OpId) -> Self {
+        Self::new(op.index())
+    }
+}
+
+impl From<Node> for OpId {
+    fn from(node: Node) -> Self {
+        Self::new(node.index())
+    }
 }
 
 impl ValueId {

@@ -1,7 +1,7 @@
-//! Builds a small witness and an ordering argument from a violation of the zone algorithm.
+//! Builds a small witness and an ordering argument from a cycle of the precedence graph.
 //!
 //! The argument is a list of steps "A comes before B" that form a cycle. For
-//! `write 1; write 2; read 1`, in which the zones of 1 and 2 conflict:
+//! `write 1; write 2; read 1`, the first step justifies the order of the values:
 //!
 //! 1. `write 1` comes before `write 2`, in real time;
 //! 2. `write 2` comes before `read 1`, in real time;
@@ -11,13 +11,14 @@
 //! for each optional writer an observer that shows it took effect.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 
 use index_vec::IndexVec;
 
 use super::clusters::Clusters;
 use super::operation::{Action, OpId, RegisterHistory, ValueId};
-use super::zone::Violation;
-use crate::graph::has_cycle;
+use super::precedence::Violation;
+use crate::graph::{Edge, Graph, Path, Relation, Relations, has_cycle};
 use crate::linearizable::time::Time;
 use crate::{AnomalyKind, EdgeKind};
 
@@ -61,7 +62,7 @@ pub(super) enum Conclusion {
     Reappeared { op: OpId, value: ValueId, newer: ValueId },
 }
 
-/// Proves a violation that the zone algorithm found in `register`. Returns `None` if the argument
+/// Proves a violation that was found in `register`. Returns `None` if the argument
 /// is incomplete.
 pub(super) fn prove(register: &RegisterHistory, violation: Violation) -> Option<Proof> {
     if let Violation::NotYetWritten { observer } = violation {
@@ -77,7 +78,7 @@ pub(super) fn prove(register: &RegisterHistory, violation: Violation) -> Option<
     is_sound.then_some(Proof { kind, ops: kept, steps, conclusion, until: Time::NEVER })
 }
 
-/// Proves a violation of lemma Z6, whose witness is the observer alone.
+/// Proves a violation of lemma R6, whose witness is the observer alone.
 fn prove_not_yet_written(register: &RegisterHistory, observer: OpId) -> Option<Proof> {
     let op = register.ops[observer];
     let value = op.action.observed()?;
@@ -118,13 +119,6 @@ impl Prover<'_> {
                 let value = self.action(observer).observed()?;
                 Some((AnomalyKind::ReadOfUnwrittenValue, Conclusion::Unwritten { observer, value }))
             }
-            Violation::Future { observer, writer } => {
-                self.keep(observer);
-                self.keep_as_write(writer);
-                self.step(observer, writer, EdgeKind::RealTime);
-                self.step(writer, observer, EdgeKind::WriteRead);
-                Some((AnomalyKind::FutureRead, Conclusion::Future { observer, writer }))
-            }
             Violation::Fork { first, second } => {
                 let value = self.action(first).observed()?;
                 self.keep(first);
@@ -138,50 +132,69 @@ impl Prover<'_> {
                 self.step(second, first, EdgeKind::ReadWrite);
                 Some((AnomalyKind::LostUpdate, Conclusion::Fork { first, second, value }))
             }
-            Violation::Cycle { value } => {
-                let writers = self.cas_path(value, value)?;
-                let mut from = *writers.last()?;
-                for cas in writers {
-                    self.keep(cas);
-                    self.step(from, cas, EdgeKind::WriteRead);
-                    from = cas;
+            Violation::Cycle(graph) => {
+                match graph.short_cycle(Relations::DATA.with(Relation::Order)) {
+                    Some(cycle) => self.argue_cycle(cycle),
+                    None => self.argue_guessed_cycle(&graph),
                 }
-                Some((AnomalyKind::FutureRead, Conclusion::Cycle))
             }
-            Violation::Backwards { earlier, later } => self.argue_backwards(earlier, later),
-            Violation::Overlap { one, other } => self.argue_overlap(one, other),
         }
     }
 
-    /// The cas operations that lead from one value to a later one of its chain.
-    fn cas_path(&self, from: ValueId, to: ValueId) -> Option<Vec<OpId>> {
-        let between = self.clusters.chain(from).skip(1).take_while(|&value| value != to);
-        between.chain([to]).map(|value| self.clusters[value].writer).collect()
+    /// Takes the edges of a cycle as the steps, and names the anomaly after them.
+    fn argue_cycle(&mut self, mut cycle: Path) -> Option<(AnomalyKind, Conclusion)> {
+        let is_real_time = |at: &usize| cycle[*at].relation == Relation::Order;
+        let leads_to_read = |at: &usize| self.action(cycle[*at].to.into()).is_read();
+        let real_time = (0..cycle.len()).filter(is_real_time).max_by_key(leads_to_read);
+        cycle.rotate_left(real_time.map_or(0, |at| at + 1));
+        for &Edge { from, to, relation } in &cycle {
+            let (from, to) = (OpId::from(from), OpId::from(to));
+            self.keep_as_write(from);
+            if relation == Relation::Order {
+                self.step(from, to, EdgeKind::RealTime);
+                continue;
+            }
+            self.keep(to);
+            if relation == Relation::Wr {
+                self.step(from, to, EdgeKind::WriteRead);
+                continue;
+            }
+            if let Some(writer) = self.clusters[self.action(from).observed()?].writer {
+                self.step(writer, from, EdgeKind::WriteRead);
+            }
+            self.step(from, to, EdgeKind::ReadWrite);
+        }
+        let (later, earlier) = cycle.last().map(|last| (last.from.into(), last.to.into()))?;
+        let backwards =
+            Conclusion::Backwards { op: earlier, newer: self.action(later).resulting()? };
+        Some(if real_time.is_none() {
+            (AnomalyKind::FutureRead, Conclusion::Cycle)
+        } else if self.action(earlier).is_read() {
+            (AnomalyKind::StaleRead, backwards)
+        } else if cycle.len() == 2 {
+            (AnomalyKind::FutureRead, Conclusion::Future { observer: later, writer: earlier })
+        } else {
+            (AnomalyKind::FutureRead, backwards)
+        })
     }
 
-    /// Shows that two values of one chain were observed in the wrong order.
-    fn argue_backwards(&mut self, earlier: OpId, later: OpId) -> Option<(AnomalyKind, Conclusion)> {
-        let (older, newer) = (self.action(earlier).resulting()?, self.action(later).resulting()?);
-        self.keep(earlier);
-        self.keep(later);
-        if let Some(writer) = self.clusters[older].writer {
-            self.keep_as_write(writer);
-            self.step(writer, earlier, EdgeKind::WriteRead);
-        }
-        let mut from = earlier;
-        for cas in self.cas_path(older, newer)? {
-            self.keep(cas);
-            self.step(from, cas, EdgeKind::ReadWrite);
-            from = cas;
-        }
-        self.step(from, later, EdgeKind::WriteRead);
-        self.step(later, earlier, EdgeKind::RealTime);
-        let is_read = self.action(earlier).is_read();
-        let kind = if is_read { AnomalyKind::StaleRead } else { AnomalyKind::FutureRead };
-        Some((kind, Conclusion::Backwards { op: earlier, newer }))
+    /// Argues from a cycle that needs the order between chains. Only real time can lead back in that
+    /// order, and the two chains of such an edge must each precede the other (R4).
+    fn argue_guessed_cycle(&mut self, graph: &Graph) -> Option<(AnomalyKind, Conclusion)> {
+        let head = |op: OpId| {
+            let replaced = |&value: &ValueId| self.action(self.clusters[value].writer?).observed();
+            successors(self.action(op).resulting(), replaced).last()
+        };
+        let mut cycle = graph.short_cycle(Relations::ALL)?;
+        cycle.retain(|edge| edge.relation == Relation::Order);
+        let mut chains =
+            cycle.iter().filter_map(|edge| head(edge.to.into()).zip(head(edge.from.into())));
+        let (one, other) =
+            chains.find(|&(to, from)| self.clusters.moment(to) < self.clusters.moment(from))?;
+        self.argue_overlap(one, other)
     }
 
-    /// Shows that each of two chains must precede the other (Z4). An *outer* chain has a member
+    /// Shows that each of two chains must precede the other (R4). An *outer* chain has a member
     /// `before` that precedes the member `entered` of the *inner* chain in real time, and a member
     /// `after` that follows the inner chain's `left`. The inner two are the same if possible.
     fn argue_overlap(&mut self, one: ValueId, other: ValueId) -> Option<(AnomalyKind, Conclusion)> {
@@ -230,13 +243,8 @@ impl Prover<'_> {
     fn members(&self, head: ValueId) -> Vec<Member> {
         let depths: BTreeMap<ValueId, usize> = self.clusters.chain(head).zip(0..).collect();
         let initial = Member { op: None, depth: 0, invoked: Time::START, returned: Time::START };
-        let ops = self
-            .register
-            .ops
-            .iter_enumerated()
-            .filter(|&(id, op)| self.clusters.took_effect(id, op));
-        let members = ops.filter_map(|(id, op)| {
-            let depth = *depths.get(&op.action.resulting()?)?;
+        let members = self.clusters.members(self.register).filter_map(|(id, op, value)| {
+            let depth = *depths.get(&value)?;
             Some(Member { op: Some(id), depth, invoked: op.invoked, returned: op.returned })
         });
         (head == ValueId::INITIAL).then_some(initial).into_iter().chain(members).collect()
@@ -275,7 +283,7 @@ impl Prover<'_> {
     }
 
     /// Adds the writer of every observed value, and for each optional writer an observer that shows
-    /// it took effect (Z1).
+    /// it took effect (R1).
     fn complete_witness(&mut self) {
         let observers = self.certain_observers();
         let mut unchecked: Vec<OpId> = self.kept.keys().copied().collect();

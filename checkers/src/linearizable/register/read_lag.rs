@@ -17,7 +17,7 @@ use index_vec::IndexVec;
 
 use super::automaton::search_register;
 use super::operation::{Action, OpId, Operation, RegisterHistory, ValueId};
-use super::zone::{ZoneOutcome, check_zones};
+use super::precedence::{GraphOutcome, check_precedence};
 use crate::Budget;
 use crate::linearizable::models::Register;
 use crate::linearizable::object::Scope;
@@ -140,12 +140,12 @@ impl LagSearch {
     ) -> Result<bool, GaveUp> {
         budget.check()?;
         let register = self.with_lag(lag_ns);
-        match check_zones(&register) {
-            ZoneOutcome::Undecided => match search_register(&register, effort, budget)? {
+        match check_precedence(&register) {
+            GraphOutcome::Undecided => match search_register(&register, effort, budget)?.outcome {
                 SearchOutcome::GaveUp { why, .. } => Err(why),
                 outcome => Ok(outcome == SearchOutcome::Legal),
             },
-            outcome => Ok(outcome == ZoneOutcome::Linearizable),
+            outcome => Ok(matches!(outcome, GraphOutcome::Linearizable(_))),
         }
     }
 

@@ -1,11 +1,11 @@
 //! Removes unnecessary operations from a proof: its witness is taken as a history of its own, from
-//! which operations are removed one by one as long as the zone algorithm still finds a violation.
+//! which operations are removed one by one as long as a violation remains.
 
 use indexmap::IndexSet;
 
 use super::operation::{Operation, RegisterHistory, ValueId};
+use super::precedence::{GraphOutcome, Violation, check_precedence};
 use super::proof::{Proof, prove};
-use super::zone::{Violation, ZoneOutcome, check_zones};
 
 /// The largest proof that is shortened; the cost is more than quadratic.
 const OPS_MAX: usize = 40;
@@ -46,8 +46,8 @@ pub(super) fn shorten(
 fn without_one(register: &RegisterHistory) -> Option<(RegisterHistory, Violation)> {
     (0..register.ops.len()).rev().find_map(|index| {
         let shorter = without(register, index)?;
-        match check_zones(&shorter) {
-            ZoneOutcome::Violation(violation) => Some((shorter, violation)),
+        match check_precedence(&shorter) {
+            GraphOutcome::Violation(violation) => Some((shorter, violation)),
             _ => None,
         }
     })

@@ -53,9 +53,11 @@ pub(crate) enum SearchOutcome {
 }
 
 /// An outcome and the number of configurations visited.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct SearchResult {
     pub(crate) outcome: SearchOutcome,
+    /// The linearization, if there is one, as the times at which its operations were invoked.
+    pub(crate) order: Vec<Time>,
     pub(crate) nodes: u64,
 }
 
@@ -74,6 +76,7 @@ pub(crate) fn search(
 ) -> SearchResult {
     let not_started = |why| SearchResult {
         outcome: SearchOutcome::GaveUp { reached: Time::START, why },
+        order: Vec::new(),
         nodes: 0,
     };
     let timeline = match Timeline::new(entries, limits.budget) {
@@ -159,7 +162,10 @@ impl<'a, const WORDS: usize> Search<'a, WORDS> {
             Ok(false) => SearchOutcome::Illegal { reached: self.time(self.furthest) },
             Err(why) => SearchOutcome::GaveUp { reached: self.time(self.furthest), why },
         };
-        SearchResult { outcome, nodes: self.nodes }
+        let linearized =
+            self.remaining.order.iter().take_while(|_| outcome == SearchOutcome::Legal);
+        let order = linearized.map(|&entry| self.entries[entry].invoked).collect();
+        SearchResult { outcome, order, nodes: self.nodes }
     }
 
     fn has_linearization(&mut self, state: StateId) -> Result<bool, GaveUp> {

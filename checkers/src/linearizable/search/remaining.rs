@@ -19,7 +19,7 @@ pub(super) struct Remaining<'a> {
     /// Whether every operation is exact, so that the counts describe all uses of a state.
     all_exact: bool,
     /// The linearized operations, in order.
-    order: Vec<EntryId>,
+    pub(super) order: Vec<EntryId>,
 }
 
 /// The numbers of remaining operations that involve one state.

@@ -156,7 +156,7 @@ fn a_long_history_is_reduced_to_a_window() {
 fn search_violations_get_standard_names() {
     let name = |kind, text: &str| check(kind, text).anomalies[0].kind.to_string();
     let cas = |text: &str| name(ModelKind::CasRegister, text);
-    // Repeated values make the zone algorithm inconclusive.
+    // Repeated values leave no precedence graph.
     let twice = "0 invoke write 1\n0 ok write 1\n0 invoke write 2\n0 ok write 2\n\
                  0 invoke write 1\n0 ok write 1\n0 invoke write 2\n0 ok write 2\n";
     assert_eq!(cas(&format!("{twice}1 invoke read\n1 ok read 1")), "stale-read");

@@ -13,7 +13,7 @@ use super::operation::{TimedOp, parse_all};
 use super::reductions::Reductions;
 use super::register::automaton::{RegisterAutomaton, search_register};
 use super::register::operation::RegisterHistory;
-use super::search::dfs::SearchOutcome;
+use super::search::dfs::{SearchOutcome, SearchResult};
 use super::search::effort::Effort;
 use super::time::Time;
 use super::verify::{VerifyError, verify};
@@ -22,6 +22,7 @@ use crate::budget::Reservation;
 use crate::random::Random;
 use crate::{Budget, Checker, Verdict};
 
+mod certificates;
 mod exhaustive;
 mod explanations;
 mod hard_histories;
@@ -37,7 +38,7 @@ use oracle::{End, TestCall, history, is_linearizable, random_calls};
 use other_models::built_in;
 use registers::{RegisterOp as TestOp, RegisterSpec};
 
-/// Checks a register without the zone algorithm.
+/// Checks a register without its precedence graph.
 #[derive(Clone, Copy)]
 enum SearchOnly {
     Correct,
@@ -53,16 +54,20 @@ impl ObjectChecker for SearchOnly {
     fn decide(&self, scope: Scope<'_>, _effort: Effort) -> Decision {
         let model = Register::new(true);
         let register = RegisterHistory::parse(model, scope).expect("a register");
-        let outcome = match self {
+        let result = match self {
             Self::Correct => {
                 search_register(&register, Effort::Full, scope.budget).expect("a budget")
             }
             Self::AlwaysIllegal => {
                 let reached = register.ops.raw.last().map_or(Time::START, |last| last.invoked);
-                SearchOutcome::Illegal { reached }
+                SearchResult {
+                    outcome: SearchOutcome::Illegal { reached },
+                    order: Vec::new(),
+                    nodes: 0,
+                }
             }
         };
-        conclude(&model, scope, outcome, || RegisterAutomaton::encode_with_weakenings(&register))
+        conclude(&model, scope, result, || RegisterAutomaton::encode_with_weakenings(&register))
     }
 }
 

@@ -126,7 +126,7 @@ fn the_need_for_lag_agrees_with_brute_force() {
     assert!(none > least && some > least && never > least, "{none} {some} {never}");
 }
 
-/// A failed cas can require a lag that the zones alone do not.
+/// A failed cas can require a lag that the other operations do not.
 #[test]
 fn failed_cas_are_observations() {
     let spec = RegisterSpec { cas: true, values: None, observes: true };

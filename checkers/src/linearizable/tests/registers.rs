@@ -119,14 +119,14 @@ fn checkers(cas: bool) -> Vec<(&'static str, Box<dyn Checker>)> {
     ]
 }
 
-/// Unique values: the zone algorithm agrees with brute force.
+/// Unique values: the precedence graph agrees with brute force.
 #[test]
 fn unique_registers_agree_with_brute_force() {
     let spec = RegisterSpec { cas: false, values: None, observes: false };
     fuzz("unique register", &spec, &checkers(false), 9);
 }
 
-/// Unique values with cas: the zone algorithm agrees with brute force.
+/// Unique values with cas: the precedence graph agrees with brute force.
 #[test]
 fn unique_cas_registers_agree_with_brute_force() {
     let spec = RegisterSpec { cas: true, values: None, observes: false };

@@ -131,7 +131,7 @@ impl Search<'_> {
             .map(|data| if order == OrderKind::Data { data } else { data.with(Relation::Order) });
         for (kind, relations) in [(Kind::G0, ww), (Kind::G1c, flow)] {
             if self.is_wanted(kind) {
-                self.add(any_short_cycle(graph, relations, budget)?);
+                self.add(graph.short_cycle(relations));
             }
         }
         // Anything that implies G-single also implies G-nonadjacent.
@@ -170,22 +170,6 @@ impl Search<'_> {
     }
 }
 
-/// A short cycle that has only `relations`, if there is one.
-fn any_short_cycle(
-    graph: &Graph,
-    relations: Relations,
-    budget: &Budget,
-) -> Result<Option<Path>, Exhausted> {
-    let smallest = graph.cyclic_components(relations).into_iter().min_by_key(Vec::len);
-    let mut starts = smallest.unwrap_or_default();
-    starts.retain(|&node| graph.is_primary(node));
-    starts.sort_by_key(|&node| graph.out_degree(node));
-    shortest_cycle(&starts, budget, |node| {
-        let cycle = graph.cheapest_path(node, node, relations, |e| graph.is_primary(e.from))?;
-        Some(graph.skip_auxiliary(cycle))
-    })
-}
-
 /// A short one of the cycles that `cycle_through` finds for `edges`.
 fn short_cycle_through(
     graph: &Graph,
@@ -194,19 +178,10 @@ fn short_cycle_through(
     cycle_through: impl Fn(Edge) -> Option<Path>,
 ) -> Result<Option<Path>, Exhausted> {
     edges.sort_by_key(|edge| graph.out_degree(edge.from) + graph.out_degree(edge.to));
-    shortest_cycle(&edges, budget, cycle_through)
-}
-
-/// The shortest of the cycles that `cycle_from` finds for the first few `starts`.
-fn shortest_cycle<Start: Copy>(
-    starts: &[Start],
-    budget: &Budget,
-    cycle_from: impl Fn(Start) -> Option<Path>,
-) -> Result<Option<Path>, Exhausted> {
     let mut best: Option<Path> = None;
-    for &start in starts.iter().take(STARTS_MAX) {
+    for &edge in edges.iter().take(STARTS_MAX) {
         budget.check()?;
-        best = best.into_iter().chain(cycle_from(start)).min_by_key(Vec::len);
+        best = best.into_iter().chain(cycle_through(edge)).min_by_key(Vec::len);
         if best.as_ref().is_some_and(|best| best.len() <= 2) {
             break;
         }

@@ -1,19 +1,4 @@
 //! Real-time and process-order edges.
-//!
-//! Real time orders almost every pair of transactions, which would take a quadratic number of
-//! edges. Instead, the invocations form a chain of auxiliary nodes. Each leads to its transaction,
-//! and each transaction leads to the first invocation after its completion. If T1 completes after
-//! T2 is invoked and before T3 is, the edges are:
-//!
-//! ```text
-//! i1 ---> i2 ---> i3 ---> i4
-//! |       |      ^ |      |
-//! v       v     /  v      v
-//! T1      T2   /   T3     T4
-//!  \__________/
-//! ```
-//!
-//! So T1 reaches T3 and T4, but not T2.
 
 use deposed_history::ClientId;
 use rustc_hash::FxHashMap;
@@ -53,7 +38,11 @@ pub(crate) fn add_order(graph: &mut Graph, order: OrderKind, spans: &Spans) {
     match order {
         OrderKind::Data => {}
         OrderKind::Process => add_process_order(graph, spans),
-        OrderKind::RealTime => add_real_time_order(graph, spans),
+        OrderKind::RealTime => {
+            let spans = spans.iter_enumerated();
+            let intervals = spans.map(|(txn, span)| (txn.into(), span.invocation, span.completion));
+            graph.add_order(Relation::Order, intervals);
+        }
     }
 }
 
@@ -66,19 +55,5 @@ fn add_process_order(graph: &mut Graph, spans: &Spans) {
         if span.is_acknowledged() {
             last_acknowledged.insert(span.client, txn);
         }
-    }
-}
-
-fn add_real_time_order(graph: &mut Graph, spans: &Spans) {
-    let invocations = graph.add_nodes::<TxnId>(spans.len());
-    for (txn, span) in spans.iter_enumerated() {
-        let first_later = spans.raw.partition_point(|&other| !span.precedes(other));
-        if first_later < spans.len() {
-            graph.add_edge(txn, invocations.node(TxnId::new(first_later)), Relation::Order);
-        }
-        graph.add_edge(invocations.node(txn), txn, Relation::Order);
-    }
-    for (txn, next) in spans.indices().zip(spans.indices().skip(1)) {
-        graph.add_edge(invocations.node(txn), invocations.node(next), Relation::Order);
     }
 }

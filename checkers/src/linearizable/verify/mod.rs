@@ -1,4 +1,4 @@
-//! Verifies a witness against the raw history, independently of the searches.
+//! Verifies a witness or a [linearization] against the raw history, independently of the checkers.
 //!
 //! Every violation passes through here before it is reported, in release builds too. Two things are
 //! checked. Suppose the history is `write 1; write 2; read 2; read 1` and the witness omits
@@ -11,6 +11,8 @@
 //!
 //! Rules W1 to W7 and V1 to V4 are proved in `PROOFS.md`.
 
+mod linearization;
+
 use std::iter::successors;
 
 use deposed_history::Outcome;
@@ -18,14 +20,16 @@ use index_vec::{IndexVec, index_vec};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use super::object::{CallId, Scope};
-use super::operation::TimedOp;
-use super::reductions::{Effect, Reductions};
-use super::time::Time;
-use super::witness::{Label, Start, Witness};
 use crate::budget::Reservation;
 use crate::id::id_type;
+use crate::linearizable::object::{CallId, Scope};
+use crate::linearizable::operation::TimedOp;
+use crate::linearizable::reductions::{Effect, Reductions};
+use crate::linearizable::time::Time;
+use crate::linearizable::witness::{Label, Start, Witness};
 use crate::{Budget, Exhausted};
+
+pub(crate) use linearization::{ReplayError, replay};
 
 /// The reason a witness was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
