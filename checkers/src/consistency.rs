@@ -1,7 +1,8 @@
 //! The consistency levels of transactions, and the anomalies that violate them.
 //!
 //! Names and implications follow Elle (Kingsbury & Alvaro, VLDB 2020), so results are directly
-//! comparable. The one addition is `garbage-read`, a read of a value that was never written.
+//! comparable. The additions are `garbage-read`, a read of a value that was never written, and `G-cursor`,
+//! `OTV` and `fractured-read`, which are searched for only at the levels that they define.
 //!
 //! An anomaly rules out the levels listed with it in [`ANOMALIES`], and every level that implies one
 //! of those. For example, repeatable read forbids `G2-item` and serializability implies repeatable
@@ -17,6 +18,12 @@ pub enum Consistency {
     ReadUncommitted,
     /// Adya's PL-2: reads also return only committed data.
     ReadCommitted,
+    /// Adya's PL-CS: no write comes between a transaction's read of a key and its own write of it.
+    CursorStability,
+    /// Once a transaction has read one write of another, it sees all of them.
+    MonotonicAtomicView,
+    /// A transaction sees all writes of another, or none.
+    ReadAtomic,
     /// Adya's PL-2.99: serializability, except for predicate reads.
     RepeatableRead,
     /// Transactions read from a snapshot, and the writers of a key do not overlap.
@@ -35,9 +42,9 @@ pub enum Consistency {
 }
 
 use Consistency::{
-    ReadCommitted, ReadUncommitted, RepeatableRead, Serializable, SnapshotIsolation,
-    StrictSerializable, StrongSessionSerializable, StrongSessionSnapshotIsolation,
-    StrongSnapshotIsolation,
+    CursorStability, MonotonicAtomicView, ReadAtomic, ReadCommitted, ReadUncommitted,
+    RepeatableRead, Serializable, SnapshotIsolation, StrictSerializable, StrongSessionSerializable,
+    StrongSessionSnapshotIsolation, StrongSnapshotIsolation,
 };
 use strum::{Display, IntoStaticStr, VariantArray};
 
@@ -61,8 +68,11 @@ const ANOMALIES: &[(&str, &[Consistency])] = &[
     ("G1b", &[ReadCommitted]),
     ("future-read", &[ReadCommitted]),
     ("G1c", &[ReadCommitted]),
-    ("internal", &[SnapshotIsolation]),
-    ("lost-update", &[RepeatableRead, SnapshotIsolation]),
+    ("internal", &[ReadAtomic]),
+    ("lost-update", &[CursorStability]),
+    ("G-cursor", &[CursorStability]),
+    ("OTV", &[MonotonicAtomicView]),
+    ("fractured-read", &[ReadAtomic]),
     ("G-single-item", &[RepeatableRead, SnapshotIsolation]),
     ("G-nonadjacent-item", &[RepeatableRead, SnapshotIsolation]),
     ("G2-item", &[RepeatableRead]),
@@ -85,19 +95,29 @@ const ANOMALIES: &[(&str, &[Consistency])] = &[
     ("PL-SS-cycle-exists", &[StrictSerializable]),
 ];
 
+/// Other names of levels: Adya's, and Elle's for strict serializability.
+const ALIASES: [(&str, Consistency); 8] = [
+    ("PL-1", ReadUncommitted),
+    ("PL-2", ReadCommitted),
+    ("PL-CS", CursorStability),
+    ("PL-2.99", RepeatableRead),
+    ("PL-SI", SnapshotIsolation),
+    ("PL-3", Serializable),
+    ("PL-SS", StrictSerializable),
+    ("strong-serializable", StrictSerializable),
+];
+
 impl Consistency {
     /// Every level. None implies a later one.
-    pub const ALL: [Self; 9] = *Self::VARIANTS.as_array().expect("one for each variant");
+    pub const ALL: [Self; 12] = *Self::VARIANTS.as_array().expect("one for each variant");
 
-    /// Parses the name of a level. `strong-serializable` is Elle's name for `strict-serializable`.
+    /// Parses the name of a level, or Adya's name for it, such as `PL-2`.
     ///
     /// # Errors
     /// [`UnknownLevel`] if no level has the name. Its message lists the levels.
     pub fn parse(name: &str) -> Result<Self, UnknownLevel> {
-        if name == "strong-serializable" {
-            return Ok(StrictSerializable);
-        }
-        let level = Self::ALL.into_iter().find(|level| level.as_str() == name);
+        let mut names = Self::ALL.map(|level| (level.as_str(), level)).into_iter().chain(ALIASES);
+        let level = names.find(|&(known, _)| known == name).map(|(_, level)| level);
         level.ok_or_else(|| UnknownLevel { name: name.to_owned() })
     }
 
@@ -111,7 +131,10 @@ impl Consistency {
         let next_weaker: &[Self] = match self {
             ReadUncommitted => &[],
             ReadCommitted => &[ReadUncommitted],
-            RepeatableRead | SnapshotIsolation => &[ReadCommitted],
+            CursorStability | MonotonicAtomicView => &[ReadCommitted],
+            ReadAtomic => &[MonotonicAtomicView],
+            RepeatableRead => &[CursorStability, MonotonicAtomicView],
+            SnapshotIsolation => &[CursorStability, ReadAtomic],
             StrongSessionSnapshotIsolation => &[SnapshotIsolation],
             StrongSnapshotIsolation => &[StrongSessionSnapshotIsolation],
             Serializable => &[RepeatableRead, SnapshotIsolation],
@@ -175,6 +198,7 @@ mod tests {
             assert_eq!(Consistency::parse(level.as_str()), Ok(level));
         }
         assert_eq!(Consistency::parse("strong-serializable"), Ok(StrictSerializable));
+        assert_eq!(Consistency::parse("PL-2.99"), Ok(RepeatableRead));
     }
 
     #[test]

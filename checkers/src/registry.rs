@@ -2,7 +2,7 @@
 
 use crate::UnknownLevel;
 use crate::by_key::ByKey;
-use crate::linearizable::models::Register;
+use crate::linearizable::models::{MultiRegister, Register};
 use crate::{
     Bank, Checker, Consistency, CounterBounds, Fencing, Guarantee, Guarantees, LeaseExpiry,
     Linearizable, ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue,
@@ -56,8 +56,8 @@ pub struct NamedModel {
 
 /// Creates the checker for a model.
 ///
-/// Besides the names in [`MODELS`], this accepts `register:N` and `cas-register:N` for an initial
-/// value of N.
+/// Besides the names in [`MODELS`], this accepts `register:N`, `cas-register:N` and `multi-register:N`
+/// for an initial value of N.
 ///
 /// # Errors
 /// [`ModelError::UnknownModel`] if no model has this name; another [`ModelError`] if its number or
@@ -66,10 +66,18 @@ pub fn checker(name: &str, options: &ModelOptions) -> Result<Box<dyn Checker>, M
     if let Some(model) = MODELS.iter().find(|model| model.name == name) {
         return (model.make)(options);
     }
-    let Some((model @ ("register" | "cas-register"), number)) = name.split_once(':') else {
+    let Some((model @ ("register" | "cas-register" | "multi-register"), number)) =
+        name.split_once(':')
+    else {
         return Err(ModelError::UnknownModel);
     };
     let initial = number.parse().map_err(|_| ModelError::InvalidNumber(model.into()))?;
+    if model == "multi-register" {
+        return linearizable(
+            options,
+            Linearizable::with_model(MultiRegister { initial: Some(initial) }),
+        );
+    }
     let register = Register { cas: model == "cas-register", initial: Some(initial) };
     linearizable(options, Linearizable::register(register))
 }
@@ -82,7 +90,7 @@ pub fn model_guarantees(name: &str, options: &ModelOptions) -> Vec<Guarantee> {
         MutualExclusion, WritesOnce,
     };
     match name.split(':').next().unwrap_or_default() {
-        "register" | "cas-register" => vec![Linearizability],
+        "register" | "cas-register" | "multi-register" => vec![Linearizability],
         "kv" | "set" | "counter" => vec![Linearizability, WritesOnce],
         "fifo-queue" => vec![Linearizability, WritesOnce, Fifo],
         "mutex" | "lock" => vec![MutualExclusion],
@@ -149,6 +157,11 @@ pub static MODELS: &[NamedModel] = &[
         name: "kv",
         about: "strings by key: get, put, append; linearizable",
         make: |options| linearizable(options, ModelKind::Kv),
+    },
+    NamedModel {
+        name: "multi-register",
+        about: "registers read and written together by txn; initially nil, or 0 with multi-register:0; linearizable",
+        make: |options| linearizable(options, ModelKind::MultiRegister),
     },
     NamedModel {
         name: "mutex",

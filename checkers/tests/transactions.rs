@@ -212,7 +212,7 @@ fn two_updates_of_one_version_lose_one() {
     assert_eq!(analysis.anomalies.len(), 1);
     let not: Vec<&str> =
         analysis.details["not"].as_array().unwrap().iter().map(|t| t.as_str().unwrap()).collect();
-    assert_eq!(not, ["repeatable-read", "snapshot-isolation"]);
+    assert_eq!(not, ["cursor-stability"]);
 }
 
 #[test]

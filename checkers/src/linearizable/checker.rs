@@ -3,7 +3,7 @@
 use deposed_history::{History, Outcome, Position};
 
 use super::decide::{Decision, Method, ObjectChecker};
-use super::models::{Counter, FifoQueue, Kv, Mutex, Register, Set};
+use super::models::{Counter, FifoQueue, Kv, MultiRegister, Mutex, Register, Set};
 use super::object::{Object, Objects, Scope, split, without_key};
 use super::reductions::Reductions;
 use super::register::checker::RegisterChecker;
@@ -30,6 +30,8 @@ pub enum ModelKind {
     CasRegister,
     /// `get`, `put`, `append` of strings by key: [`Kv`].
     Kv,
+    /// `txn` of reads and writes of several registers: [`MultiRegister`].
+    MultiRegister,
     /// `acquire`, `release` by anyone: [`Mutex`].
     Mutex,
     /// `acquire`, `release` by the owner: [`Lock`](super::models::Lock).
@@ -77,6 +79,7 @@ impl Linearizable {
             ModelKind::Register => Self::register(Register::new(false)),
             ModelKind::CasRegister => Self::register(Register::new(true)),
             ModelKind::Kv => Self::with_model(Kv).keyed(true),
+            ModelKind::MultiRegister => Self::with_model(MultiRegister::default()),
             ModelKind::Mutex => Self::with_model(Mutex),
             ModelKind::Lock => Self::with_checker(LockChecker),
             ModelKind::FifoQueue => {

@@ -23,11 +23,15 @@ pub(crate) struct RequiredOrder {
 }
 
 impl RequiredOrder {
-    /// The order that `level` requires, or `None` if the dependency graph alone decides it.
+    /// The order that `level` requires, or `None` if a graph alone decides it.
     pub(crate) const fn of(level: Consistency) -> Option<Self> {
-        use Isolation::{Serial, Snapshot};
+        use Isolation::{Cursor, Serial, Snapshot};
         let (isolation, anomaly) = match level {
-            Consistency::ReadUncommitted | Consistency::ReadCommitted => return None,
+            Consistency::ReadUncommitted
+            | Consistency::ReadCommitted
+            | Consistency::MonotonicAtomicView
+            | Consistency::ReadAtomic => return None,
+            Consistency::CursorStability => (Cursor, "G-cursor"),
             Consistency::RepeatableRead => (Serial, "PL-2.99-cycle-exists"),
             Consistency::SnapshotIsolation => (Snapshot, "PL-SI-cycle-exists"),
             Consistency::StrongSessionSnapshotIsolation => {

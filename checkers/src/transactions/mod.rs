@@ -6,7 +6,8 @@
 //!
 //! The first two decode the history (`txns`), build Adya's graph of ww, wr and rw dependencies and
 //! look for cycles (`dependencies`). If that does not decide the requested level (`decision`), they
-//! search for a valid order (`order`). Each anomaly has a certificate (`witness`), which
+//! search for a valid order (`order`) or infer more edges (`visibility`).
+//! Each anomaly has a certificate (`witness`), which
 //! independent code checks against the raw history (`verify`) before it is reported. Anomalies and
 //! levels have the same names as in Elle.
 //!
@@ -41,6 +42,7 @@ mod rw_register;
 mod tests;
 mod txns;
 mod verify;
+mod visibility;
 mod witness;
 
 pub use list_append::ListAppend;

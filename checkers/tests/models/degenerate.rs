@@ -23,6 +23,7 @@ const CASES: &[Case] = &[
     case("register", ("write", "1"), &[("read", "7")]),
     case("cas-register", ("cas", "[1 2]"), &[("read", "7")]),
     case("kv", ("put", r#"["x" "a"]"#), &[("get", r#"["x" "b"]"#)]),
+    case("multi-register", ("txn", "[[:w :x 1]]"), &[("txn", "[[:r :x 7]]")]),
     case("mutex", ("acquire", "nil"), &[("release", "nil"), ("release", "nil")]),
     case("lock", ("acquire", "nil"), &[("release", "nil"), ("release", "nil")]),
     case("fifo-queue", ("enqueue", "1"), &[("dequeue", "7")]),

@@ -3,7 +3,8 @@
 
 use super::oracle::{End, Spec, TestCall, history, is_linearizable, show};
 use super::other_models::{
-    CounterOp, CounterSpec, Hold, HoldSpec, Kind, KvOp, KvSpec, QueueOp, QueueSpec, SetOp, SetSpec,
+    CounterOp, CounterSpec, Hold, HoldSpec, Kind, KvOp, KvSpec, MultiSpec, QueueOp, QueueSpec,
+    SetOp, SetSpec, Txn,
 };
 use super::registers::{RegisterOp, RegisterSpec};
 use super::{SearchOnly, built_in, checker_of};
@@ -153,6 +154,23 @@ fn kv() {
             (KvOp::Append(text("a")), End::Fail),
             (KvOp::Put(text("b")), End::Ok),
             (KvOp::Put(text("b")), End::Info),
+        ]
+    });
+}
+
+#[test]
+fn multi_registers() {
+    let txn = |accesses: &[(bool, usize, Option<i64>)]| Txn(accesses.to_vec());
+    exhaust(&MultiSpec { initial: None }, built_in_checkers(ModelKind::MultiRegister), |_| {
+        vec![
+            (txn(&[(false, 0, None), (false, 1, None)]), End::Ok),
+            (txn(&[(false, 0, Some(1)), (false, 1, None)]), End::Ok),
+            (txn(&[(false, 0, Some(1)), (false, 1, Some(1))]), End::Ok),
+            (txn(&[(true, 0, Some(1)), (true, 1, Some(1))]), End::Ok),
+            (txn(&[(true, 0, Some(1)), (true, 1, Some(1))]), End::Info),
+            (txn(&[(true, 0, Some(1))]), End::Fail),
+            (txn(&[(true, 0, Some(1)), (false, 1, None)]), End::Ok),
+            (txn(&[(true, 0, Some(1)), (false, 1, None)]), End::Info),
         ]
     });
 }

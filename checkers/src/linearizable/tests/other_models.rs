@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::oracle::{End, Spec, fuzz, history, is_linearizable, random_calls, rounds, show};
 use super::{parsed, with_scope};
-use crate::linearizable::models::FifoQueue;
+use crate::linearizable::models::{FifoQueue, MultiRegister};
 use crate::linearizable::unique_queue;
 use crate::random::Random;
 use crate::{Budget, Checker, Linearizable, ModelKind, Verdict};
@@ -106,6 +106,83 @@ fn kv_agrees_with_brute_force() {
     for (unique, puts) in [(true, false), (true, true), (false, true)] {
         fuzz("kv", &KvSpec { unique, puts }, &built_in(ModelKind::Kv), 8);
     }
+}
+
+/// Registers that are read and written together.
+pub(super) struct MultiSpec {
+    pub(super) initial: Option<i64>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Txn(pub(super) Vec<(bool, usize, Option<i64>)>);
+
+impl Spec for MultiSpec {
+    type Op = Txn;
+    type State = [Option<i64>; 2];
+
+    fn init(&self) -> Self::State {
+        [self.initial; 2]
+    }
+
+    fn random(&self, random: &mut Random, _serial: i64, _process: u32) -> Txn {
+        let access = |random: &mut Random| {
+            let write = random.chance(50);
+            let value = Some(random.below(3) as i64).filter(|v| write && *v > 0);
+            (write, random.below(2) as usize, value)
+        };
+        Txn((0..1 + random.below(3)).map(|_| access(random)).collect())
+    }
+
+    fn execute(&self, state: &mut Self::State, op: &mut Txn) -> bool {
+        for (write, register, value) in &mut op.0 {
+            if *write {
+                state[*register] = *value;
+            } else {
+                *value = state[*register];
+            }
+        }
+        true
+    }
+
+    fn replay(&self, state: &mut Self::State, op: &Txn, _process: u32, end: End) -> bool {
+        for (write, register, value) in &op.0 {
+            if *write {
+                state[*register] = *value;
+            } else if end == End::Ok && *value != state[*register] {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn corrupt(&self, op: &mut Txn, random: &mut Random) {
+        if let Some(read) = op.0.iter_mut().find(|access| !access.0) {
+            read.2 = Some(random.below(3) as i64).filter(|v| *v > 0);
+        }
+    }
+
+    fn events(&self, op: &Txn) -> (&'static str, Value, Value) {
+        let list = |result: bool| {
+            let item = |&(write, register, value): &(bool, usize, Option<i64>)| {
+                let value = value.filter(|_| write || result);
+                let name = ["x", "y"][register];
+                Value::List(vec![if write { "w" } else { "r" }.into(), name.into(), value.into()])
+            };
+            Value::List(op.0.iter().map(item).collect())
+        };
+        ("txn", list(false), list(true))
+    }
+}
+
+#[test]
+fn multi_registers_agree_with_brute_force() {
+    fuzz("multi-register", &MultiSpec { initial: None }, &built_in(ModelKind::MultiRegister), 7);
+}
+
+#[test]
+fn multi_registers_that_begin_with_a_number_agree_with_brute_force() {
+    let checker = Linearizable::with_model(MultiRegister { initial: Some(1) });
+    fuzz("multi-register:1", &MultiSpec { initial: Some(1) }, &[("product", Box::new(checker))], 7);
 }
 
 /// The variants of locks.

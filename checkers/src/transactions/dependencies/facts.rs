@@ -171,6 +171,30 @@ impl Facts {
         part
     }
 
+    /// A copy in which a read must see the latest version only if its transaction also writes the
+    /// key. Every other read moves to a key of its own, which keeps just its wr edge (PROOFS.md, S8).
+    pub(crate) fn for_cursor_stability(&self) -> Self {
+        let (mut copy, mut moved) = (Self::new(self.spans.clone()), Vec::new());
+        // The most recent key that each transaction was found to write.
+        let mut written_key: IndexVec<TxnId, _> = index_vec![None; self.spans.len()];
+        for KeyFacts { key, chain, unordered, reads } in self.by_key() {
+            copy.add_key(chain.iter().copied(), unordered.iter().copied());
+            chain.iter().chain(unordered).for_each(|&writer| written_key[writer] = Some(key));
+            for &read in reads {
+                if written_key[read.reader] == Some(key) {
+                    copy.reads.push(read);
+                } else if read.writer.is_some() {
+                    moved.push(read);
+                }
+            }
+        }
+        for read in moved {
+            let key = copy.add_key(read.writer, []);
+            copy.reads.push(ExternalRead { key, ..read });
+        }
+        copy
+    }
+
     /// A copy in which each read-only transaction is backdated to the latest invocation among the
     /// transactions it read from, so that real-time order lets it read a stale snapshot.
     pub(crate) fn with_lagging_reads(&self) -> Self {

@@ -19,6 +19,7 @@ use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
 use super::report::{Report, check_with_prefixes};
 use super::verify::Workload;
+use super::visibility::Visibility;
 use super::witness::certificate::FoundAnomalies;
 use crate::Consistency;
 use crate::graph::{Graph, Relations};
@@ -64,6 +65,10 @@ impl<'h> Lists<'h> {
         let graph = self.dependency_graph(order);
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(find_cycles(&graph, order, &txns.spans, budget)?, txns, &find_reason);
+        let newest = &|read| self.elements_read(read).last().copied();
+        let lacks = &|read, value| !self.contains(read, value);
+        Visibility { txns, newest, lacks, find_reason: &find_reason }
+            .check(level, found, budget)?;
         if found.rules_out(level) {
             return Ok(None);
         }
@@ -88,11 +93,15 @@ impl<'h> Lists<'h> {
 
     /// Whether a graph in which no cycle rules out a level proves that the level's order exists.
     fn graph_proves(&self, graph: &Graph, isolation: Isolation) -> bool {
-        if isolation == Isolation::Serial || !self.has_unordered_writers() {
-            return true;
+        match isolation {
+            // The writers of a tail must not overlap, so the guess at their order must fit too
+            // (PROOFS.md, S3 and S4).
+            Isolation::Snapshot if self.has_unordered_writers() => {
+                Events::new(graph, Relations::ALL).graph.is_acyclic()
+            }
+            Isolation::Serial | Isolation::Snapshot => true,
+            // This level allows most cycles with an rw edge, but not all.
+            Isolation::Cursor => graph.is_acyclic(),
         }
-        // The writers of a tail must not overlap, so the guess at their order must fit too
-        // (PROOFS.md, S3 and S4).
-        Events::new(graph, Relations::ALL).graph.is_acyclic()
     }
 }

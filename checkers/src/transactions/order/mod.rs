@@ -32,6 +32,8 @@ pub(crate) enum Isolation {
     Serial,
     /// Transactions read from a snapshot, and the first committer wins.
     Snapshot,
+    /// Like `Serial`, but only reads of keys that the transaction also writes must be current.
+    Cursor,
 }
 
 /// The number of intervening writers that one read turns into choices at a time.
@@ -47,6 +49,9 @@ pub(crate) fn exists(
     order: OrderKind,
     budget: &Budget,
 ) -> Result<bool, Exhausted> {
+    if isolation == Isolation::Cursor {
+        return exists(&facts.for_cursor_stability(), Isolation::Serial, order, budget);
+    }
     let in_real_time = match order {
         // Replicas often serve read-only transactions from an older state (PROOFS.md, S10).
         OrderKind::Data => exists_in_real_time(&facts.with_lagging_reads(), isolation, budget),

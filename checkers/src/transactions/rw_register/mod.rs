@@ -17,6 +17,7 @@ use super::dependencies::timing::OrderKind;
 use super::report::{Report, check_with_prefixes};
 use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
+use super::visibility::Visibility;
 use super::witness::certificate::{EdgeReason, FoundAnomalies};
 use crate::Consistency;
 use crate::graph::Relation;
@@ -91,6 +92,10 @@ impl<'h> Registers<'h> {
         let cycles = find_cycles(&facts.graph(order), order, &txns.spans, budget)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(cycles, txns, &find_reason);
+        let (newest, lacks) =
+            (&|read: Read<_>| read.result, &|read: Read<RegisterRead>, _| read.result.is_none());
+        Visibility { txns, newest, lacks, find_reason: &find_reason }
+            .check(level, found, budget)?;
         let decider = Decider { txns, facts: &facts, find_reason: &find_reason, budget };
         Ok(match RequiredOrder::of(level) {
             Some(required) if !found.rules_out(level) => decider.decide(required, found),

@@ -22,6 +22,9 @@ fn holds(small: &SmallHistory, level: Consistency) -> Option<bool> {
     match level {
         Consistency::ReadUncommitted => small.is_uncommitted(),
         Consistency::ReadCommitted => small.avoids(Forbids::Nothing),
+        Consistency::CursorStability => small.avoids(Forbids::Cursor),
+        Consistency::MonotonicAtomicView => small.avoids(Forbids::Vanishing),
+        Consistency::ReadAtomic => small.avoids(Forbids::Fractured),
         Consistency::RepeatableRead => small.avoids(Forbids::Any),
         Consistency::SnapshotIsolation => has_order(Snapshot, Data),
         Consistency::StrongSessionSnapshotIsolation => has_order(Snapshot, Process),

@@ -75,6 +75,9 @@ fn pairs_in_reason<'h>(because: &EdgeReason<'h>) -> Vec<Pair<'h>> {
     match *because {
         EdgeReason::ReadFrom { key, value } => vec![(key, value)],
         EdgeReason::Overwrote { key, before, after, .. } => vec![(key, before), (key, after)],
+        EdgeReason::Superseded { key, before, after, seen, .. } => {
+            vec![(key, before), (key, after), seen]
+        }
         EdgeReason::Missed { key, after, .. } => vec![(key, after)],
         EdgeReason::RealTime | EdgeReason::Process => Vec::new(),
     }
@@ -144,7 +147,10 @@ impl<'h> Raw<'h> {
         match certificate.proof {
             Proof::Cycle(ref steps) => {
                 self.verify_cycle(certificate, steps)?;
-                verify_kind(name, steps)
+                match name {
+                    "OTV" | "fractured-read" => self.verify_visibility(steps, name == "OTV"),
+                    _ => verify_kind(name, steps),
+                }
             }
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 let txns = self.raw_txns(certificate, txns, known)?;
@@ -307,6 +313,16 @@ impl<'h> Raw<'h> {
                 };
                 ensure(later, || format!("{after} may be before {before}"))
             }
+            EdgeReason::Superseded { key, before, after, reader, seen: (seen_key, seen) } => {
+                self.verify_wrote(from, key, before)?;
+                self.verify_wrote(from, seen_key, seen)?;
+                self.verify_wrote(to, key, after)?;
+                self.verify_saw_newest(reader, seen_key, seen)?;
+                self.verify_saw_newest(reader, key, after)?;
+                ensure(from != to && reader != from && reader != to, || {
+                    "it needs three transactions".into()
+                })
+            }
             EdgeReason::Missed { key, mop, after } => {
                 self.verify_wrote(to, key, after)?;
                 let mops = self.acknowledged_mops(from)?;
@@ -318,6 +334,40 @@ impl<'h> Raw<'h> {
                 ensure(missed, || format!("the transaction at {from} did not miss {after}"))
             }
         }
+    }
+
+    /// Verifies that a cycle follows from writes being visible together, which with `only_afterwards`
+    /// they need be only to later reads.
+    fn verify_visibility(
+        &self,
+        steps: &[Step<'h>],
+        only_afterwards: bool,
+    ) -> Result<(), Rejection> {
+        let reads_of = |txn, (key, value): Pair<'h>| -> Result<Vec<usize>, Rejection> {
+            let mops = self.acknowledged_mops(txn)?.into_iter().enumerate();
+            let reads = mops.filter(|&(_, (f, k, read))| {
+                f == "r" && k == key && self.workload.newest(read) == value
+            });
+            Ok(reads.map(|(mop, _)| mop).collect())
+        };
+        for (at, step) in steps.iter().enumerate() {
+            let (seen, read) = match (step.because, steps[(at + 1) % steps.len()].because) {
+                (EdgeReason::ReadFrom { .. }, _) => continue,
+                (EdgeReason::Superseded { key, after, reader, seen, .. }, _) => {
+                    (reads_of(reader, seen)?, reads_of(reader, (key, after))?)
+                }
+                (EdgeReason::Missed { mop, .. }, EdgeReason::ReadFrom { key, value })
+                    if steps.len() == 2 =>
+                {
+                    (reads_of(step.from, (key, value))?, vec![mop])
+                }
+                _ => return Err("the cycle does not follow from what was visible".into()),
+            };
+            ensure(!only_afterwards || seen.first() < read.last(), || {
+                "the write was not visible yet".into()
+            })?;
+        }
+        Ok(())
     }
 
     /// Rejects registers, whose reads do not reveal earlier values.
@@ -336,6 +386,8 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
                 &["strong-session-serializable-cycle-exists"]
             }
             (Isolation::Serial, OrderKind::RealTime) => &["PL-SS-cycle-exists"],
+            (Isolation::Cursor, OrderKind::Data) => &["G-cursor"],
+            (Isolation::Cursor, _) => &[],
             (Isolation::Snapshot, OrderKind::Data) => &["PL-SI-cycle-exists"],
             (Isolation::Snapshot, OrderKind::Process) => {
                 &["strong-session-snapshot-isolation-cycle-exists"]
@@ -362,6 +414,9 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
 fn verify_kind(anomaly: &str, steps: &[Step<'_>]) -> Result<(), Rejection> {
     let is_rw = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
     let has = |f: fn(&EdgeReason<'_>) -> bool| steps.iter().any(|step| f(&step.because));
+    ensure(!has(|b| matches!(b, EdgeReason::Superseded { .. })), || {
+        "an edge is only inferred".into()
+    })?;
     let base = match (0..steps.len()).filter(|&at| is_rw(at)).count() {
         0 if has(|b| matches!(b, EdgeReason::ReadFrom { .. })) => "G1c",
         0 => "G0",

@@ -42,6 +42,21 @@ pub(crate) struct RawTxn<'h> {
     pub(crate) process: Process,
 }
 
+impl RawTxn<'_> {
+    /// Whether this transaction was acknowledged and observed a write of `other`.
+    fn saw(&self, other: &Self, workload: Workload) -> bool {
+        let shows = |key, value| {
+            self.mops
+                .iter()
+                .any(|&(f, k, read)| f == "r" && k == key && workload.shows(read, value))
+        };
+        let mut writes = other.mops.iter().filter(|(f, ..)| *f == workload.write());
+        self.completion.is_some()
+            && self.invocation != other.invocation
+            && writes.any(|&(_, key, value)| shows(key, value))
+    }
+}
+
 id_type! {
     struct Key;
     struct Value;
@@ -72,7 +87,7 @@ pub(crate) fn is_explained(
     if txns.is_empty() || txns.len() > TXNS_MAX {
         return if txns.is_empty() { Ok(true) } else { Err(Unfinished::TooMany) };
     }
-    let (mut compact, keys) = assign_ids(txns, workload, order);
+    let (mut compact, keys) = assign_ids(txns, workload, isolation, order);
     for (compact, txn) in compact.iter_mut().zip(txns) {
         for (other, before) in txns.iter().enumerate() {
             if known.contains(&(before.invocation, txn.invocation)) {
@@ -140,6 +155,7 @@ pub(crate) fn is_explained(
 fn assign_ids(
     txns: &[RawTxn<'_>],
     workload: Workload,
+    isolation: Isolation,
     order: OrderKind,
 ) -> (Vec<ReplayTxn>, usize) {
     let mut keys: FxHashMap<ValueRef<'_>, Key> = FxHashMap::default();
@@ -169,8 +185,11 @@ fn assign_ids(
                     compact.writes.iter().filter(of_key).any(|(_, wrote)| Some(wrote) == read)
                 }
             };
+            let writes_key =
+                || txn.mops.iter().any(|(f, k, _)| *f == workload.write() && keys[k] == key);
+            let may_be_stale = isolation == Isolation::Cursor && !writes_key();
             // The reads of an indeterminate transaction are unknown.
-            if own || txn.completion.is_none() {
+            if own || txn.completion.is_none() || may_be_stale {
                 continue;
             }
             let holds: Vec<Value> = match (workload, value) {
@@ -192,7 +211,8 @@ fn assign_ids(
                 OrderKind::Process => before.process == txn.process,
                 OrderKind::RealTime => true,
             };
-            if ended && ordered {
+            // Even a read that may be stale follows the write that it shows.
+            if ended && ordered || isolation == Isolation::Cursor && txn.saw(before, workload) {
                 compact.predecessors |= 1 << other;
             }
         }

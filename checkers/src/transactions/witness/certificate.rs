@@ -111,6 +111,15 @@ pub(crate) enum EdgeReason<'h> {
         reader: Position,
         seen: bool,
     },
+    /// The first wrote `before`, and also the key and value that `reader` has `seen`. Yet the reader got
+    /// the second's `after`. This is a reason only at levels that make writes visible together.
+    Superseded {
+        key: ValueRef<'h>,
+        before: ValueRef<'h>,
+        after: ValueRef<'h>,
+        reader: Position,
+        seen: (ValueRef<'h>, ValueRef<'h>),
+    },
     /// Micro-operation `mop` of the first read the key without the second's `after`.
     Missed { key: ValueRef<'h>, mop: usize, after: ValueRef<'h> },
 }
@@ -149,7 +158,9 @@ impl<'h> Proof<'h> {
 /// The source of each step, followed by the transactions that justify the steps.
 fn txns_in(steps: &[Step<'_>]) -> Vec<Position> {
     let readers = steps.iter().filter_map(|step| match step.because {
-        EdgeReason::Overwrote { reader, .. } => Some(reader),
+        EdgeReason::Overwrote { reader, .. } | EdgeReason::Superseded { reader, .. } => {
+            Some(reader)
+        }
         _ => None,
     });
     steps.iter().map(|step| step.from).chain(readers).collect()

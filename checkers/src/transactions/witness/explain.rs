@@ -87,7 +87,7 @@ const fn kind(because: &EdgeReason<'_>) -> EdgeKind {
         EdgeReason::RealTime => EdgeKind::RealTime,
         EdgeReason::Process => EdgeKind::Process,
         EdgeReason::ReadFrom { .. } => EdgeKind::WriteRead,
-        EdgeReason::Overwrote { .. } => EdgeKind::WriteWrite,
+        EdgeReason::Overwrote { .. } | EdgeReason::Superseded { .. } => EdgeKind::WriteWrite,
         EdgeReason::Missed { .. } => EdgeKind::ReadWrite,
     }
 }
@@ -156,6 +156,13 @@ impl<'a> Explainer<'a> {
                     )
                 }
             }
+            EdgeReason::Superseded { key, before, after, reader, seen: (seen_key, seen) } => {
+                let reader = self.name(reader);
+                format!(
+                    "{reader} saw the {seen} that {from} wrote to key {seen_key}, and read key {key} as \
+                     the {after} of {to} rather than the {before} of {from}"
+                )
+            }
             EdgeReason::Missed { key, after, .. } => {
                 format!("{from} read key {key} without the {after} that {to} wrote to it")
             }
@@ -179,7 +186,7 @@ impl<'a> Explainer<'a> {
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 sentences.extend(known.iter().map(|step| format!("Then {}.", self.claim(step))));
                 let what = match isolation {
-                    Isolation::Serial => "serial order",
+                    Isolation::Serial | Isolation::Cursor => "serial order",
                     Isolation::Snapshot => "order of snapshots and commits",
                 };
                 let within = match order {
@@ -187,8 +194,13 @@ impl<'a> Explainer<'a> {
                     OrderKind::Process => " that respects process order",
                     OrderKind::RealTime => " that respects real time",
                 };
+                let reads = if isolation == Isolation::Cursor {
+                    "read of a key that its transaction writes"
+                } else {
+                    "of these reads"
+                };
                 sentences.push(format!(
-                    "No {what}{within} lets each of these reads return the latest preceding write (all were tried): a contradiction!"
+                    "No {what}{within} lets each {reads} return the latest preceding write (all were tried): a contradiction!"
                 ));
                 (None, format!("no {what}{within} explains what {} transactions read", txns.len()))
             }

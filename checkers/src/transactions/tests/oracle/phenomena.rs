@@ -9,6 +9,13 @@ use super::{KEYS, Mop, SmallHistory, Txn, mask, permutations, written};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Forbids {
     Nothing,
+    /// G-cursor: another write falls between a transaction's read and write of a key.
+    Cursor,
+    /// Observed transaction vanishes (Bailis et al., "Highly available transactions", VLDB 2013): a read
+    /// missed a write of a transaction from which the same transaction had read before.
+    Vanishing,
+    /// A fractured read: the same, in either order.
+    Fractured,
     /// G2-item: a cycle with a rw.
     Any,
 }
@@ -18,6 +25,9 @@ struct Edge {
     from: usize,
     to: usize,
     kind: Kind,
+    key: usize,
+    /// The index of the read in its transaction.
+    mop: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +59,7 @@ impl SmallHistory {
             let txns: Vec<&Txn> =
                 (0..counted.len()).filter(|at| set >> at & 1 == 1).map(|at| counted[at]).collect();
             each_order(self.append, &txns, &mut Vec::new(), &mut |orders| {
-                avoided = avoided || !Graph::of(self.append, &txns, orders).shows(forbids);
+                avoided = avoided || !Graph::of(self.append, &txns, orders).shows(forbids, orders);
             });
         }
         Some(avoided)
@@ -182,7 +192,7 @@ impl<'a> Graph<'a> {
         let mut edges = Vec::new();
         for (key, order) in orders.iter().enumerate() {
             for pair in order.windows(2) {
-                edges.push(Edge { from: pair[0], to: pair[1], kind: Kind::Ww });
+                edges.push(Edge { from: pair[0], to: pair[1], kind: Kind::Ww, key, mop: 0 });
             }
             let of_others = |&(reader, mop): &(usize, usize)| {
                 let own: &Txn = txns[reader];
@@ -191,10 +201,10 @@ impl<'a> Graph<'a> {
             for (reader, mop) in reads(txns, key).filter(of_others) {
                 let Some(place) = version(txns, order, reader, mop) else { continue };
                 if let Some(&from) = place.checked_sub(1).and_then(|before| order.get(before)) {
-                    edges.push(Edge { from, to: reader, kind: Kind::Wr });
+                    edges.push(Edge { from, to: reader, kind: Kind::Wr, key, mop });
                 }
                 if let Some(&to) = order.get(place).filter(|&&next| next != reader) {
-                    edges.push(Edge { from: reader, to, kind: Kind::Rw });
+                    edges.push(Edge { from: reader, to, kind: Kind::Rw, key, mop });
                 }
             }
         }
@@ -221,15 +231,27 @@ impl<'a> Graph<'a> {
     }
 
     /// Whether the graph has G1c or the forbidden phenomenon.
-    fn shows(&self, forbids: Forbids) -> bool {
+    fn shows(&self, forbids: Forbids, orders: &[Vec<usize>]) -> bool {
         let flow = self.reach(|edge| edge.kind != Kind::Rw);
         if (0..self.txns.len()).any(|txn| flow[txn] >> txn & 1 == 1) {
             return true;
         }
         let comes_back = |reach: &[u32], edge: &Edge| reach[edge.to] >> edge.from & 1 == 1;
         let mut rw = self.edges.iter().filter(|edge| edge.kind == Kind::Rw);
+        let place = |key: usize, txn| orders[key].iter().position(|&writer| writer == txn);
         match forbids {
             Forbids::Nothing => false,
+            Forbids::Cursor => rw.any(|edge| place(edge.key, edge.from) > place(edge.key, edge.to)),
+            Forbids::Vanishing | Forbids::Fractured => rw.any(|missed| {
+                let mut seen = self
+                    .edges
+                    .iter()
+                    .filter(|seen| seen.kind == Kind::Wr && seen.to == missed.from);
+                seen.any(|seen| {
+                    (forbids == Forbids::Fractured || seen.mop < missed.mop)
+                        && place(missed.key, seen.from) >= place(missed.key, missed.to)
+                })
+            }),
             Forbids::Any => {
                 let all = self.reach(|_| true);
                 rw.any(|edge| comes_back(&all, edge))
