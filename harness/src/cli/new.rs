@@ -1,5 +1,7 @@
 //! `deposed new`: writes the starting point for testing a store of one's own.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,7 +11,7 @@ use deposed_workloads::{ImageConfig, ImageReference};
 
 use super::output::{lines, with_progress};
 use super::{note, out};
-use crate::compose::{self, Container, Layout};
+use crate::compose::{self, Container, Image, Layout};
 use crate::plan::fetch_image;
 use crate::{Failure, exit};
 
@@ -32,6 +34,9 @@ pub(super) struct Args {
     /// Translate this Compose file. --image then replaces the store's image
     #[arg(long, value_name = "COMPOSE_FILE")]
     from: Option<PathBuf>,
+    /// The service of the Compose file that clients talk to [default: one that no other depends on]
+    #[arg(long, value_name = "SERVICE", requires = "from")]
+    store: Option<String>,
     /// Do not install skopeo to look into the image
     #[arg(long)]
     no_install: bool,
@@ -51,8 +56,8 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let image = image.transpose().map_err(Failure::usage)?;
     let mut omissions = Vec::new();
     let layout = args.from.as_ref().map(|file| {
-        let layout =
-            compose::read(file, &mut omissions).and_then(|all| Layout::of(&all, &mut omissions));
+        let layout = compose::read(file, &mut omissions)
+            .and_then(|all| Layout::of(&all, args.store.as_deref(), &mut omissions));
         layout.map_err(|error| Failure::usage(anyhow!("{}: {error:#}", file.display())))
     });
     let layout = layout.transpose()?;
@@ -107,10 +112,27 @@ fn translate(
     store: Option<ImageReference>,
     omissions: Vec<String>,
 ) -> Result<String, Failure> {
-    let image = match store {
-        Some(image) => (image.to_string(), inspect(&image, args.no_install).unwrap_or_default()),
-        None => find_image(args, file, &layout.replicas[0])?,
-    };
+    let (store_tier, mut found) = (&layout.tiers[layout.store], BTreeMap::new());
+    if let Some(image) = store {
+        let config = inspect(&image, args.no_install).unwrap_or_default();
+        found.insert(&store_tier.model().image, (image.to_string(), config));
+    }
+    let mut images = Vec::new();
+    for container in layout.tiers.iter().map(|tier| tier.model()) {
+        if let Entry::Vacant(entry) = found.entry(&container.image) {
+            entry.insert(find_image(args, file, container)?);
+        }
+        images.push(found[&container.image].clone());
+    }
+    if let [others @ .., _] = &layout.tiers[..]
+        && !others.is_empty()
+    {
+        let others = Vec::from_iter(others.iter().map(|tier| &*tier.name)).join(", ");
+        out(&format!(
+            "Clients talk to {}, which runs with {others}. --store chooses another.\n",
+            store_tier.name
+        ))?;
+    }
     // A relative path stays valid if both directories move, as they do into a container.
     let project = if args.name.components().count() == 1 {
         Path::new("..").join(file)
@@ -119,7 +141,7 @@ fn translate(
     };
     let name = args.name.file_name().unwrap_or_default().to_string_lossy();
     let (text, omissions) =
-        compose::describe(&name, layout, &image, &project.with_file_name(""), omissions);
+        compose::describe(&name, layout, &images, &project.with_file_name(""), omissions);
     out(&lines(omissions.iter().map(|omission| format!("Not translated: {omission}"))))?;
     let copied = layout.copied_files().into_iter().map(|name| file.with_file_name(name));
     out(&visible(&lines(
@@ -130,11 +152,7 @@ fn translate(
 
 /// Returns the name and the configuration of a container's image, from the local Docker or else from
 /// its registry. A missing image is named as an archive, and the user is told how to make that.
-fn find_image(
-    args: &Args,
-    file: &Path,
-    container: &Container,
-) -> Result<(String, ImageConfig), Failure> {
+fn find_image(args: &Args, file: &Path, container: &Container) -> Result<Image, Failure> {
     let Container { image, is_built, .. } = container;
     let in_registry =
         ImageReference::parse(image, &file.with_file_name("")).map_err(Failure::usage)?;

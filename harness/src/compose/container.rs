@@ -1,6 +1,6 @@
 //! The containers that a Compose file would start.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::{fs, io};
 
@@ -14,8 +14,10 @@ use super::syntax::{ComposeFile, Service, Words, entries, text};
 
 /// The value that stands in for every secret. A store in a lab works as well with this one.
 const PLACEHOLDER: &str = "deposed-placeholder";
+/// The length of a word such as `enterprise`, which a key is longer than.
+const EDITION_MAX: usize = 12;
 /// Keys that make no difference to a test.
-const IRRELEVANT: [&str; 6] = ["restart", "logging", "labels", "tty", "stdin_open", "pull_policy"];
+const IRRELEVANT: [&str; 5] = ["logging", "labels", "tty", "stdin_open", "pull_policy"];
 
 /// The container of a Compose service.
 #[derive(Clone, Default)]
@@ -36,10 +38,14 @@ pub(crate) struct Container {
     pub(super) env: IndexMap<String, String>,
     pub(super) ports: Vec<ServicePort>,
     pub(super) data: Vec<String>,
+    /// The named volumes and the directories that are mounted there.
+    pub(super) volumes: Vec<String>,
     /// The mounted files by their path in the container.
     pub(super) files: IndexMap<String, MountedFile>,
     /// The services that it waits for, each with the `condition` or an empty string.
     pub(super) depends_on: IndexMap<String, String>,
+    /// The words in its command, its variables, its links and its mounted files, any of which may name a host.
+    words: HashSet<String>,
     /// The settings that were not translated, as messages for the user.
     pub(super) omissions: Vec<String>,
 }
@@ -68,6 +74,13 @@ pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<V
     }
     let file = ComposeFile::parse(&source, variables.clone())?;
     omissions.extend(file.include.iter().map(|_| "`include`".to_owned()));
+    for extension in ["yaml", "yml"] {
+        let extra = path.with_extension(format!("override.{extension}"));
+        let name = extra.file_name().unwrap_or_default().display();
+        omissions.extend(
+            extra.exists().then(|| format!("{name}, which Compose would merge with this file")),
+        );
+    }
     let prefix = file.name.clone().unwrap_or_else(|| project.name()).to_lowercase();
 
     let mut containers = Vec::new();
@@ -80,12 +93,32 @@ pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<V
         one.read_process(&at.value, &project, &variables).with_context(place)?;
         one.read_network(&at.value);
         one.read_mounts(&at.value, &project);
+        one.read_words(&at.value, &project);
         containers.push(one);
     }
     Ok(containers)
 }
 
 impl Container {
+    /// Whether its settings contain a host name of another container.
+    pub(super) fn names(&self, other: &Self) -> bool {
+        other.hosts.iter().any(|host| self.words.contains(host))
+    }
+
+    /// Whether it waits for another container, or names it.
+    pub(super) fn refers_to(&self, other: &Self) -> bool {
+        self.depends_on.contains_key(&other.service) || self.names(other)
+    }
+
+    fn read_words(&mut self, service: &Service, project: &Project) {
+        let files = self.files.values().filter_map(|file| project.read(file.from.to_str()?).ok());
+        let settings = self.command.iter().skip(1).chain(self.env.values()).cloned();
+        for text in settings.chain(files).chain(service.others.get("links").map(text)) {
+            let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c));
+            self.words.extend(words.map(String::from));
+        }
+    }
+
     fn read_process(
         &mut self,
         service: &Service,
@@ -139,7 +172,15 @@ impl Container {
 
         let keys = service.others.keys();
         let keys = keys.filter(|key| !key.starts_with("x-") && !IRRELEVANT.contains(&key.as_str()));
-        self.omissions.extend(keys.map(|key| format!("`{key}`")));
+        for key in keys {
+            match key.as_str() {
+                "restart" if service.others[key] == "no" => {}
+                "restart" => {
+                    self.omissions.push("`restart`: here a process that exits is a finding".into())
+                }
+                _ => self.omissions.push(format!("`{key}`")),
+            }
+        }
         Ok(())
     }
 
@@ -157,6 +198,13 @@ impl Container {
                 Some(target) => format!("{}/{}", text(target), text(&entry["protocol"])),
                 None => text(entry),
             };
+            if let Some(outer) = text.rsplit(':').nth(1)
+                && self.env.values().any(|value| is_on_loopback(value, outer))
+            {
+                self.omissions.push(format!(
+                    "publishing {text}, although a setting names it on the loopback address"
+                ));
+            }
             match port(&text) {
                 Some(port) => self.ports.push(port),
                 None => self.omissions.push(format!("the ports {text}")),
@@ -194,9 +242,14 @@ impl Container {
                         .push(format!("the files in {source}, since {target} starts empty"));
                 }
                 self.data.push(target.into());
+                self.volumes.extend(Some(source).filter(|source| !source.is_empty()));
             }
         }
     }
+}
+
+fn is_on_loopback(setting: &str, port: &str) -> bool {
+    ["localhost", "127.0.0.1"].iter().any(|host| setting.contains(&format!("{host}:{port}")))
 }
 
 /// Parses the container's side of `[[ADDRESS:]HOST:]PORT[/PROTOCOL]`.
@@ -207,16 +260,21 @@ pub(super) fn port(text: &str) -> Option<ServicePort> {
 
 /// Parses the lines `NAME=VALUE` of an environment file. Whatever looks like a secret is replaced.
 fn assignments(lines: &str, omissions: &mut Vec<String>) -> IndexMap<String, String> {
-    let [assignment, secret_name, login] = [
+    let [assignment, secret_name, setting_name, login] = [
         r#"(?m)^[ \t]*(?:export )?([\w.-]+) *= *(?:"([^"]*)"|'([^']*)'|(.*?)(?: +#.*)?\r?$)"#,
         r"(?i)pass|pwd|secret|token|credential|cookie|licen[cs]e|(^|_|api|access)(keys?|auth)(_|$)",
+        r"(?i)^(num|max|min)_|_(file|path|dir|method|mechanism|plugin|protocol|type|mode|ttl|timeout)$",
         r"(://[^/\s:@]*:)[^/\s,]+@",
     ]
     .map(|pattern| Regex::new(pattern).expect("the pattern is valid"));
     let mut variables = IndexMap::new();
     for (_, [name, value]) in assignment.captures_iter(lines).map(|found| found.extract()) {
         let is_switch = ["", "true", "false", "yes", "no"].contains(&value);
-        let public = if secret_name.is_match(name) && !is_switch {
+        let is_edition = name.to_lowercase().ends_with("license")
+            && value.len() <= EDITION_MAX
+            && value.chars().all(|c| c.is_ascii_lowercase());
+        let is_setting = is_switch || is_edition || setting_name.is_match(name);
+        let public = if secret_name.is_match(name) && !is_setting {
             PLACEHOLDER.into()
         } else {
             login.replace_all(value, format!("${{1}}{PLACEHOLDER}@"))

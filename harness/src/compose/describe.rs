@@ -3,68 +3,138 @@
 use std::path::Path;
 
 use deposed_core::{ServicePort, quote};
-use deposed_workloads::ImageConfig;
+use deposed_lab::MAX_NODES;
+use deposed_workloads::{ImageConfig, exportable};
 use indexmap::{IndexMap, IndexSet};
 use serde_json::json;
 
 use super::container::{Container, port};
-use super::layout::Layout;
+use super::layout::{Layout, Tier};
 use super::project::MountedFile;
 
+/// The name of an image, and its configuration as far as that is known.
+pub(crate) type Image = (String, ImageConfig);
+
 /// Returns the description of the system `name`, and all that was not translated, beginning with
-/// `omissions`. `project` leads from the description's directory to that of the Compose file.
+/// `omissions`. `images` has one for each tier. `project` leads from the description's directory to that
+/// of the Compose file.
 pub(crate) fn describe(
     name: &str,
     layout: &Layout,
-    (image, config): &(String, ImageConfig),
+    images: &[Image],
     project: &Path,
     mut omissions: Vec<String>,
 ) -> (String, Vec<String>) {
-    let Layout { replicas, init } = layout;
-    omissions.extend(replicas.iter().chain(init).flat_map(|one| one.omissions.clone()));
-    let mut body = assign("image", image) + &assign("start", &start(replicas));
-    match each(replicas, |one| one.user.clone()) {
-        Some(users) => body += &assign("user", &by_node(&users, literal)),
-        None => {
-            omissions.extend(replicas.iter().flat_map(|one| &one.user).map(|_| "`user`".to_owned()))
+    let Layout { tiers, init, .. } = layout;
+    omissions.extend(layout.nodes().chain(init).flat_map(|one| one.omissions.clone()));
+    let mut body = roles(layout);
+    for (position, image) in images.iter().enumerate() {
+        body += &service(layout, position, image, project, &mut omissions);
+    }
+    if !init.is_empty() {
+        let tier = &tiers[layout.init_tier];
+        let mut script = String::new();
+        for job in init {
+            let run = command(tier, "", std::slice::from_ref(&job.command));
+            // Only the store's image is in the PATH.
+            let place = if tiers.len() > 1 {
+                format!("{{{{ services.{}.bin }}}}/", tier.name)
+            } else {
+                String::new()
+            };
+            script += &format!("(\n{}{place}{run}\n) || exit\n", exports(job.env.iter()));
         }
+        body += &format!("\n[init]\n{}{}", role(layout, tier), assign("run", &script));
     }
-    let volumes = replicas.iter().flat_map(|one| &one.data).chain(&config.volumes);
-    let volumes = IndexSet::<_>::from_iter(volumes.map(|it| literal(it.trim_end_matches('/'))));
-    match &Vec::from_iter(volumes)[..] {
-        [] => omissions.push("no volume: set `image_data`, or disk faults miss the data".into()),
-        [only] => body += &assign("image_data", only),
-        several => body += &format!("image_data = {}\n", toml::Value::from(several.to_vec())),
-    }
-    body += &ports(replicas, config, &mut omissions);
-    body += &readiness(layout, &mut omissions);
-    body += "\n[service.env]\n";
-    for name in replicas[0].env.keys() {
-        if let Some(values) = each(replicas, |one| one.env.get(name).cloned()) {
-            let is_bare = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-            let key = if is_bare { name.clone() } else { json!(name).to_string() };
-            body += &assign(&key, &by_node(&values, literal));
-        }
-    }
-    body += &files(layout, project);
-    if let Some(job) = init {
-        let script = exports(job.env.iter()) + &command("", std::slice::from_ref(&job.command));
-        body += &format!("\n[init]\n{}", assign("run", &script));
+    let nodes = layout.nodes().count();
+    if nodes > MAX_NODES.into() {
+        omissions.push(format!("the size of {nodes} nodes, since a lab has at most {MAX_NODES}"));
     }
 
     let omissions = omissions.iter().map(|omission| omission.replace(char::is_control, " "));
     let omissions = Vec::from_iter(IndexSet::<_>::from_iter(omissions));
-    let hosts = replicas.iter().map(|one| Vec::from_iter(one.hosts.iter().cloned()).join(" "));
+    let hosts = layout.nodes().map(|one| Vec::from_iter(one.hosts.iter().cloned()).join(" "));
+    let replicas = assign("replicas", &layout.data_tier().name);
     let text = format!(
         include_str!("../../template/compose/system.toml"),
         omissions =
             String::from_iter(omissions.iter().map(|it| format!("# Not translated: {it}\n"))),
         name = name,
         hosts = toml::Value::from(Vec::from_iter(hosts)),
-        nodes = replicas.len(),
+        replicas = if tiers.len() > 1 {
+            format!("# The nodes that hold the data.\n{replicas}")
+        } else {
+            String::new()
+        },
+        nodes = nodes,
         body = body,
+        client_role = role(layout, &tiers[layout.store]),
     );
     (text, omissions)
+}
+
+/// Returns the table `[roles]`, if there are several tiers.
+fn roles(layout: &Layout) -> String {
+    let role = |tier: &Tier| {
+        let nodes = Vec::from_iter(tier.first_node..tier.first_node + tier.replicas.len());
+        assign(&tier.name, &format!("node.index in {nodes:?}"))
+    };
+    match &layout.tiers[..] {
+        [_] => String::new(),
+        tiers => format!("\n[roles]\n{}", String::from_iter(tiers.iter().map(role))),
+    }
+}
+
+/// Returns the line that confines a table to a tier, if there are several.
+fn role(layout: &Layout, tier: &Tier) -> String {
+    if layout.tiers.len() > 1 { assign("role", &tier.name) } else { String::new() }
+}
+
+/// Returns the tables of the service of one tier.
+fn service(
+    layout: &Layout,
+    position: usize,
+    (image, config): &Image,
+    project: &Path,
+    omissions: &mut Vec<String>,
+) -> String {
+    let (tier, is_store) = (&layout.tiers[position], position == layout.store);
+    let (replicas, is_alone) = (&tier.replicas, layout.tiers.len() == 1);
+    let table = if is_alone { "service".into() } else { format!("services.{}", tier.name) };
+    let mut lacks = Vec::new();
+    let mut body = format!("\n[{table}]\n{}", role(layout, tier));
+    if !is_store && tier.model().image != layout.data_tier().model().image {
+        body += "auxiliary = true\n";
+    }
+    body += &(assign("image", image) + &assign("start", &start(tier)));
+    match each(replicas, |one| one.user.clone()) {
+        Some(users) => body += &assign("user", &by_node(tier, &users, literal)),
+        None => {
+            lacks.extend(replicas.iter().flat_map(|one| &one.user).map(|_| "`user`".to_owned()))
+        }
+    }
+    let volumes = replicas.iter().flat_map(|one| &one.data).chain(&config.volumes);
+    let volumes = IndexSet::<_>::from_iter(volumes.map(|it| literal(it.trim_end_matches('/'))));
+    match &Vec::from_iter(volumes)[..] {
+        [] => lacks.push("no volume: set `image_data`, or disk faults miss the data".into()),
+        [only] => body += &assign("image_data", only),
+        several => body += &format!("image_data = {}\n", toml::Value::from(several.to_vec())),
+    }
+    let main_port = if is_store { "client" } else { &tier.name };
+    body += &ports(replicas, config, main_port, &mut lacks);
+    let jobs = if position == layout.init_tier { &layout.init[..] } else { &[] };
+    body += &readiness(tier, &layout.init, main_port, &mut lacks);
+    body += &format!("\n[{table}.env]\n");
+    for name in replicas[0].env.keys() {
+        if let Some(values) = each(replicas, |one| one.env.get(name).cloned()) {
+            let is_bare = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            let key = if is_bare { name.clone() } else { json!(name).to_string() };
+            body += &assign(&key, &by_node(tier, &values, literal));
+        }
+    }
+    let of_tier = |lack: String| if is_alone { lack } else { format!("for {}, {lack}", tier.name) };
+    omissions.extend(lacks.into_iter().map(of_tier));
+    body + &files(tier, jobs, &table, project)
 }
 
 /// Returns a value of each replica, if all have one.
@@ -74,23 +144,37 @@ fn each<T>(replicas: &[Container], value: impl Fn(&Container) -> Option<T>) -> O
 
 /// Returns the start command. It exports the variables that only some replicas have, since an empty
 /// variable is not the same as none.
-fn start(replicas: &[Container]) -> String {
+fn start(tier: &Tier) -> String {
+    let replicas = &tier.replicas;
     let is_shared = |name: &String| replicas.iter().all(|one| one.env.contains_key(name));
     let own = replicas.iter().map(|one| exports(one.env.iter().filter(|(it, _)| !is_shared(it))));
     let commands = Vec::from_iter(replicas.iter().map(|one| one.command.clone()));
-    branches(own) + &command("exec ", &commands)
+    branches(tier, own) + &command(tier, "exec ", &commands)
 }
 
-/// Returns the line of `ports`. The first TCP port is taken to be the one for clients.
-fn ports(replicas: &[Container], config: &ImageConfig, omissions: &mut Vec<String>) -> String {
-    let exposed = config.exposed_ports.iter().filter_map(|text| port(text));
-    let ports = Vec::from_iter(replicas.iter().flat_map(|one| one.ports.clone()).chain(exposed));
-    let client = ports.iter().find(|port| matches!(port, ServicePort::Tcp(_)));
-    if client.is_none() {
-        omissions.push("no port: correct `ports`".into());
+/// Returns the line of `ports`. The first TCP port that all replicas have is taken to be the `main` one.
+fn ports(
+    replicas: &[Container],
+    config: &ImageConfig,
+    main: &str,
+    omissions: &mut Vec<String>,
+) -> String {
+    let exposed = Vec::from_iter(config.exposed_ports.iter().filter_map(|text| port(text)));
+    let ports = Vec::from_iter(replicas.iter().flat_map(|one| &one.ports).chain(&exposed).copied());
+    let is_shared =
+        |port| exposed.contains(port) || replicas.iter().all(|one| one.ports.contains(port));
+    let tcp = ports.iter().filter(|port| matches!(port, ServicePort::Tcp(_)));
+    let client = tcp.min_by_key(|&port| !is_shared(port));
+    match client {
+        None => omissions.push("no port: correct `ports`".into()),
+        Some(port) if is_shared(port) => {}
+        Some(port) => omissions.push(format!(
+            "that only some replicas name the port {}, which is taken to be that of all",
+            port.number()
+        )),
     }
     let mut entries =
-        IndexSet::from([format!("client = {}", client.map_or(7000, |it| it.number()))]);
+        IndexSet::from([format!("{main} = {}", client.map_or(7000, |it| it.number()))]);
     for port in ports.iter().filter(|port| Some(*port) != client) {
         entries.insert(match port {
             ServicePort::Tcp(number) => format!("tcp{number} = {number}"),
@@ -101,30 +185,36 @@ fn ports(replicas: &[Container], config: &ImageConfig, omissions: &mut Vec<Strin
 }
 
 /// Returns the lines of `ready` and `sequential`.
-fn readiness(Layout { replicas, init }: &Layout, omissions: &mut Vec<String>) -> String {
+fn readiness(
+    tier: &Tier,
+    init: &[Container],
+    main_port: &str,
+    omissions: &mut Vec<String>,
+) -> String {
+    let replicas = &tier.replicas;
     let awaits_health = |one: &Container| {
         let mut conditions = replicas.iter().filter_map(|it| one.depends_on.get(&it.service));
         conditions.any(|condition| condition == "service_healthy")
     };
     // `[init]` waits until the store is ready, but the store may be healthy only after it.
     let checks = each(replicas, |one| one.health.clone());
-    let checks = checks.filter(|_| init.as_ref().is_none_or(awaits_health));
+    let checks = checks.filter(|_| init.iter().all(awaits_health));
     if checks.is_none() && replicas.iter().any(|one| one.health.is_some()) {
         omissions
             .push("`healthcheck`, which a replica lacks or which may need [init] first".into());
     }
     let ready = match checks {
-        Some(commands) => assign("ready.run", &command("", &commands)),
-        None => assign("ready.port", "client"),
+        Some(commands) => assign("ready.run", &command(tier, "", &commands)),
+        None => assign("ready.port", main_port),
     };
     let sequential = if replicas.iter().any(awaits_health) { "sequential = true\n" } else { "" };
     format!("{ready}ready.within = \"2m\"\n{sequential}")
 }
 
 /// Returns the service's `files`, which unlike uploads leave the node's own alone. The first node runs
-/// `[init]`, and so has that job's files as well.
-fn files(Layout { replicas, init }: &Layout, project: &Path) -> String {
-    let mut entries = IndexMap::new();
+/// `[init]`, and so has the files of those jobs as well.
+fn files(tier: &Tier, init: &[Container], table: &str, project: &Path) -> String {
+    let (replicas, mut entries) = (&tier.replicas, IndexMap::new());
     let of_job = init.iter().flat_map(|job| &job.files);
     let of_job = of_job.filter(|(to, _)| !replicas[0].files.contains_key(*to));
     let of_replicas = replicas.iter().enumerate();
@@ -137,42 +227,48 @@ fn files(Layout { replicas, init }: &Layout, project: &Path) -> String {
     }
     let mut text = String::new();
     for ((to, mode), sources) in entries {
-        let (from, to) = (assign("from", &by_node(&sources, literal)), assign("to", &literal(to)));
-        text += &format!("\n[[service.files]]\n{from}{to}mode = \"{mode:04o}\"\n");
+        let (from, to) =
+            (assign("from", &by_node(tier, &sources, literal)), assign("to", &literal(to)));
+        text += &format!("\n[[{table}.files]]\n{from}{to}mode = \"{mode:04o}\"\n");
     }
     text
 }
 
 /// Returns a script that runs each node's command. Commands of the same length are merged word by
 /// word, and each long option gets a line of its own.
-fn command(prefix: &str, commands: &[Vec<String>]) -> String {
+fn command(tier: &Tier, prefix: &str, commands: &[Vec<String>]) -> String {
     if commands.iter().any(|words| words.len() != commands[0].len()) {
-        return branches(commands.chunks(1).map(|one| command(prefix, one) + "\n"));
+        return branches(tier, commands.chunks(1).map(|one| command(tier, prefix, one) + "\n"));
     }
     let mut script = format!("{prefix}{}", commands[0][0]);
     for (at, first) in commands[0].iter().enumerate().skip(1) {
         script += if first.starts_with("--") { " \\\n    " } else { " " };
-        script += &by_node(&Vec::from_iter(commands.iter().map(|words| words[at].clone())), word);
+        script +=
+            &by_node(tier, &Vec::from_iter(commands.iter().map(|words| words[at].clone())), word);
     }
     script
 }
 
 fn exports<'a>(variables: impl Iterator<Item = (&'a String, &'a String)>) -> String {
-    variables.map(|(name, value)| format!("export {}={}\n", word(name), word(value))).collect()
+    let variables = variables.map(|(name, value)| exportable(name, value));
+    variables.map(|(name, value)| format!("export {name}={}\n", word(&value))).collect()
 }
 
 /// Returns a template that gives each node its lines.
-fn branches(scripts: impl Iterator<Item = String>) -> String {
+fn branches(tier: &Tier, scripts: impl Iterator<Item = String>) -> String {
     let branch = |(at, script)| format!("{{% if node.index == {at} %}}\n{script}{{% endif %}}\n");
-    scripts.enumerate().filter(|(_, script)| !script.is_empty()).map(branch).collect()
+    (tier.first_node..).zip(scripts).filter(|(_, script)| !script.is_empty()).map(branch).collect()
 }
 
 /// Returns a template that gives each node its value. `write` writes one that all have.
-fn by_node(values: &[String], write: fn(&str) -> String) -> String {
+fn by_node(tier: &Tier, values: &[String], write: fn(&str) -> String) -> String {
     if values.iter().all(|value| *value == values[0]) {
         return write(&values[0]);
     }
-    format!("{{{{ {}[node.index] }}}}", json!(values))
+    match tier.first_node {
+        0 => format!("{{{{ {}[node.index] }}}}", json!(values)),
+        first => format!("{{{{ {}[node.index - {first}] }}}}", json!(values)),
+    }
 }
 
 /// Returns a template for `text`, which may contain the store's own `{{ }}`.

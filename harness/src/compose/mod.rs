@@ -1,7 +1,7 @@
 //! Translation of a Compose file into a `system.toml`, for `deposed new --from`.
 //!
 //! `syntax` parses the file, `container` resolves its services against the files around it, `layout`
-//! finds the replicas, and `describe` writes the description. The files that it names are read only
+//! finds the tiers of the store, and `describe` writes the description. The files that it names are read only
 //! through `project`.
 
 mod container;
@@ -13,5 +13,5 @@ mod syntax;
 mod tests;
 
 pub(crate) use container::{Container, read};
-pub(crate) use describe::describe;
+pub(crate) use describe::{Image, describe};
 pub(crate) use layout::Layout;

@@ -17,16 +17,22 @@ struct Translation {
 
 impl Translation {
     fn of(project: &str) -> Self {
+        Self::with_store(project, None)
+    }
+
+    fn with_store(project: &str, store: Option<&str>) -> Self {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compose").join(project);
         let mut omissions = Vec::new();
         let containers = read(&dir.join("compose.yaml"), &mut omissions).unwrap();
-        let layout = Layout::of(&containers, &mut omissions).unwrap();
-        let image = (layout.replicas[0].image.clone(), ImageConfig::default());
-        let (text, omissions) = describe("mine", &layout, &image, "..".as_ref(), omissions);
+        let layout = Layout::of(&containers, store, &mut omissions).unwrap();
+        let images =
+            layout.tiers.iter().map(|it| (it.model().image.clone(), ImageConfig::default()));
+        let images = Vec::from_iter(images);
+        let (text, omissions) = describe("mine", &layout, &images, "..".as_ref(), omissions);
         assert!(!text.contains("hunter2"), "{text}");
 
         let node = |i: u8| Node::new(format!("n{i}"), [10, 0, 0, i].into());
-        let nodes = Vec::from_iter((1..).take(layout.replicas.len()).map(node));
+        let nodes = Vec::from_iter((1..).take(layout.nodes().count()).map(node));
         let source = SystemSource { label: project.into(), text: text.clone(), dir: None };
         let system = load_source(&source, &nodes, &SystemOptions::default());
         let system = system.unwrap_or_else(|error| panic!("{error}\n{text}"));
@@ -86,6 +92,8 @@ fn merges_and_variables_are_resolved_without_secrets_or_our_environment() {
         "the secret in BACKUP_URL, for which `deposed-placeholder` stands",
         "the service prometheus",
         "HOME, which is not set in .env",
+        "`restart`: here a process that exits is a finding",
+        "that only some replicas name the port 2379, which is taken to be that of all",
     ];
     assert_eq!(etcd.omissions, omissions);
 }
@@ -132,7 +140,7 @@ fn each_node_gets_its_own_files_and_the_stores_templates_stay_as_they_are() {
 
 #[test]
 fn a_primary_is_one_of_the_replicas_and_keeps_its_own_command() {
-    let redis = Translation::of("redis");
+    let redis = Translation::with_store("redis", Some("primary"));
     redis.has(&[r#"hosts = ["primary", "replica-1", "replica-2"]"#, "sequential = true"]);
     assert_eq!(redis.run(0, "service.start", "ROLE"), "[redis-server][--appendonly][yes]unset");
     assert_eq!(
@@ -144,6 +152,49 @@ fn a_primary_is_one_of_the_replicas_and_keeps_its_own_command() {
         r#"[image][/bin/sh][-c][redis-cli -a "$AUTH" ping]007"#
     );
     assert_eq!(redis.omissions[..2], ["the service sentinel-1", "the service sentinel-2"]);
+}
+
+#[test]
+fn the_tier_that_no_other_needs_is_the_store_and_the_others_get_roles() {
+    let patroni = Translation::of("patroni");
+    patroni.has(&[
+        r#"hosts = ["db1", "db2", "etcd1", "etcd2"]"#,
+        r#"replicas = "db""#,
+        r#"etcd = "node.index in [2, 3]""#,
+        "ports = { etcd = 2379 }",
+        "ports = { client = 5432 }",
+    ]);
+    assert!(patroni.text.find("[services.etcd]") < patroni.text.find("[services.db]"));
+    assert_eq!(patroni.run(3, "services.etcd.start", "X"), "[etcd][--name][two]unset");
+    let job = "the service migrate, a job with another image: put what it does into [init]";
+    assert_eq!(patroni.omissions, ["the service haproxy", job]);
+    assert!(patroni.text.contains("{{ services.db.bin }}/deposed_entrypoint createdb"));
+    Translation::with_store("patroni", Some("etcd2")).has(&[r#"hosts = ["etcd1", "etcd2"]"#]);
+}
+
+#[test]
+fn settings_are_not_taken_for_secrets_and_an_override_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = "LICENSE=community\nNUM_TOKENS=16\nTLS_KEY_FILE=/key\nSECRET_KEY_BASE=hunter2";
+    fs::write(dir.path().join(".env"), settings).unwrap();
+    fs::write(dir.path().join("compose.override.yml"), "").unwrap();
+    fs::write(dir.path().join("compose.yaml"), "services: { db: { image: a, env_file: .env } }")
+        .unwrap();
+    let db = Translation::of(dir.path().to_str().unwrap());
+    db.has(&[r#"LICENSE = "community""#, r#"NUM_TOKENS = "16""#, r#"TLS_KEY_FILE = "/key""#]);
+    assert!(db.omissions.iter().any(|it| it.starts_with("compose.override.yml")), "{}", db.text);
+}
+
+#[test]
+fn a_shared_volume_and_a_reliance_on_published_ports_are_named() {
+    let db = beside_secrets(
+        "services:
+          db1: { image: a, volumes: ['certs:/tls'], ports: ['29092:9092'], environment: [A=localhost:29092] }
+          db2: { image: a, volumes: ['certs:/tls'] }",
+    );
+    for start in ["that services share certs", "publishing 29092:9092"] {
+        assert!(db.omissions.iter().any(|it| it.starts_with(start)), "{}", db.text);
+    }
 }
 
 #[test]

@@ -16,7 +16,8 @@ mod upgrade;
 
 pub use described::{DescribedSystem, SystemSummary};
 pub use load::{
-    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source, load_source,
+    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source, exportable,
+    load_source,
 };
 pub use schema::{SystemOption, system_schema};
 pub use source::{LoadError, bundled_systems, find_system};

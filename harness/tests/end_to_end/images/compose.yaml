@@ -8,6 +8,7 @@ x-member: &member
     test: [CMD, etcdctl, endpoint, health]
 x-env: &env
   ETCD_INITIAL_CLUSTER: a=http://etcd1:2380,b=http://second:2380,c=http://third:2380
+  log.level: info
   ETCD_ADVERTISE_CLIENT_URLS: http://localhost:2379
   ETCDCTL_ENDPOINTS: http://localhost:${PORT:-2379}
 

@@ -26,6 +26,9 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 const LOGIN_VARIABLES: &str = "PATH HOME USER LOGNAME SHELL SHLVL PWD OLDPWD MAIL TERM TMPDIR LANG \
                                LANGUAGE LC_ SSH_ SUDO_ XDG_ DBUS_ MOTD_";
 
+/// The prefix of a variable that holds `NAME=VALUE`, for a name that a shell cannot export.
+const PACKED_VARIABLE: &str = "DEPOSED_VARIABLE_";
+
 /// The node's files that the image gets a copy of, so that it resolves names in the same way.
 const NAME_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
@@ -173,6 +176,13 @@ impl Entered {
                 || !LOGIN_VARIABLES.split(' ').any(is_login)
         };
         let inherited = std::env::vars_os().filter(|(name, _)| is_set(&name.to_string_lossy()));
+        let inherited = inherited.map(|(name, value)| {
+            let is_packed = name.to_string_lossy().starts_with(PACKED_VARIABLE);
+            match value.to_str().and_then(|text| text.split_once('=')).filter(|_| is_packed) {
+                Some((name, value)) => (name.into(), value.into()),
+                None => (name, value),
+            }
+        });
         let own = defaults.into_iter().chain(self.container.variables());
         own.map(|(name, value)| (name.into(), value.into())).chain(inherited).collect()
     }

@@ -20,6 +20,7 @@ use super::schema::{IDENTIFIER_RULE, SystemFile, is_identifier, locate};
 use super::source::LoadError;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
+pub use services::exportable;
 use template::Renderer;
 
 /// Parses the part of a description that depends on neither nodes nor options.

@@ -125,6 +125,17 @@ fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, ServicePor
     ports
 }
 
+/// Returns a variable in a form that a shell can export. One with a name such as `node.name` travels inside
+/// another, from which the agent unpacks it for a program in an image.
+pub fn exportable(name: &str, value: &str) -> (String, String) {
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if is_plain && name.starts_with(|c: char| !c.is_ascii_digit()) {
+        return (name.to_owned(), value.to_owned());
+    }
+    let digits = String::from_iter(name.bytes().map(|byte| format!("{byte:02X}")));
+    (format!("DEPOSED_VARIABLE_{digits}"), format!("{name}={value}"))
+}
+
 /// Renders the service's commands. Returns the lines that export its `env`.
 fn commands(
     service: &mut Service,
@@ -139,7 +150,15 @@ fn commands(
     let mut exports = String::new();
     for (name, value) in &section.env {
         let value = r.scalar(&format!("{field}.env.{name}"), value);
-        exports += &format!("export {}={}\n", quote(name), quote(&value));
+        let (exported, value) = exportable(name, &value);
+        if exported != *name && section.image.is_none() {
+            r.error(
+                &format!("{field}.env"),
+                at,
+                format!("only an image can get a variable named `{name}`"),
+            );
+        }
+        exports += &format!("export {exported}={}\n", quote(&value));
     }
     r.commands.extend((!exports.is_empty()).then(|| (format!("{field}.env"), exports.clone())));
     let mut command = |key: &str, template: &Option<Template>| {
