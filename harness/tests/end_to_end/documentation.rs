@@ -33,8 +33,18 @@ pub(crate) fn arguments(command: &str) -> &str {
 fn documents() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let guides = fs::read_dir(root.join("harness/docs")).unwrap().map(|file| file.unwrap().path());
-    let others =
-        ["README.md", "harness/ARCHITECTURE.md", "results/README.md", "workloads/TRACK_RECORD.md"];
+    let others = [
+        "README.md",
+        "harness/ARCHITECTURE.md",
+        "results/README.md",
+        "checkers/README.md",
+        "harness/README.md",
+        "nemeses/README.md",
+        "workloads/README.md",
+        ".github/CONTRIBUTING.md",
+        ".github/SECURITY.md",
+        "workloads/TRACK_RECORD.md",
+    ];
     let paths = guides.chain(others.map(|path| root.join(path))).filter(|path| path.is_file());
     paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
