@@ -331,17 +331,12 @@ fn the_baseline_gets_past_a_finding_and_comes_before_its_reductions() {
                 outcome.steps_taken = last.step + 1;
             }
         });
-        let is_complete = |records: &[Record]| {
-            let played = Coverage::default().with(records).counts[&Topic::Baseline].len();
-            played == baseline::estimate(&TOY_STORE, 1).experiments
-        };
-        assert!(is_complete(&records));
-        // Trials that a finding cuts short are played again, which may take more than the baseline's part.
-        let first = records.iter().position(|it| is_reduction(&it)).unwrap();
-        let reduction = records[first].outcome.as_ref().unwrap();
-        let began = reduction.ended_after - reduction.took;
-        let part = default_budget(&TOY_STORE) / baseline::BASELINE_PARTS;
-        assert!(is_complete(&records[..first]) || began >= part, "{began:?}");
+        let before = records.iter().position(|it| is_reduction(&it)).unwrap();
+        let coverage = Coverage::default().with(&records[..before]);
+        assert_eq!(
+            coverage.counts[&Topic::Baseline].len(),
+            baseline::estimate(&TOY_STORE, 1).experiments
+        );
     });
 }
 

@@ -119,7 +119,7 @@ impl<'a> Search<'a> {
     /// Returns the kinds of trial that are wanted, the most urgent first.
     fn kinds_in_turn(&self) -> Vec<Kind> {
         let used = self.budget.saturating_sub(self.remaining);
-        let first = if used < self.budget / BASELINE_PARTS {
+        let first = if used < self.baseline_time() {
             Some(Kind::Baseline)
         } else {
             (used > self.budget.mul_f64(SEARCH_UNTIL)).then_some(Kind::Reduction)
@@ -134,6 +134,17 @@ impl<'a> Search<'a> {
             (Some(kind) != first, self.spent(|trial| trial.purpose.kind() == kind).div_f64(share))
         });
         kinds.into_iter().map(|(kind, _)| kind).collect()
+    }
+
+    /// The time for which the baseline comes first. What a finding cuts short is played again, so that
+    /// time is added, up to half as much again.
+    fn baseline_time(&self) -> Duration {
+        let is_cut_short = |it: &&Record| {
+            it.trial.purpose == Purpose::Baseline && it.verdict() == Some(Verdict::Invalid)
+        };
+        let outcomes = self.records.iter().filter(is_cut_short).flat_map(|it| &it.outcome);
+        let part = self.budget / BASELINE_PARTS;
+        part + outcomes.map(|outcome| outcome.took).sum::<Duration>().min(part / 2)
     }
 
     /// The next part of the baseline. An experiment is done once it has taken effect or been tried twice.
