@@ -202,7 +202,7 @@ pub(crate) fn select(
 }
 
 /// The first and latest run of every signature, overall and within each suite, and the latest failure of
-/// every cell.
+/// every cell that failed without a finding.
 fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet<PathBuf> {
     let mut ends = BTreeMap::new();
     for run in runs {
@@ -221,7 +221,8 @@ fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet
                 .flat_map(|it| [it.first, it.first_bad, it.last].map(|seen| seen.cell)),
         );
         let all = suite.nights.iter().flat_map(|night| &night.cells);
-        let failed = all.filter(|cell| cell.status >= CellStatus::Missed);
+        let failed =
+            all.filter(|cell| cell.status >= CellStatus::Missed && cell.unexpected.is_empty());
         cells.extend(BTreeMap::from_iter(failed.map(|cell| (&cell.name, cell))).into_values());
     }
     let linked = cells

@@ -4,7 +4,7 @@ use crate::store::{cluster, until_clean};
 use crate::{Fault, assert_fails, lease};
 
 #[tokio::test]
-async fn every_process_of_the_service_sees_the_offset_until_it_restarts() {
+async fn every_process_of_the_service_sees_the_offset_also_after_a_restart() {
     let (net, cx) = cluster(2).await;
     let patched = || net.on_all("grep -ls 'timekeeper-of-main[.]cell$' /proc/[0-9]*/maps | wc -l");
     let mut clock = Fault::injected("clock:jump=-600s:primaries", &cx).await;
@@ -16,7 +16,7 @@ async fn every_process_of_the_service_sees_the_offset_until_it_restarts() {
 
     clock.inject().await.unwrap();
     Fault::injected("kill:n1", &cx).await.heal().await.unwrap();
-    assert_fails(clock.verify().await, "sees the true time");
+    clock.verify().await.unwrap();
     clock.heal().await.unwrap();
     until_clean(&net).await;
 }
