@@ -17,7 +17,7 @@ use crate::cluster::inventory::NodeSpec;
 use crate::cluster::{connect_node, machine_control};
 use crate::event::Events;
 
-/// What [`heal`] does about a live run that holds a node.
+/// The policy of [`heal`] for a node that a live run holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfInUse {
     /// It waits for at most this time, and then changes nothing.
@@ -26,7 +26,7 @@ pub enum IfInUse {
     Force,
 }
 
-/// What is known of a node that no live run holds.
+/// The state of a node that no live run holds.
 #[derive(Clone, Default)]
 struct Idle {
     is_unreachable: bool,

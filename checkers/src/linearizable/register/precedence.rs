@@ -28,7 +28,7 @@ use super::operation::{OpId, Operation, RegisterHistory, ValueId};
 use crate::graph::{Graph, Node, Relation};
 use crate::linearizable::time::Time;
 
-/// What the precedence graph says about a register.
+/// The result of checking a register by its precedence graph.
 pub(super) enum GraphOutcome {
     /// A linearization.
     Linearizable(Vec<OpId>),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Metrics;
 
-/// What faults cost the store's users in one run.
+/// A measure of the harm that faults did to the store's users in one run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Figure {

@@ -95,7 +95,7 @@ fn install(sandbox: &Sandbox, build: Build) {
 }
 
 #[test]
-#[ignore = "takes about ten minutes"]
+#[ignore = "takes about five minutes"]
 fn twenty_nights_need_nobody() {
     let sandbox = Sandbox::new();
     let hosts = DetachedLab::new(&sandbox, "soak", 3);

@@ -129,7 +129,7 @@ impl OwnOutages {
     }
 }
 
-/// What the outages of one run need while it is being recorded.
+/// The shared state for recording a store's own outages during one run.
 struct Context<'a> {
     events: EventSender,
     stop: Stop,
