@@ -65,7 +65,7 @@ pub struct Anomaly {
 
 impl Anomaly {
     /// Creates an anomaly without a key or edges.
-    pub(crate) fn new(
+    pub fn new(
         kind: AnomalyKind,
         summary: String,
         sentences: Vec<String>,

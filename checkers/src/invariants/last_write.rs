@@ -6,7 +6,8 @@
 //! replaced, because it may take effect at any time. A read is *outdated* if every change that could
 //! have left its value was replaced before the read began: this is Lamport's regular register ("On
 //! interprocess communication", 1986). The final reads wait for replication, so if those through
-//! all nodes are outdated, the store has lost a change.
+//! all nodes are outdated, the store has lost a change. That does not follow if the key *flaps*: a node
+//! whose final reads go from outdated to current and back may well find the change again.
 
 use std::collections::BTreeMap;
 
@@ -134,6 +135,25 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
     (judged, changes)
 }
 
+/// Returns the keys for which an outdated read after `start` is followed by a current one through the
+/// same node.
+fn flapping_keys<'h>(
+    history: &'h History,
+    reads: &[Read<'h>],
+    start: Position,
+) -> FxHashSet<ValueRef<'h>> {
+    let (mut missed, mut flapping) = (FxHashSet::default(), FxHashSet::default());
+    for read in reads.iter().filter(|read| read.invocation > start) {
+        let place = (read.key, history.op(read.invocation).node());
+        if read.state == State::Outdated {
+            missed.insert(place);
+        } else if missed.contains(&place) {
+            flapping.insert(read.key);
+        }
+    }
+    flapping
+}
+
 impl LastWrite {
     fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         let (reads, changes) = judge_reads(history);
@@ -149,6 +169,10 @@ impl LastWrite {
                 }
             }
         }
+        let outdated = last_reads.len() - intact.len();
+        let mut flapping = flapping_keys(history, &reads, start);
+        flapping.retain(|key| !intact.contains(key));
+        last_reads.retain(|key, _| !flapping.contains(key));
         let (mut counts, mut anomalies) = (BTreeMap::new(), Vec::new());
         let (mut lost_writes, mut occurrences) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for read in &reads {
@@ -188,16 +212,23 @@ impl LastWrite {
             }
         }
         let checked = last_reads.values().filter(|read| read.latest.is_some()).count();
-        let untested = (checked == 0 && !self.permits_loss)
-            .then(|| Undecided::untested(history, "no final read covers an acknowledged write"));
+        let mut undecided = Vec::new();
+        if !self.permits_loss && !flapping.is_empty() {
+            let keys = counted(flapping.len(), "key");
+            let reason = format!(
+                "in the final reads, {keys} flapped between the last change and an older state"
+            );
+            undecided.push(Undecided::whole(history, reason));
+        } else if !self.permits_loss && checked == 0 {
+            undecided
+                .push(Undecided::untested(history, "no final read covers an acknowledged write"));
+        }
         let summary = format!(
-            "{} read back after {}, {} outdated",
-            counted(checked, "key"),
+            "{} read back after {}, {outdated} outdated",
+            counted(checked + flapping.len(), "key"),
             counted(changes as usize, "change"),
-            last_reads.len() - intact.len()
         );
-        let analysis =
-            Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(untested));
+        let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided);
         let mut analysis = Analysis { anomaly_count: counts.values().sum(), ..analysis }.verified(
             history,
             budget,
@@ -288,13 +319,17 @@ mod tests {
 
     /// Builds a history in which each read goes through a node of its own.
     fn history(changes: &[Timed], reads: &[Timed]) -> History {
+        history_on(u32::MAX, changes, reads)
+    }
+
+    fn history_on(nodes: u32, changes: &[Timed], reads: &[Timed]) -> History {
         let changes =
             changes.iter().map(|c| (if c.value.is_some() { "write" } else { "delete" }, c));
         let mut ops = vec![Op { time: FINAL_PHASE, ..LogEvent::FinalPhase.to_op() }];
         for (process, (f, timed)) in (0..).zip(changes.chain(reads.iter().map(|r| ("read", r)))) {
             let op = |kind, time, value: Option<i64>| Op {
                 time,
-                node: Some(format!("n{process}").into()),
+                node: Some(format!("n{}", process % nodes).into()),
                 ..Op::new(kind, Process::Client(process), f, Value::pair("k", value))
             };
             ops.push(op(OpType::Invoke, timed.start, timed.value.filter(|_| f != "read")));
@@ -377,6 +412,20 @@ mod tests {
             }
         }
         assert_eq!(kinds.len(), 4, "{kinds:?}");
+    }
+
+    #[test]
+    fn a_key_that_flaps_is_neither_lost_nor_intact() {
+        let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1) };
+        let verdict = |values: &[Option<i64>]| {
+            let read = |(start, &value)| Timed { start, end: start + 1, value, ..write };
+            let reads = Vec::from_iter((FINAL_PHASE + 1..).step_by(2).zip(values).map(read));
+            let checker = LastWrite { permits_loss: false, permits_stale_reads: true };
+            checker.check(&history_on(1, &[write], &reads), &Budget::unlimited()).verdict
+        };
+        assert_eq!(verdict(&[None, Some(1), None]), Verdict::Unknown);
+        assert_eq!(verdict(&[Some(1), None, None]), Verdict::Invalid);
+        assert_eq!(verdict(&[None, None, Some(1)]), Verdict::Valid);
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | write 1; write 2; read 1; the final reads return 2 | `stale-read` |
 //! | write 1; write 2; cas 1→3 succeeds | `lost-acked-write` |
+//! | write 1; one node returns nil, 1, nil; all final reads return nil | `stale-read` |
 //! | write 1; write 2 times out; read 2; the final reads return 1 | `rolled-back-read` |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,6 +237,37 @@ impl<'s, 'h> Register<'s, 'h> {
         .then_some(first)
     }
 
+    /// Returns whether a node that showed the old value of a reversal went back to the current one,
+    /// with no fault in between. Such a node asks one replica or another, as in a store without a leader,
+    /// so none of its replies shows the state that the store really has.
+    fn flaps(
+        &self,
+        reversal: &Reversal<'h>,
+        missed: &[Reversal<'h>],
+        context: &Context<'_>,
+    ) -> bool {
+        let period =
+            |access: &Access<'_>| context.faults.partition_point(|&at| at < access.invocation);
+        let outdated = BTreeSet::from_iter(missed.iter().map(|found| found.observer.invocation));
+        let mut first_miss = BTreeMap::new();
+        for access in self.accesses.iter().filter(|one| period(one) == period(&reversal.observer)) {
+            let node = context.history.op(access.invocation).node();
+            if outdated.contains(&access.invocation) {
+                if access.saw == reversal.observer.saw {
+                    first_miss.entry(node).or_insert(*access);
+                }
+            } else if let Some((miss, value)) = first_miss.get(&node).zip(access.saw) {
+                let settled = self.settled.get(&value).copied().flatten();
+                if settled.is_some_and(|at| at < miss.invocation)
+                    && miss.acknowledged < Some(access.invocation)
+                {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     /// Returns the reversal that proves the most: a lost write, or else a rolled-back one.
     fn diagnose(&self, context: &Context<'_>) -> Option<Reversal<'h>> {
         let (history, start) = (context.history, context.final_phase);
@@ -266,6 +298,7 @@ impl<'s, 'h> Register<'s, 'h> {
         };
         authoritative(&missed)
             .or_else(|| self.on_every_node(&missed, context))
+            .filter(|reversal| !self.flaps(reversal, &missed, context))
             .or_else(|| authoritative(&undone))
             .or_else(never_seen_again)
     }
@@ -433,6 +466,10 @@ mod tests {
             ("w1 w2 r1 | r2", "stale-read"),
             ("w1 w2 | r1 r2", "stale-read"),
             ("w1 w2 | r1 R2", "stale-read"),
+            ("w1 r0 r1 | r0 R0", "stale-read"),
+            ("w1 r0 r1 c02 | r2", "stale-read"),
+            ("w1 r0 r1 ! | r0 R0", "lost-acked-write"),
+            ("w1 R0 r1 | r0 R0", "lost-acked-write"),
             ("w1 w2? r2 | r1", "rolled-back-read"),
             ("w1 w2? r2 r1 w3 | r3", "rolled-back-read"),
             ("w1 w2? r2 R1 r2 | r2", "stale-read"),
