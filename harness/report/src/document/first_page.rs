@@ -26,7 +26,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         Block::Tiles(tiles(report)),
         Block::Facts(facts(report)),
         Block::Section("Guarantees".into(), vec![guarantees(report)]),
-        Block::Section("Failover timeline".into(), timeline(report)),
+        Block::Section(plot::timeline::title(report).into(), timeline(report)),
         Block::Section("Missing evidence".into(), vec![gaps]),
     ]
 }

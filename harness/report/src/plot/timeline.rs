@@ -15,6 +15,11 @@ const BAR: f64 = 18.0;
 /// The height of the strip that shows a node's version.
 const STRIP: f64 = 16.0;
 
+/// Returns the title of the figure. A store without a leader has no failovers.
+pub(crate) fn title(report: &Report<'_>) -> &'static str {
+    if report.timeline.terms.is_empty() { "Timeline" } else { "Failover timeline" }
+}
+
 /// Draws the timeline of a run.
 pub(crate) fn draw(report: &Report<'_>) -> Canvas {
     let timeline = &report.timeline;
@@ -46,7 +51,7 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         + usize::from(has_dual)
         + usize::from(has_outages)
         + usize::from(witnessed.is_some());
-    let mut frame = Frame::new(report, "Failover timeline", ROW * rows as f64 + nodes_height + 4.0);
+    let mut frame = Frame::new(report, title(report), ROW * rows as f64 + nodes_height + 4.0);
 
     let mut top = TOP;
     for kind in kinds {

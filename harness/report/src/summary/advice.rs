@@ -50,6 +50,9 @@ impl Report<'_> {
         {
             general = Some(glossary::CHECKSUMS);
         }
+        if self.timeline.terms.is_empty() {
+            general = general.map(glossary::Protection::for_leaderless);
+        }
         let mut sentences = Vec::new();
         let held = general.as_ref().and_then(|general| self.held(general.shown_by?));
         let mut general = general.filter(|_| held.is_none());

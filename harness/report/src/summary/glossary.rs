@@ -13,6 +13,8 @@ pub(crate) struct Entry {
 /// A mechanism that prevents a class of anomalies.
 pub(crate) struct Protection {
     pub(crate) advice: &'static str,
+    /// The replacement for advice that is about leaders, if the store has shown none.
+    without_leader: Option<&'static str>,
     /// The cell of the suite `protections` that demonstrates the mechanism.
     pub(crate) cell: Option<&'static str>,
     /// The guarantee that shows the mechanism at work if it holds in spite of the anomaly.
@@ -20,16 +22,25 @@ pub(crate) struct Protection {
 }
 
 const fn measured(cell: &'static str, advice: &'static str) -> Protection {
-    Protection { advice, cell: Some(cell), shown_by: None }
+    Protection { advice, without_leader: None, cell: Some(cell), shown_by: None }
 }
 
 const fn advice(advice: &'static str) -> Protection {
-    Protection { advice, cell: None, shown_by: None }
+    Protection { advice, without_leader: None, cell: None, shown_by: None }
 }
 
 impl Protection {
     const fn shown_by(self, guarantee: Guarantee) -> Self {
         Self { shown_by: Some(guarantee), ..self }
+    }
+
+    const fn without_leader(self, advice: &'static str) -> Self {
+        Self { without_leader: Some(advice), ..self }
+    }
+
+    /// Returns the form for a store that has shown no leader. The cells demonstrate one that has.
+    pub(super) fn for_leaderless(self) -> Self {
+        self.without_leader.map_or(self, advice)
     }
 }
 
@@ -38,6 +49,10 @@ pub(super) const QUORUM: Protection = measured(
     "Acknowledge a write only once it is on disk at a quorum or a synchronous standby, and promote \
      only a node that has it. A deposed leader then cannot commit. A shorter failover timeout \
      narrows the window but does not close it.",
+)
+.without_leader(
+    "Acknowledge a write only once it is on disk at a quorum, and read from a quorum that overlaps \
+     it. Conditional writes also need consensus, and timestamps from clocks cannot order writes.",
 );
 pub(super) const SYNC: Protection = advice(
     "Acknowledge a write only once it is synced to disk, on a quorum if it is replicated, and \
@@ -70,10 +85,17 @@ const FRESH_READS: Protection = measured(
     "reads-lease-partition",
     "Confirm each read with a quorum, or serve reads only under a lease that expires before a new \
      leader can commit. A lease is safe only while clock error stays within its margin.",
+)
+.without_leader(
+    "Confirm each read with a quorum that overlaps those of the writes, and complete a write that \
+     only some replicas have before returning it.",
 );
 const COMMITTED_READS: Protection = advice(
     "Return only writes that a quorum has committed. A leader that reads its own uncommitted state \
      exposes writes that its successor discards.",
+)
+.without_leader(
+    "Return only writes that a quorum has. One that only some replicas have can disappear again.",
 );
 const MONOTONIC_LEASE: Protection = measured(
     "locks-lease-clock-boottime",

@@ -106,6 +106,15 @@ fn an_uncertain_loss_is_one_range() {
 }
 
 #[test]
+fn a_store_without_a_leader_gets_no_advice_on_promotions() {
+    let mut script = Script::default();
+    script.operation(100, 0, "n1", "enqueue", [json!(1), json!(1)]);
+    script.operation(500, 0, "n1", "dequeue", [Value::Null, Value::Null]);
+    let page = script.check("queue", 1, &TotalQueue::new(&Guarantees::default())).file("report.md");
+    assert_says(&page, &["on disk at a quorum", "## Timeline"], &["promote", "Failover timeline"]);
+}
+
+#[test]
 fn a_loss_of_register_transactions_is_a_lower_bound() {
     let mut script = Script::default();
     let txn = |f: &str, value: Value| [json!([[f, 1, value]]), json!([[f, 1, value]])];
