@@ -1,6 +1,6 @@
 //! A cluster on one Linux machine: namespaces, a bridge, and an sshd for each node.
 //!
-//! A [`Lab`] has 1 to 9 nodes. Each has its own network, UTS, IPC, mount, PID and cgroup namespaces,
+//! A [`Lab`] has 1 to 16 nodes. Each has its own network, UTS, IPC, mount, PID and cgroup namespaces,
 //! an overlay of the host's root file system, a data disk at [`DATA_DIR`] and a real sshd. The nodes
 //! are attached to a bridge in a private network namespace, the [`Hub`], so several labs can use the
 //! same addresses and no packet leaves the machine.

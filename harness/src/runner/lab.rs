@@ -12,7 +12,7 @@ use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
 /// thread or async runtime is started.
 ///
 /// # Errors
-/// If the number of nodes is not 1 to 9, the process is not root, a package
+/// If the number of nodes is not 1 to 16, the process is not root, a package
 /// that the lab itself needs is missing, or a node does not boot.
 pub fn start_lab(
     nodes: usize,

@@ -41,7 +41,7 @@ pub struct LabNode {
 }
 
 impl LabNode {
-    /// Returns the node's name, `n1` to `n9`, which also names its bridge port.
+    /// Returns the node's name, such as `n1`, which also names its bridge port.
     pub fn name(&self) -> String {
         node_name(self.index)
     }

@@ -2,8 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-/// Most nodes a lab may have; names are `n1` to `n9`.
-pub const MAX_NODES: u8 = 9;
+/// Most nodes a lab may have; names are `n1` to `n16`.
+pub const MAX_NODES: u8 = 16;
 
 /// The controller's address on the bridge.
 pub(crate) const CONTROLLER_V4: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 254);

@@ -108,6 +108,6 @@ fn invalid_arguments_are_explained() {
     assert!(error.contains("has no node \"n7\": it has n1"), "{error}");
     let error = failed(program(&["up", "--name", "../x"]), 64);
     assert!(error.contains("is not a valid lab name"), "{error}");
-    let error = failed(program(&["up", "--nodes", "10"]), 64);
-    assert!(error.contains("1..=9"), "{error}");
+    let error = failed(program(&["up", "--nodes", "17"]), 64);
+    assert!(error.contains("1..=16"), "{error}");
 }

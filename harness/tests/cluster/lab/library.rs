@@ -54,7 +54,7 @@ fn failed_start_leaves_nothing_behind() {
         ),
         (LabSpec { program: "/bin/false".into(), ..spec.clone() }, "did not boot: its init ended"),
         (LabSpec { root_mib: 1, ..spec.clone() }, "No space left on device"),
-        (LabSpec { nodes: 0, ..spec.clone() }, "1 to 9 nodes"),
+        (LabSpec { nodes: 0, ..spec.clone() }, "1 to 16 nodes"),
     ] {
         let error = Lab::up(&hub, &broken).map(drop).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
