@@ -6,6 +6,7 @@
 node_dir=$1 version=$2 conda=$3
 shift 3
 umask 022
+keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 progress() { echo "progress: $*"; }
 cache=${node_dir%/*}
 mkdir -p "$cache" 2>/dev/null && [ -w "$cache" ] || cache=${XDG_CACHE_HOME:-$HOME/.cache}/deposed/stores
@@ -35,9 +36,48 @@ from_conda() {
 # Runs an apt tool with state of its own, leaving the machine's untouched. It reads the machine's
 # sources, unless there is a `sources.list` here.
 private() {
-    [ ! -e sources.list ] || set -- "$@" -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=-
+    [ ! -e "$work/sources.list" ] || set -- "$@" -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=-
     "$@" -o Dir::State::Lists="$work/lists" -o Dir::State::Status=/dev/null -o Dir::Cache="$work" \
         -o APT::Default-Release= -o Acquire::Languages=none
+}
+
+# Prints the programs and libraries below a directory that are linked to others.
+linked_files() {
+    find "$1" -type f \( -perm /111 -o -name '*.so*' \) | while IFS= read -r file; do
+        [ -z "$(patchelf --print-needed "$file" 2>/dev/null)" ] || printf '%s\n' "$file"
+    done
+}
+
+# Unpacks the machine's own patchelf without installing it.
+unpack_patchelf() {
+    command -v patchelf >/dev/null && return
+    echo "deb [signed-by=$keyring] $mirror $codename main" >sources.list &&
+        mkdir tool && private apt-get -qq -o APT::Get::List-Cleanup=0 --error-on=any update &&
+        (cd tool && private apt-get -qq download patchelf && dpkg-deb -x ./*.deb .) && PATH=$work/tool/usr/bin:$PATH
+}
+
+# The packages of another release need its libraries, libc among them. This copies those into the
+# build, and makes the build's programs load them and nothing else do so.
+add_libraries() {
+    mv sources.list release.list && unpack_patchelf && mv release.list sources.list || return
+    [ -n "$(linked_files "$dir")" ] || return 0
+    mkdir -p archives/partial needed "$dir/.libraries" &&
+        private apt-get -qq -o Debug::NoLocking=1 --download-only --no-install-recommends install "$@" || return
+    for package in archives/*.deb; do dpkg-deb -x "$package" needed || return; done
+    for libraries in needed/lib/*-linux-gnu* needed/usr/lib/*-linux-gnu*; do
+        [ ! -d "$libraries" ] || find "$libraries" -maxdepth 1 -name '*.so*' -exec cp -a -t "$dir/.libraries" {} + || return
+    done
+    linked_files "$dir" | while IFS= read -r file; do
+        own=$(patchelf --print-rpath "$file")
+        # A library inherits the search path of its program, unless it has one of its own.
+        if loader=$(patchelf --print-interpreter "$file" 2>/dev/null) && [ "${file%/*}" != "$dir/.libraries" ]; then
+            patchelf --set-interpreter "$node_dir/.libraries/${loader##*/}" "$file" || exit
+        elif [ -z "$own" ]; then
+            continue
+        fi
+        moved=$(echo ":$own" | sed "s|:/|:$node_dir/|g; s|:$||")
+        patchelf --force-rpath --set-rpath "$node_dir/.libraries$moved" "$file" || exit
+    done
 }
 
 # Debian's mirrors serve all of its releases. On a derivative, only its own release is searched.
@@ -54,7 +94,7 @@ from_debian() {
         release="$distribution $suite"
         progress "looking for $1 $version in $release"
         [ -z "$mirror" ] ||
-            echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >sources.list
+            echo "deb [signed-by=$keyring] $mirror $suite main" >sources.list
         private apt-get -qq --error-on=any update >log 2>&1 || note "$release: $(tail -n 1 log)" || continue
         found=$(private apt-cache show --no-all-versions "$1" 2>/dev/null | sed -n 's/^Version: \([0-9]*:\)\{0,1\}//p')
         case $found- in
@@ -64,6 +104,9 @@ from_debian() {
         progress "fetching $1 $found from $origin"
         private apt-get -qq download "$@" >log 2>&1 || note "$origin: $(tail -n 1 log)" || return
         for package in *.deb; do dpkg-deb -x "$package" "$dir" || return; done
+        [ "$suite" != "$codename" ] || return 0
+        progress "fetching the libraries of $origin"
+        add_libraries "$@" >log 2>&1 || note "the libraries of $origin: $(tail -n 1 log)"
         return
     done
     return 1
