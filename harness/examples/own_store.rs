@@ -1,4 +1,5 @@
-//! Adds a store, its client, a workload and a fault to deposed, and gets the whole command line for them.
+//! Adds a store, its client, a workload, a checker and a fault to deposed, and gets the whole command
+//! line for them.
 //!
 //! The store keeps one register in a file and does not replicate it. So it is linearizable on one
 //! node, even when killed, and not on two:
@@ -10,12 +11,17 @@
 //!
 //! `--faults stall` selects its own fault. A workload brings its own checkers.
 
-use deposed::checkers::{Checker, Guarantee, Guarantees, ModelOptions, checker};
+use std::collections::{BTreeMap, HashSet};
+
+use deposed::checkers::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, ModelOptions, checker,
+};
 use deposed::core::generator::{from_iter, once, reserve};
 use deposed::core::*;
-use deposed::history::Value;
-use deposed::nemeses::{NemesisKind, NodeFault, Observation, TargetNode, adapt};
-use deposed::serde_json::{self, json};
+use deposed::history::{History, OpType, Value, ValueRef};
+use deposed::nemeses::{FaultArgs, NemesisKind};
+use deposed::rand::seq::IndexedRandom;
+use deposed::serde_json::json;
 use deposed::{Registry, async_trait};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -110,56 +116,122 @@ impl Workload for ReadWrite {
 
     fn checkers(&self, _: &Guarantees) -> Vec<Box<dyn Checker>> {
         let register = checker("register", &ModelOptions::default());
-        vec![register.expect("the register model is built in")]
+        vec![register.expect("the register model is built in"), Box::new(WrittenValues)]
     }
 }
 
-/// Stops the server with SIGSTOP, like a simple version of the built-in `pause`.
-struct Stall;
+/// Checks that a read returns only values that some client wrote.
+struct WrittenValues;
 
-/// Returns a script that sends a signal to all processes of a service.
-fn signal(name: &str, service: &Service) -> String {
-    format!("({}) | while read -r pid _; do kill -{name} $pid; done", service.list_script())
+impl Checker for WrittenValues {
+    fn name(&self) -> &str {
+        "written-values"
+    }
+
+    fn check(&self, history: &History, _: &Budget) -> Analysis {
+        let (mut written, mut anomalies) = (HashSet::from([ValueRef::Nil]), Vec::new());
+        for call in history.calls() {
+            let request = history.op(call.invocation());
+            if request.f() == "write" {
+                written.insert(request.value());
+            }
+        }
+        for reply in history.ops().filter(|op| op.f() == "read" && op.kind() == OpType::Ok) {
+            if !written.contains(&reply.value()) {
+                let summary = format!("a read returned {}, which nobody wrote", reply.value());
+                let (kind, witness) = (AnomalyKind::ReadOfUnwrittenValue, vec![reply.position()]);
+                anomalies.push(Anomaly::new(kind, summary, Vec::new(), witness));
+            }
+        }
+        let summary = format!("{} values were written", written.len() - 1);
+        Analysis::from_findings(self.name(), summary, anomalies, Vec::new())
+    }
 }
 
-/// Observes whether the main process is stopped, and whether that is as `expected`.
-async fn observe(node: &TargetNode, expected: bool) -> Result<Observation, FaultError> {
-    let pid = node.processes()[0].pid;
-    let state = node.sh(format!("sed -n 's/^State:.//p' /proc/{pid}/status")).await?;
-    let (holds, summary) = (state.starts_with('T') == expected, format!("pid {pid} is {state}"));
-    Ok(Observation { holds, summary, figures: json!({ "pid": pid }) })
+/// Stops the server on one node with SIGSTOP, like a simple version of the built-in `pause`.
+struct Stall {
+    /// A script that prints the pid of the server, by node.
+    pid_scripts: BTreeMap<String, String>,
 }
+
+impl Stall {
+    fn new(args: &FaultArgs<'_>) -> Self {
+        let script = |node: &Node| {
+            let list = args.system.services(node)[0].list_script();
+            (node.name.to_string(), format!("({list}) | head -n 1 | cut -d ' ' -f 1"))
+        };
+        Self { pid_scripts: args.nodes.iter().map(script).collect() }
+    }
+
+    /// Returns a script that runs `command` with the server's `$pid`.
+    fn script(&self, choice: &Choice, command: &str) -> String {
+        format!("pid=$( {} ) && {command}", self.pid_scripts[&choice.nodes[0]])
+    }
+
+    async fn run(&self, cx: &FaultContext, choice: &Choice, command: &str) -> FaultResult<String> {
+        Ok(cx.remote(&choice.nodes[0])?.run(Command::new(self.script(choice, command))).await?)
+    }
+
+    /// The evidence is proven if the server is stopped, or running, as expected.
+    async fn observe(
+        &self,
+        cx: &FaultContext,
+        choice: &Choice,
+        stopped: bool,
+    ) -> FaultResult<Evidence> {
+        let state = self.run(cx, choice, "sed -n 's/^State:.//p' /proc/$pid/status").await?;
+        let holds = state.starts_with('T') == stopped;
+        let effect = if holds { Effect::Proven } else { Effect::Indeterminate };
+        Ok(Evidence::new(effect, format!("the server is {state}")))
+    }
+}
+
+type FaultResult<T> = Result<T, FaultError>;
 
 #[async_trait]
-impl NodeFault for Stall {
-    type State = ();
+impl Nemesis for Stall {
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> FaultResult<Choice> {
+        let node = view.available.choose(rng);
+        let node = node.ok_or(FaultError::NoTarget("other faults hold all nodes".into()))?;
+        Ok(Choice { nodes: vec![node.clone()], parameters: json!({}) })
+    }
 
     // The node runs this by itself if the controller dies.
-    fn undo_script(&self, _: &str, services: &[Service], _: &serde_json::Value) -> Option<String> {
-        Some(signal("CONT", &services[0]))
+    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
+        vec![(choice.nodes[0].clone(), self.script(choice, "kill -CONT $pid || true"))]
     }
 
-    async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<(), FaultError> {
-        node.sh(signal("STOP", &node.services[0].service)).await.map(drop)
+    async fn inject(&mut self, cx: &FaultContext, choice: &Choice, _: &str) -> FaultResult<()> {
+        self.run(cx, choice, "kill -STOP $pid").await.map(drop)
     }
 
-    async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation, FaultError> {
-        observe(node, true).await
+    async fn verify(
+        &mut self,
+        cx: &FaultContext,
+        choice: &Choice,
+        _: &str,
+    ) -> FaultResult<Evidence> {
+        self.observe(cx, choice, true).await
     }
 
-    async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation, FaultError> {
-        node.sh(signal("CONT", &node.services[0].service)).await?;
-        observe(node, false).await
+    async fn heal(&mut self, cx: &FaultContext, choice: &Choice, _: &str) -> FaultResult<Evidence> {
+        self.run(cx, choice, "kill -CONT $pid").await?;
+        self.observe(cx, choice, false).await
     }
 }
+
+impl NemesisHooks for Stall {}
 
 fn main() -> std::process::ExitCode {
     let mut info = SystemInfo::new("cell", &["read", "write"]);
     info.defaults.workload = Some("read-write".into());
-    let stall = NemesisKind::new("stall", "stop the server with SIGSTOP", |args| {
-        adapt(Stall, args, args.argument)
-    })
-    .causing(deposed::history::disturbance::Processes::Paused);
+    let stall =
+        NemesisKind::new("stall", "stop the server with SIGSTOP", |args| match args.argument {
+            Some(_) => Err("this fault chooses its node itself".into()),
+            None => Ok(Box::new(Stall::new(args))),
+        })
+        .causing(deposed::history::disturbance::Processes::Paused);
+    let stall = NemesisKind { arguments: Vec::new(), ..stall };
     let registry = Registry::builtin().with_system(Cell(info)).with_workload(ReadWrite);
     deposed::main(registry.with_nemesis(stall))
 }

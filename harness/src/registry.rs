@@ -189,8 +189,7 @@ impl Registry {
         self
     }
 
-    /// Adds a fault. `examples/own_store.rs` builds one from a
-    /// [`NodeFault`](deposed_nemeses::NodeFault).
+    /// Adds a fault. `examples/own_store.rs` has one.
     pub fn with_nemesis(mut self, kind: NemesisKind) -> Self {
         self.nemeses.register(kind);
         self

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, Trigger};
+use deposed_core::{FaultFamily, InputError, NemesisHooks, Node, System, Trigger};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::{Disk, Processes};
 
@@ -14,7 +14,7 @@ use crate::target::Target;
 pub const AT_CRASH_POINTS: &str = " at crash points";
 
 /// A nemesis, or the error in its specification.
-pub type Built = Result<Box<dyn Nemesis>, InputError>;
+pub type Built = Result<Box<dyn NemesisHooks>, InputError>;
 
 /// A kind of fault that `--faults` can name.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub struct NemesisKind {
     pub about: String,
     /// The keywords that may follow the name, with descriptions.
     pub arguments: Vec<Keyword>,
-    /// The effect on each of its nodes, which [`Nemesis::disturbance_on`] may make more exact.
+    /// The effect on each of its nodes, which [`NemesisHooks::disturbance_on`] may make more exact.
     pub disturbance: Disturbance,
     /// The ways in which `deposed validate` uses the fault.
     pub usage: Usage,

@@ -37,6 +37,7 @@ pub use agents::{AGENT_PROGRAM, Agents};
 pub use command::perform_action;
 pub use deposed_agent::{Observation, Process};
 pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, Usage};
+pub use membership::MemberList;
 pub use node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt};
 pub use recovery::{heal_all, heal_faults, release_nodes};
 pub use registry::{Lanes, Nemeses};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use deposed_core::scenario::Scenario;
 use deposed_core::{
-    FaultContext, FaultError, FaultPlan, InputError, Lane, Nemesis, Node, SCHEDULE_FILE, System,
-    Trigger,
+    FaultContext, FaultError, FaultPlan, InputError, Lane, NemesisHooks, Node, SCHEDULE_FILE,
+    System, Trigger,
 };
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
@@ -153,7 +153,7 @@ impl Nemeses {
         spec: &str,
         cx: &FaultContext,
         shared: &SharedState,
-    ) -> Result<Box<dyn Nemesis>> {
+    ) -> Result<Box<dyn NemesisHooks>> {
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let mut fault = self
             .parse(spec, &nodes, &*cx.system, shared)

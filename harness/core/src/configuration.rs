@@ -10,7 +10,7 @@ const OCCASIONS: [(&str, &str); 8] = [
     (".bootstrap", "the first start, instead of `start`"),
     (".start", "every start"),
     (".ready", "succeeds once the service is ready"),
-    ("init.run", "once on one node, when all are ready, as root"),
+    ("init.run", "once on one node during setup, as root"),
     (".rejoin", "a start with an empty data directory"),
     (".stop", "a graceful stop"),
 ];

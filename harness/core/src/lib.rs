@@ -65,7 +65,8 @@ pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
 pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, Series, TargetBias,
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
+    TargetBias,
 };
 pub use node::Node;
 pub use observed::{Batch, CollectedLog, Death, Span};

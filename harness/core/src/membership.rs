@@ -22,12 +22,20 @@ pub struct Membership {
     pub scripts: BTreeMap<String, MembershipScripts>,
 }
 
+impl Membership {
+    /// Returns whether it has a command that removes a member, besides the one that lists them.
+    pub fn can_remove(&self) -> bool {
+        // A single replica has nobody to remove, which is for the fault to say.
+        self.scripts.len() == 1 || self.scripts.values().any(|scripts| !scripts.remove.is_empty())
+    }
+}
+
 /// The scripts with which one member inspects and changes the membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MembershipScripts {
     /// Prints the name or address of each member. It fails rather than print an outdated list.
     pub list: String,
-    /// Removes another node, by that node's name.
+    /// Removes another node, by that node's name. Empty if the system only lists its members.
     pub remove: BTreeMap<String, String>,
     /// Adds another node, by that node's name. Empty if a node joins by itself when it starts.
     pub add: BTreeMap<String, String>,

@@ -12,12 +12,63 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::Roles;
 use crate::{Cluster, MachineError, Remote, RemoteError, System, SystemError};
 
-/// A fault injector. Its lane calls `choose`, `inject`, `verify` (twice) and `heal`, for one
-/// injection at a time. After `inject`, successful or not, `heal` is always called.
+/// A fault injector. Its lane calls these methods in this order, `verify` twice, for one injection at a
+/// time. After `inject`, successful or not, `heal` is always called.
 ///
 /// The `name` of an injection, such as `partition-3`, is unique in the run and safe as a file name.
+/// `examples/own_store.rs` of the `deposed` crate has a complete fault.
 #[async_trait]
 pub trait Nemesis: Send + Sync {
+    /// Chooses the nodes and parameters of the next injection. A replay skips this step.
+    ///
+    /// # Errors
+    /// [`FaultError::NoTarget`] makes the lane wait and try again.
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice, FaultError>;
+
+    /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script
+    /// before the injection and runs it only if the controller dies or fails to heal the fault.
+    /// So it must also succeed if nothing was injected.
+    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)>;
+
+    /// Applies the fault.
+    ///
+    /// # Errors
+    /// [`FaultError::NoTarget`] means that nothing was changed. Any other error makes the
+    /// injection indeterminate.
+    async fn inject(
+        &mut self,
+        cx: &FaultContext,
+        choice: &Choice,
+        name: &str,
+    ) -> Result<(), FaultError>;
+
+    /// Collects evidence that the fault affects the store. Called just after injecting and just
+    /// before healing; the second result counts.
+    ///
+    /// # Errors
+    /// If the evidence cannot be collected, which makes the injection indeterminate.
+    async fn verify(
+        &mut self,
+        cx: &FaultContext,
+        choice: &Choice,
+        name: &str,
+    ) -> Result<Evidence, FaultError>;
+
+    /// Removes the fault and collects evidence that it is gone. Repeated until that is proven.
+    ///
+    /// # Errors
+    /// If the fault may still be active. The call is then repeated.
+    async fn heal(
+        &mut self,
+        cx: &FaultContext,
+        choice: &Choice,
+        name: &str,
+    ) -> Result<Evidence, FaultError>;
+}
+
+/// The steps that only some faults have. A simple fault needs just `impl NemesisHooks for Mine {}`.
+#[async_trait]
+pub trait NemesisHooks: Nemesis {
     /// Checks the nodes before the system is set up, without changing the store or its data.
     ///
     /// # Errors
@@ -41,12 +92,6 @@ pub trait Nemesis: Send + Sync {
         None
     }
 
-    /// Chooses the nodes and parameters of the next injection. A replay skips this step.
-    ///
-    /// # Errors
-    /// [`FaultError::NoTarget`] makes the lane wait and try again.
-    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice, FaultError>;
-
     /// Returns the effect of `choice` on one of its nodes, if that is more exact than what the kind of
     /// fault has `declared`.
     fn disturbance_on(&self, _node: &str, _choice: &Choice, declared: Disturbance) -> Disturbance {
@@ -58,24 +103,6 @@ pub trait Nemesis: Send + Sync {
     fn nodes_without_quorum(&self, _view: &ClusterView, _choice: &Choice) -> Vec<String> {
         Vec::new()
     }
-
-    /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script
-    /// before the injection and runs it only if the controller dies or fails to heal the fault.
-    fn undo_scripts(&self, _choice: &Choice) -> Vec<(String, String)> {
-        Vec::new()
-    }
-
-    /// Applies the fault.
-    ///
-    /// # Errors
-    /// [`FaultError::NoTarget`] means that nothing was changed. Any other error makes the
-    /// injection indeterminate.
-    async fn inject(
-        &mut self,
-        cx: &FaultContext,
-        choice: &Choice,
-        name: &str,
-    ) -> Result<(), FaultError>;
 
     /// Returns whether the fault has struck on all its nodes. It is false for a fault with a
     /// [`Trigger`](deposed_history::Trigger), which `inject` merely arms. The call is cheap enough to
@@ -93,32 +120,9 @@ pub trait Nemesis: Send + Sync {
         Ok(true)
     }
 
-    /// Collects evidence that the fault affects the store. Called just after injecting and just
-    /// before healing; the second result counts.
-    ///
-    /// # Errors
-    /// If the evidence cannot be collected, which makes the injection indeterminate.
-    async fn verify(
-        &mut self,
-        cx: &FaultContext,
-        choice: &Choice,
-        name: &str,
-    ) -> Result<Evidence, FaultError>;
-
     /// Ends what the fault may still do to the store, before the history says that healing has begun.
     /// From then on, an exit of the store counts as a failure to restart.
     async fn before_healing(&mut self) {}
-
-    /// Removes the fault and collects evidence that it is gone. Repeated until that is proven.
-    ///
-    /// # Errors
-    /// If the fault may still be active. The call is then repeated.
-    async fn heal(
-        &mut self,
-        cx: &FaultContext,
-        choice: &Choice,
-        name: &str,
-    ) -> Result<Evidence, FaultError>;
 
     /// Collects evidence that exists only once the fault's nodes have been restarted, if there is
     /// any. The injection is then proven only if this is too.

@@ -128,7 +128,13 @@ pub trait System: Send + Sync {
     /// [`SystemError::NotReady`] if a service exits or is not ready in time.
     async fn start_services(&self, cluster: &Cluster) -> Result<(), SystemError> {
         let nodes = services_by_node(self, cluster);
+        let mut stage = None;
         for batch in lifecycle::start_order(&nodes) {
+            if let Some((_, service)) = batch.first()
+                && stage.replace(service.stage) != Some(service.stage)
+            {
+                self.prepare_stage(cluster, service.stage).await?;
+            }
             lifecycle::all(batch.iter().map(|(remote, service)| service.bootstrap(*remote)))
                 .await?;
             // The first to fail has exited, and the others may be waiting for it.
@@ -144,6 +150,15 @@ pub trait System: Send + Sync {
     /// # Errors
     /// If a file cannot be written or a command fails. The setup then stops.
     async fn configure(&self, _remote: &dyn Remote) -> Result<(), SystemError> {
+        Ok(())
+    }
+
+    /// Runs when the services of all lower [stages](Service::stage) are ready, for example to
+    /// register the cluster with its coordinator. After a fault in the first start, it is called again.
+    ///
+    /// # Errors
+    /// If the step fails. The setup then stops.
+    async fn prepare_stage(&self, _cluster: &Cluster, _stage: usize) -> Result<(), SystemError> {
         Ok(())
     }
 
@@ -292,7 +307,7 @@ pub struct SystemInfo {
     pub stress: BTreeMap<String, String>,
     /// Values, by option, that select other common ways to use the store than its defaults.
     pub alternatives: BTreeMap<String, Vec<String>>,
-    /// The time the store normally needs to replace a failed leader.
+    /// The time the store normally needs to replace a failed leader, or to do without a failed node.
     pub failover_time: Option<Duration>,
     /// The longest other time that the store measures, such as the lease of a lock.
     pub longest_timer: Option<Duration>,

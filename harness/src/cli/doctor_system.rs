@@ -13,13 +13,14 @@ use super::{lab, note, out, signals, sudo, with_progress};
 use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
-use crate::plan::{self, Consent, Plan};
+use crate::plan::{self, Consent, Plan, Test};
+use crate::runner::{ConformanceCheck, ConformanceScope};
 use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SystemArgs {
     /// Instead of examining a cluster, start this system (a name or a system.toml) and try its
-    /// client, probes and administrative operations, without faults. Uses a temporary lab unless a cluster is named
+    /// client, its declarations and the return of a node, without load. Uses a temporary lab unless a cluster is named
     pub(super) system: Option<String>,
     /// Set an option of the system
     #[arg(long, requires = "system", value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
@@ -64,6 +65,7 @@ pub(super) fn main(
     }
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     let test = with_progress(|notice| plan::resolve(plan, registry, consent, notice))?;
+    let variants = variants(&test, registry, consent)?;
     let _lab;
     if nodes.is_empty() {
         sudo::ensure_root()?;
@@ -81,7 +83,24 @@ pub(super) fn main(
     let runner::Conformance { checks, logs } = runtime.block_on(async {
         signals::listen(&interrupt, "the next run removes what is left".into())
             .map_err(Failure::infrastructure)?;
-        runner::check_conformance(&test, &nodes, &events, &interrupt).await
+        let check =
+            |test, scope| runner::check_conformance(test, scope, &nodes, &events, &interrupt);
+        let mut all = check(&test, ConformanceScope::Everything).await?;
+        for Variant { name, flags, test } in &variants {
+            if all.checks.iter().any(|check| !check.passed) {
+                break;
+            }
+            let tried = check(test, ConformanceScope::Client).await?;
+            let failure = tried.checks.into_iter().find(|check| !check.passed);
+            let detail = match &failure {
+                Some(check) => format!("with {flags}, `{}` fails: {}", check.step, check.detail),
+                None => format!("the store also works with {flags}"),
+            };
+            let (step, detail) = ((*name).into(), test.redactor.text(&detail));
+            all.checks.push(ConformanceCheck { step, passed: failure.is_none(), detail });
+            all.logs = tried.logs;
+        }
+        Ok::<_, Failure>(all)
     })?;
     // This clears the spinner.
     drop(events);
@@ -97,6 +116,39 @@ pub(super) fn main(
         }
     }
     Ok(if checks.iter().all(|check| check.passed) { exit::VALID } else { exit::INFRASTRUCTURE })
+}
+
+/// The system with options that a validation sets by itself.
+struct Variant {
+    name: &'static str,
+    /// The options as flags.
+    flags: String,
+    test: Test,
+}
+
+/// Lists the system with its `stress` values, and then with each of its `alternatives` as well.
+fn variants(test: &Test, registry: &Registry, consent: Consent) -> Result<Vec<Variant>, Failure> {
+    let info = test.system.info();
+    let mut settings = vec![("stress", info.stress.clone())];
+    for (option, values) in &info.alternatives {
+        for value in values {
+            settings.push(("alternative", BTreeMap::from([(option.clone(), value.clone())])));
+        }
+    }
+    let (given, mut variants) = (&test.plan.system.set, Vec::new());
+    for (name, mut own) in settings {
+        own.retain(|option, _| !given.contains_key(option) && !info.attached);
+        if own.is_empty() {
+            continue;
+        }
+        let flags =
+            Vec::from_iter(own.iter().map(|(option, value)| format!("--set {option}={value}")));
+        let mut plan = test.plan.clone();
+        plan.system.set = info.stress.clone().into_iter().chain(own).chain(given.clone()).collect();
+        let test = plan::validate(plan, registry, consent)?;
+        variants.push(Variant { name, flags: flags.join(" "), test });
+    }
+    Ok(variants)
 }
 
 /// Writes the logs of each node to a new temporary directory, and returns that.

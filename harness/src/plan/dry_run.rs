@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use deposed_core::data_disk::DATA_ROOT;
 use deposed_core::plan::Plan;
-use deposed_core::{Configuration, FaultFamily, SystemSource, TRUNCATED, quote, visible};
+use deposed_core::{
+    BuildChoice, Configuration, FaultFamily, SystemSource, TRUNCATED, quote, visible,
+};
 use deposed_lab::packages;
 use deposed_nemeses::{Exclusion, NemesisKind};
 use deposed_workloads::declared_images;
 use humantime::format_duration;
 
-use super::image::selected_image;
+use super::build::selected_build;
 use super::packages::lab_requirements;
 use super::resolve::{Keep, Test, find_system};
 use crate::cluster::inventory::{ClockOwner, NodeSpec, Proxy};
@@ -165,15 +167,18 @@ fn describe(
         let words = Vec::from_iter(client.iter().map(|word| quote(word)));
         here.push(format!("run the client in {dir}: {}", words.join(" ")));
     }
-    here.extend(
-        plan.system
-            .version
-            .iter()
-            .map(|version| format!("download version {version} of the store")),
-    );
-    let image = source.and_then(|source| selected_image(&plan.system, source).ok()?);
+    let build = source.and_then(|source| selected_build(&plan.system, source).ok()?);
+    let mut images = Vec::new();
+    match &build {
+        Some(BuildChoice::Version(version)) => {
+            here.push(format!("download version {version} of the store"))
+        }
+        Some(BuildChoice::Image(image)) => images.push(image.clone()),
+        Some(BuildChoice::Path(_)) | None => {}
+    }
     let others = source.and_then(|source| declared_images(source).ok()).unwrap_or_default().others;
-    here.extend(image.iter().chain(others.values()).map(|image| {
+    images.extend(others.values().map(ToString::to_string));
+    here.extend(images.iter().map(|image| {
         format!("install skopeo if it is missing, and pull the image {image} into the cache")
     }));
     if plan.cluster.is_embedded() {
@@ -206,20 +211,14 @@ fn describe(
                  it or cut its power"
             ));
         }
-        let build = plan
-            .system
-            .path
-            .as_ref()
-            .map(|path| path.display().to_string())
-            .or(plan.system.version.clone());
-        steps.extend(build.map(|build| {
-            format!("upload the store's build ({build}), which replaces its package below")
+        steps.extend(build.iter().map(|build| match build {
+            BuildChoice::Image(_) => {
+                "unpack the image below /opt/deposed/images, and delete it at teardown".into()
+            }
+            _ => format!("upload the store's build ({build}), which replaces its package below"),
         }));
         steps.extend(plan.system.upgrade.iter().map(|upgrade| {
             format!("upload a second build ({}), which the upgrade switches to", upgrade.to)
-        }));
-        steps.extend(image.iter().map(|_| {
-            "unpack the image below /opt/deposed/images, and delete it at teardown".to_owned()
         }));
         steps.extend(system.dry_run(node));
         match &plan.faults.schedule {

@@ -22,7 +22,7 @@ use deposed_workloads::{
 };
 use sha2::{Digest, Sha256};
 
-use super::image::{fetch_image, selected_image};
+use super::build::{fetch_image, selected_build};
 use super::trust;
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
@@ -135,10 +135,7 @@ pub fn resolve(
         }
     };
     let system = &mut plan.system;
-    let first = system.path.clone().map(BuildChoice::Path);
-    let first = first.or(system.version.clone().map(BuildChoice::Version));
-    let image = selected_image(system, &source).map_err(Failure::usage)?;
-    let first = first.or(image.map(|image| BuildChoice::Image(image.to_string())));
+    let first = selected_build(system, &source).map_err(Failure::usage)?;
     for (service, image) in declared_images(&source).map_err(Failure::usage)?.others {
         let build = obtain(&BuildChoice::Image(image.to_string()), earlier_others.get(&service))?;
         system.other_images.insert(service, build);
@@ -397,7 +394,7 @@ fn load_system(
         planned.locator = path.display().to_string();
     }
     planned.source = Some(source.clone());
-    selected_image(planned, source).map_err(|error| error.to_string())?;
+    selected_build(planned, source).map_err(|error| error.to_string())?;
     if planned.upgrade.as_ref().is_some_and(|upgrade| upgrade.to.image().is_some()) {
         check_takes_image(source).map_err(|error| error.to_string())?;
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_core::{Client, ClientError, ClientFactory, Node};
+use deposed_core::{Client, ClientError, ClientFactory, Node, System};
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,6 +16,9 @@ use crate::panic::catch_async_panic;
 /// Time limit for starting one client, over all attempts.
 const START_LIMIT: Duration = RunSpec::START_LIMIT;
 const ATTEMPTS: u32 = 3;
+/// The time to start from which a client misses much of a fault.
+const SLOW_START: Duration = Duration::from_secs(3);
+const FASTER_START: &str = "build it beforehand, and have it answer `hello` before it connects";
 
 /// A factory that hands out the clients it has already started before it creates new ones.
 pub(super) struct StartedClients {
@@ -62,6 +65,18 @@ impl StartedClients {
         }
         Ok(Self { factory, by_process: Mutex::new(by_process), start_time })
     }
+
+    /// Returns a warning if a client program took long to start.
+    pub(super) fn slow_start(&self, system: &dyn System, node: &Node) -> Option<String> {
+        let is_program = !system.configuration(node).client.is_empty();
+        (is_program && self.start_time >= SLOW_START).then(|| {
+            format!(
+                "a client took {:.0?} to start. One is started after each operation with an unknown \
+                 outcome, so faults will meet little load: {FASTER_START}",
+                self.start_time
+            )
+        })
+    }
 }
 
 async fn start_one(
@@ -82,7 +97,11 @@ async fn start_one(
     };
     let result = timeout(START_LIMIT, catch_async_panic(attempts)).await;
     result
-        .map_err(|_| format!("no answer within {START_LIMIT:?}"))??
+        .map_err(|_| {
+            format!(
+                "it takes too long to start, and was given up after {START_LIMIT:?}: {FASTER_START}"
+            )
+        })??
         .map_err(|error| error.to_string())
 }
 

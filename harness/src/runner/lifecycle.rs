@@ -312,6 +312,8 @@ impl Runner<'_> {
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
         let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
         let clients = clients.map_err(|reason| Ending::Client { reason })?;
+        let slow_start = clients.slow_start(&*self.deployment.system, &nodes[0]);
+        slow_start.into_iter().for_each(|warning| self.events.warn(warning));
         (prepared.start_time, prepared.clients) = (clients.start_time, Arc::new(clients));
         // Only a broken query fails here. A store may elect its first leader when clients arrive.
         if let Some(primaries) = self.deployment.system.primaries() {

@@ -19,7 +19,7 @@ mod result;
 mod shutdown;
 
 pub use crate::plan::lab_requirements;
-pub use conformance::{Conformance, ConformanceCheck, check_conformance};
+pub use conformance::{Conformance, ConformanceCheck, ConformanceScope, check_conformance};
 pub use deployment::connect;
 pub use heal::{IfInUse, heal};
 pub use lab::start_lab;

@@ -25,5 +25,6 @@ fn a_binary_with_its_own_store_gets_the_whole_command_line() {
         sandbox.assert_proven_and_healed(&[fault]);
     }
     run("check latest").exits(0);
+    assert!(sandbox.json("results.json").to_string().contains("written-values"));
     sandbox.run("check latest").exits(2).prints(&["unknown workload `read-write`"]);
 }

@@ -31,6 +31,41 @@ fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
     assert!(std::fs::read_to_string(format!("{logs}/n1.log")).unwrap().contains("==> /var/log"));
 }
 
+/// The additions that make the toy store keep a list of members, in which a wiped node gets a new id.
+const REJOIN: &str = r#"
+rejoin_on_peer = """
+[ {{ node.name }} = n1 ] || exit
+# REMOVE
+echo new {{ member.name }} >>{{ data }}/members"""
+files = [{ to = "{{ data }}/members", content = "a n1\nb n2\nc n3\n" }]
+[membership]
+list = "cat {{ data }}/members"
+[options.batch]
+default = "100"
+stress = "1"
+[init]
+run = "[ {{ options.batch }} -gt 1 ]"
+[logs]"#;
+
+#[test]
+fn doctor_sees_a_dead_member_a_slow_client_and_a_bad_stress_value() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new toy").exits(0);
+    let toml = std::fs::read_to_string(sandbox.dir.path().join("toy/system.toml")).unwrap();
+    let toml = toml.replace("\n[logs]", REJOIN);
+    let doctor = |toml: &str| {
+        sandbox.write("toy/system.toml", toml);
+        let mut doctor = sandbox.deposed("doctor toy");
+        Finished::of(doctor.env("TMPDIR", sandbox.dir.path()).output().unwrap()).exits(3)
+    };
+    let slow = r#""sh", "-c", "sleep 3; exec python3 client.py""#;
+    let slow = toml.replace(r#""python3", "client.py""#, slow);
+    doctor(&slow).prints(&["a client took", "ok    restart", "FAIL  wipe", "c n3", "new n3"]);
+
+    let mended = toml.replace("# REMOVE", "sed -i /{{ member.name }}/d {{ data }}/members");
+    doctor(&mended).prints(&["ok    wipe", "FAIL  stress", "--set batch=1"]);
+}
+
 #[test]
 fn doctor_says_that_this_machine_can_host_a_lab() {
     Sandbox::new().run("doctor").exits(0).prints(&["available: ", "can host a lab"]);

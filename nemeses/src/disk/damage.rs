@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::{Observation, Spec};
 use deposed_core::scenario::Role;
-use deposed_core::{DamageOutcome, FaultError, Service, quote};
+use deposed_core::{Command, DamageOutcome, FaultError, Service, quote, run_step};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Disk;
 use rand::RngExt;
@@ -26,11 +26,12 @@ use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
 use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
-use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt};
 use crate::replicas::{self, Comparison};
 use crate::shared::DamageLog;
 use crate::syntax::{Keyword, option_index, split};
@@ -45,6 +46,7 @@ pub(super) const WIPE_OPTIONS: [Keyword; 1] =
 
 /// The time that a store gets for an election and some writes, in failovers and at least.
 const PATIENCE: (u32, Duration) = (3, Duration::from_secs(10));
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     let (option, target) = args.option_and_target(&OPTIONS);
@@ -100,6 +102,38 @@ fn size(target: &Target, replicas: usize) -> usize {
 
 fn patience(node: &TargetNode) -> Duration {
     (node.cx.system.info().failover_time.unwrap_or_default() * PATIENCE.0).max(PATIENCE.1)
+}
+
+/// Has one of the other nodes run each service's `rejoin_on_peer` about a wiped node.
+async fn announce_return(node: &TargetNode) -> Result<()> {
+    for TargetService { service, .. } in &node.services {
+        let mut commands = Vec::new();
+        for peer in node.cx.cluster.remotes() {
+            let same = node
+                .cx
+                .system
+                .services(peer.node())
+                .into_iter()
+                .find(|one| one.name == service.name);
+            let script = same.and_then(|mut one| one.rejoin_on_peer.remove(&node.name));
+            commands.extend(script.map(|script| (peer, script)));
+        }
+        let deadline = Instant::now() + patience(node);
+        // Any peer may be down or cut off, or may not be the leader, so they take turns.
+        for (turn, (peer, script)) in (1..).zip(commands.iter().cycle()) {
+            let command = Command::new(script).deadline(patience(node));
+            match run_step(&***peer, "rejoin_on_peer", command).await {
+                Ok(_) => break,
+                Err(error) if turn >= commands.len() && Instant::now() > deadline => {
+                    let reason =
+                        format!("it got its data back, because no peer let it return: {error}");
+                    return Err(FaultError::Contradicted(reason));
+                }
+                Err(_) => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Counts the nodes that hold data of the targeted service.
@@ -204,7 +238,7 @@ impl Damage {
     }
 
     /// Starts the store on the damage as soon as that is fair.
-    async fn begin(node: &TargetNode, waiting: Option<JoinHandle<bool>>) -> Result<()> {
+    async fn begin(&self, node: &TargetNode, waiting: Option<JoinHandle<bool>>) -> Result<()> {
         if let Some(waiting) = waiting
             && !waiting.await.unwrap_or(false)
         {
@@ -215,6 +249,12 @@ impl Damage {
                  one got its data back: it may have the only copy of some",
                 patience(node)
             )));
+        }
+        if self.choices == [Corruption::Wipe]
+            && let Err(error) = announce_return(node).await
+        {
+            node.undo().await?;
+            return Err(error);
         }
         // A store that another fault has stopped is started when that one is healed.
         if !node.processes().is_empty() {
@@ -300,7 +340,7 @@ impl NodeFault for Damage {
         let observation = state.evidence.clone().ok_or_else(unchanged)??;
         let start = match state.start.take() {
             Some(start) => start,
-            None => Self::begin(node, state.waiting.take()).await,
+            None => self.begin(node, state.waiting.take()).await,
         };
         state.start.insert(start).clone().map(|()| observation)
     }

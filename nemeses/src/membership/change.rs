@@ -13,7 +13,7 @@ use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::poll::{self, Poll};
+use super::poll::{self, MemberList, Poll};
 use crate::Result;
 use crate::evidence::{ensure, sh};
 use crate::replicas;
@@ -247,8 +247,8 @@ impl Change {
         let mut asking = Vec::new();
         for asked in self.membership.scripts.keys().filter(|node| !removed.contains(node)) {
             asking.push(async move {
-                let members = poll::members(&self.cx, &self.membership, asked).await;
-                (asked.clone(), members.ok().map(|members| members.contains(&self.node)))
+                let list = MemberList::ask(&self.cx, &self.membership, asked).await;
+                (asked.clone(), list.ok().map(|list| list.members.contains(&self.node)))
             });
         }
         Poll(join_all(asking).await.into_iter().collect())

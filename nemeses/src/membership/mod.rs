@@ -15,11 +15,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, MEMBERSHIP_FAULT, Membership,
-    Nemesis,
+    Nemesis, NemesisHooks,
 };
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
-use futures_util::future::join_all;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
@@ -27,6 +26,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use self::change::{Change, WayBack};
+pub use self::poll::MemberList;
 use crate::Result;
 use crate::evidence::on_nodes;
 use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
@@ -62,7 +62,8 @@ pub(crate) fn kind() -> NemesisKind {
 }
 
 fn build(args: &FaultArgs<'_>) -> Built {
-    let membership = args.system.membership().ok_or_else(|| {
+    let membership = args.system.membership().filter(|membership| membership.can_remove());
+    let membership = membership.ok_or_else(|| {
         let name = args.system.name();
         format!(
             "{name} does not say how a node leaves and joins; add [membership] to its description"
@@ -166,33 +167,6 @@ impl MembershipInjection {
 
 #[async_trait]
 impl Nemesis for RemoveMember {
-    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        let replicas = Vec::from_iter(self.membership.scripts.keys().cloned());
-        if self.membership.wipe {
-            on_nodes(&replicas, |node| async move {
-                for service in change::services(cx, node)?.iter().filter(|it| it.data.is_some()) {
-                    let owned = service.owned_data(&**cx.remote(node)?).await;
-                    owned.map_err(|error| FaultError::Unsupported(error.to_string()))?;
-                }
-                Ok(())
-            })
-            .await?;
-        }
-        // A list that left out a member would make us delete that member's data.
-        let asking = replicas.iter().map(|node| poll::members(cx, &self.membership, node));
-        let lists = join_all(Vec::from_iter(asking)).await;
-        let problem = match lists.iter().flatten().next() {
-            _ if lists.iter().flatten().any(|members| *members == replicas) => return Ok(()),
-            Some(members) => format!("it names only {}", members.join(" ")),
-            None => {
-                lists.into_iter().find_map(Result::err).map_or(String::new(), |e| e.to_string())
-            }
-        };
-        Err(FaultError::Unsupported(format!(
-            "`membership.list` must print the name or address of every member, but {problem}"
-        )))
-    }
-
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let replicas = &self.membership.scripts;
         let mut view = view.clone();
@@ -248,26 +222,10 @@ impl Nemesis for RemoveMember {
         Ok(())
     }
 
-    async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
-        let Some(injection) = &mut self.active else { return Ok(true) };
-        if let Some(Ok(result)) = injection.removal.try_join_next() {
-            injection.evidence = result;
-        }
-        Ok(injection.removal.is_empty())
-    }
-
     async fn verify(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {
         let Some(injection) = &mut self.active else { return Ok(nothing_changed(Effect::Skipped)) };
         injection.finish_removal().await;
         Ok(Evidence::new(Effect::Proven, injection.evidence.clone()?))
-    }
-
-    async fn before_healing(&mut self) {
-        if let Some(injection) = &mut self.active {
-            injection.finish_removal().await;
-            // Healing tries again, and reports the error.
-            let _ = injection.change.stop().await;
-        }
     }
 
     async fn heal(&mut self, _: &FaultContext, choice: &Choice, _: &str) -> Result<Evidence> {
@@ -283,6 +241,41 @@ impl Nemesis for RemoveMember {
         self.removed.release(&choice.nodes);
         self.active = None;
         Ok(Evidence::new(Effect::Proven, summary))
+    }
+}
+
+#[async_trait]
+impl NemesisHooks for RemoveMember {
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        let replicas = Vec::from_iter(self.membership.scripts.keys().cloned());
+        if self.membership.wipe {
+            on_nodes(&replicas, |node| async move {
+                for service in change::services(cx, node)?.iter().filter(|it| it.data.is_some()) {
+                    let owned = service.owned_data(&**cx.remote(node)?).await;
+                    owned.map_err(|error| FaultError::Unsupported(error.to_string()))?;
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        // A list that left out a member would make us delete that member's data.
+        MemberList::of(cx, &self.membership).await.map(drop)
+    }
+
+    async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
+        let Some(injection) = &mut self.active else { return Ok(true) };
+        if let Some(Ok(result)) = injection.removal.try_join_next() {
+            injection.evidence = result;
+        }
+        Ok(injection.removal.is_empty())
+    }
+
+    async fn before_healing(&mut self) {
+        if let Some(injection) = &mut self.active {
+            injection.finish_removal().await;
+            // Healing tries again, and reports the error.
+            let _ = injection.change.stop().await;
+        }
     }
 }
 

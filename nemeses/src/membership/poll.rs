@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_core::{Command, FaultContext, FaultError, Membership, Node, excerpt};
+use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::Result;
@@ -30,22 +31,71 @@ impl Poll {
     }
 }
 
-/// Returns the replicas that `asked` lists as members, sorted by name.
-///
-/// # Errors
-/// If the command fails, or leaves out `asked` itself, as the empty output of a broken pipeline does.
-pub(super) async fn members(
-    cx: &FaultContext,
-    membership: &Membership,
-    asked: &str,
-) -> Result<Vec<String>> {
-    let command = Command::new(&membership.scripts[asked].list).idempotent();
-    let text = run(cx, membership, asked, "list", command).await?;
-    let is_listed =
-        |node: &&Node| mentions(&text, &node.name) || mentions(&text, &node.addr.to_string());
-    let listed = BTreeSet::from_iter(cx.cluster.nodes().filter(is_listed).map(|node| &*node.name));
-    ensure!(listed.contains(asked), "{asked} does not list itself in `{}`", excerpt(&text, 200));
-    Ok(membership.scripts.keys().filter(|node| listed.contains(node.as_str())).cloned().collect())
+/// One member's answer to `membership.list`.
+#[derive(Debug, Clone)]
+pub struct MemberList {
+    /// The output of the command.
+    pub text: String,
+    /// The replicas that it names, sorted.
+    pub(super) members: Vec<String>,
+    /// The number of names and addresses of nodes in it.
+    mentions: usize,
+}
+
+impl MemberList {
+    /// Returns the list of the first replica that names all.
+    ///
+    /// # Errors
+    /// [`FaultError::Unsupported`] if none does.
+    pub async fn of(cx: &FaultContext, membership: &Membership) -> Result<Self> {
+        let asking = membership.scripts.keys().map(|node| Self::ask(cx, membership, node));
+        let lists = join_all(Vec::from_iter(asking)).await;
+        let is_complete = |list: &&Self| list.members.len() == membership.scripts.len();
+        if let Some(list) = lists.iter().flatten().find(is_complete) {
+            return Ok(list.clone());
+        }
+        let problem = match lists.iter().flatten().next() {
+            Some(list) => format!("it names only {}", list.members.join(" ")),
+            None => {
+                lists.into_iter().find_map(Result::err).map_or(String::new(), |e| e.to_string())
+            }
+        };
+        Err(FaultError::Unsupported(format!(
+            "`membership.list` must print the name or address of every member, but {problem}"
+        )))
+    }
+
+    /// Asks one replica. Fails if that leaves itself out, as the empty output of a broken pipeline does.
+    pub(super) async fn ask(
+        cx: &FaultContext,
+        membership: &Membership,
+        asked: &str,
+    ) -> Result<Self> {
+        let command = Command::new(&membership.scripts[asked].list).idempotent();
+        let text = run(cx, membership, asked, "list", command).await?;
+        let mut list = Self::parse(text, cx.cluster.nodes());
+        list.members.retain(|node| membership.scripts.contains_key(node));
+        let lists_itself = list.members.iter().any(|node| node == asked);
+        ensure!(lists_itself, "{asked} does not list itself in `{}`", excerpt(&list.text, 200));
+        Ok(list)
+    }
+
+    fn parse<'a>(text: String, nodes: impl IntoIterator<Item = &'a Node>) -> Self {
+        let (mut members, mut total) = (Vec::new(), 0);
+        for node in nodes {
+            let count = mentions(&text, &node.name) + mentions(&text, &node.addr.to_string());
+            members.extend((count > 0).then(|| node.name.to_string()));
+            total += count;
+        }
+        members.sort();
+        Self { text, members, mentions: total }
+    }
+
+    /// Returns whether it has more entries than an `earlier` list. The text has no known form, and a
+    /// member that returns may have a new id, so this compares the lines and the mentions of nodes.
+    pub fn is_longer_than(&self, earlier: &Self) -> bool {
+        self.mentions > earlier.mentions || self.text.lines().count() > earlier.text.lines().count()
+    }
 }
 
 /// Runs one of the system's commands on a node, and returns its output.
@@ -71,12 +121,14 @@ pub(super) async fn run(
     Err(failure(text.trim().lines().last().unwrap_or(&format!("exit status {}", output.status))))
 }
 
-/// Returns whether `word` occurs in `text`, other than as a part of a longer name or address.
-fn mentions(text: &str, word: &str) -> bool {
+/// Counts how often `word` occurs in `text`, other than as a part of a longer name or address.
+fn mentions(text: &str, word: &str) -> usize {
     let is_part = |c: char| c.is_alphanumeric() || "-_".contains(c);
-    text.match_indices(word).any(|(at, _)| {
-        !text[..at].ends_with(is_part) && !text[at + word.len()..].starts_with(is_part)
-    })
+    text.match_indices(word)
+        .filter(|&(at, _)| {
+            !text[..at].ends_with(is_part) && !text[at + word.len()..].starts_with(is_part)
+        })
+        .count()
 }
 
 #[cfg(test)]
@@ -88,10 +140,23 @@ mod tests {
         let text =
             "1f, started, n10, http://10.0.0.12:2380\nserver.3=[fd00::3]:2888 n4.example.org";
         for word in ["n10", "10.0.0.12", "fd00::3", "n4"] {
-            assert!(mentions(text, word), "{word}");
+            assert_eq!(mentions(text, word), 1, "{word}");
         }
         for word in ["n1", "10.0.0.1", "0.0.0.12"] {
-            assert!(!mentions(text, word), "{word}");
+            assert_eq!(mentions(text, word), 0, "{word}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_left_behind_makes_the_list_longer() {
+        let nodes = [1, 2].map(|number| Node::new(format!("n{number}"), [10, 0, 0, number].into()));
+        let list = |text: &str| MemberList::parse(text.into(), &nodes);
+        for (before, after, expected) in [
+            ("a n1\nb n2\nleader n1", "c n2\na n1\nleader n2", false),
+            ("a n1\nb n2", "a n1\nb (dead)\nc n2", true),
+            ("[10.0.0.1, 10.0.0.2]", "[10.0.0.1, 10.0.0.2, 10.0.0.2]", true),
+        ] {
+            assert_eq!(list(after).is_longer_than(&list(before)), expected, "{after}");
         }
     }
 

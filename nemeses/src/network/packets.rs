@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use deposed_agent::{Degrade, Shape, Spec};
 use deposed_core::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, ServicePort,
-    TargetBias,
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
+    ServicePort, TargetBias,
 };
 use futures_util::future::join_all;
 use rand::RngExt;
@@ -180,15 +180,6 @@ async fn check_delay(cx: &FaultContext, node: &str, fault: &Degradation) -> Resu
 
 #[async_trait]
 impl Nemesis for Packets {
-    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology = Topology::survey(cx, &self.agents).await?;
-        Ok(())
-    }
-
-    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology.discover_store_ports(cx).await
-    }
-
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let bias = if self.target.is_some() { TargetBias::Any } else { view.bias };
         let view = &ClusterView { bias, ..view.clone() };
@@ -205,6 +196,11 @@ impl Nemesis for Packets {
             seed: rng.random::<u32>().into(),
         };
         Ok(Choice { nodes: nodes.into_iter().collect(), parameters: json!(fault) })
+    }
+
+    /// The agent journals the undo of what it applies.
+    fn undo_scripts(&self, _: &Choice) -> Vec<(String, String)> {
+        Vec::new()
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
@@ -261,6 +257,18 @@ impl Nemesis for Packets {
             Effect::Proven,
             format!("traffic shaping removed from {}", receivers.join(" ")),
         ))
+    }
+}
+
+#[async_trait]
+impl NemesisHooks for Packets {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology = Topology::survey(cx, &self.agents).await?;
+        Ok(())
+    }
+
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology.discover_store_ports(cx).await
     }
 }
 

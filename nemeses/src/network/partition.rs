@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use deposed_agent::{BlockAction, Cut, Delay, Spec};
-use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
+use deposed_core::{
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
+};
 use deposed_history::Disturbance;
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
@@ -157,24 +159,6 @@ async fn ping(cx: &FaultContext, node: &str, peers: &[String]) -> Result<Vec<Str
 
 #[async_trait]
 impl Nemesis for Partitioner {
-    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology = Topology::survey(cx, &self.agents).await?;
-        Ok(())
-    }
-
-    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology.discover_store_ports(cx).await?;
-        let known = &self.topology.store_traffic;
-        if let Some(unused) = self.traffic().without(known) {
-            return Err(FaultError::Unsupported(format!(
-                "the store does not use {unused}; its ports are {known}"
-            )));
-        }
-        let nodes = cx.node_names();
-        self.pingable = on_nodes(&nodes, |node| ping(cx, node, &nodes)).await?;
-        Ok(())
-    }
-
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let shape = self.shape.clone().unwrap_or_else(|| Shape::draw(view, rng));
         let shape = shape.with_roles(&view.roles);
@@ -194,24 +178,9 @@ impl Nemesis for Partitioner {
         })
     }
 
-    fn nodes_without_quorum(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
-        let Ok(Partition { grudge, .. }) = Partition::deserialize(&choice.parameters) else {
-            return Vec::new();
-        };
-        let lacks_quorum = |node: &&String| {
-            let peers = view
-                .nodes
-                .iter()
-                .filter(|peer| !grudge.drops(node, peer) && !grudge.drops(peer, node));
-            peers.count() < majority(view.nodes.len())
-        };
-        view.nodes.iter().filter(lacks_quorum).cloned().collect()
-    }
-
-    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
-        let Ok(partition) = Partition::deserialize(&choice.parameters) else { return declared };
-        let nodes = Vec::from_iter(self.topology.hosts.keys().map(ToString::to_string));
-        partition.links_of(node, &nodes).into()
+    /// The agent journals the undo of what it applies.
+    fn undo_scripts(&self, _: &Choice) -> Vec<(String, String)> {
+        Vec::new()
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
@@ -289,5 +258,46 @@ impl Nemesis for Partitioner {
             summary.insert_str(0, &format!("{delivered} packets delivered, "));
         }
         Ok(Evidence::new(Effect::Proven, summary))
+    }
+}
+
+#[async_trait]
+impl NemesisHooks for Partitioner {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology = Topology::survey(cx, &self.agents).await?;
+        Ok(())
+    }
+
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology.discover_store_ports(cx).await?;
+        let known = &self.topology.store_traffic;
+        if let Some(unused) = self.traffic().without(known) {
+            return Err(FaultError::Unsupported(format!(
+                "the store does not use {unused}; its ports are {known}"
+            )));
+        }
+        let nodes = cx.node_names();
+        self.pingable = on_nodes(&nodes, |node| ping(cx, node, &nodes)).await?;
+        Ok(())
+    }
+
+    fn nodes_without_quorum(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
+        let Ok(Partition { grudge, .. }) = Partition::deserialize(&choice.parameters) else {
+            return Vec::new();
+        };
+        let lacks_quorum = |node: &&String| {
+            let peers = view
+                .nodes
+                .iter()
+                .filter(|peer| !grudge.drops(node, peer) && !grudge.drops(peer, node));
+            peers.count() < majority(view.nodes.len())
+        };
+        view.nodes.iter().filter(lacks_quorum).cloned().collect()
+    }
+
+    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
+        let Ok(partition) = Partition::deserialize(&choice.parameters) else { return declared };
+        let nodes = Vec::from_iter(self.topology.hosts.keys().map(ToString::to_string));
+        partition.links_of(node, &nodes).into()
     }
 }

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use deposed_agent::Observation;
 use deposed_core::{
-    Choice, ClusterView, Evidence, FaultContext, FaultError, InputError, Nemesis, Service,
-    TargetBias, data_disk,
+    Choice, ClusterView, Evidence, FaultContext, FaultError, InputError, Nemesis, NemesisHooks,
+    Service, TargetBias, data_disk,
 };
 use deposed_history::Disturbance;
 use futures_util::future::join_all;
@@ -43,8 +43,7 @@ pub enum FaultScope {
 /// One node's part of a fault. [`adapt`] turns it into a [`Nemesis`].
 ///
 /// A fault that changes anything must supply an [`undo_script`](Self::undo_script), so that the node
-/// recovers even if the controller dies. `examples/own_store.rs` of the `deposed` crate has a
-/// complete fault.
+/// recovers even if the controller dies.
 #[async_trait]
 pub trait NodeFault: Send + Sync + 'static {
     /// The state kept for each node from injection to healing.
@@ -128,7 +127,7 @@ pub trait NodeFault: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Returns whether the fault has struck on this node. See [`Nemesis::has_fired`].
+    /// Returns whether the fault has struck on this node. See [`NemesisHooks::has_fired`].
     ///
     /// # Errors
     /// If the node cannot be asked. That ends the wait.
@@ -344,38 +343,6 @@ impl<F: NodeFault> Adapter<F> {
 
 #[async_trait]
 impl<F: NodeFault> Nemesis for Adapter<F> {
-    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        // Until setup, an attached store's processes would look like foreign users of its disk.
-        if F::SCOPE == FaultScope::Disk && cx.system.info().attached {
-            return Ok(());
-        }
-        let obstacle = if F::SCOPE == FaultScope::Disk { self.make_disks(cx).await? } else { None };
-        match (self.check(cx, false).await, obstacle) {
-            (Err(FaultError::Unsupported(reason)), Some(obstacle)) => Err(FaultError::Unsupported(
-                format!("{reason} (deposed could not make one: {obstacle})"),
-            )),
-            (checked, _) => checked.map(drop),
-        }
-    }
-
-    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        if matches!(F::SCOPE, FaultScope::Processes | FaultScope::Node) {
-            return Ok(());
-        }
-        let nodes = self.check(cx, true).await?;
-        if !F::SHOWS_USE_OF_DATA {
-            let mut searches = Vec::new();
-            for node in nodes {
-                searches.push(async move {
-                    let reach = node.ensure_reach().await;
-                    (node.name.clone(), reach.map(|()| node))
-                });
-            }
-            self.at_baseline = join_all(searches).await.into_iter().collect();
-        }
-        Ok(())
-    }
-
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let mut view = ClusterView { nodes: self.candidates.clone(), ..view.clone() };
         view.available.retain(|node| self.candidates.contains(node));
@@ -397,10 +364,6 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
             target = self.target.clone().unwrap_or(Target::One);
         }
         Err(FaultError::NoTarget(format!("no available node matches `{target}`")))
-    }
-
-    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
-        self.fault.disturbance_on(node, &choice.parameters, declared)
     }
 
     fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
@@ -454,12 +417,6 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         first_error(by_node(&self.active, join_all(steps).await))
     }
 
-    async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
-        let steps: Vec<_> =
-            self.active.iter_mut().map(|(node, state)| self.fault.has_fired(node, state)).collect();
-        join_all(steps).await.into_iter().try_fold(true, |all, fired| Ok(fired? && all))
-    }
-
     async fn verify(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {
         let steps: Vec<_> =
             self.active.iter_mut().map(|(node, state)| self.fault.verify(node, state)).collect();
@@ -489,6 +446,51 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
             self.active.iter_mut().map(|(node, state)| self.fault.heal(node, state)).collect();
         let results = join_all(steps).await;
         Ok(combine(by_node(&self.active, results)))
+    }
+}
+
+#[async_trait]
+impl<F: NodeFault> NemesisHooks for Adapter<F> {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        // Until setup, an attached store's processes would look like foreign users of its disk.
+        if F::SCOPE == FaultScope::Disk && cx.system.info().attached {
+            return Ok(());
+        }
+        let obstacle = if F::SCOPE == FaultScope::Disk { self.make_disks(cx).await? } else { None };
+        match (self.check(cx, false).await, obstacle) {
+            (Err(FaultError::Unsupported(reason)), Some(obstacle)) => Err(FaultError::Unsupported(
+                format!("{reason} (deposed could not make one: {obstacle})"),
+            )),
+            (checked, _) => checked.map(drop),
+        }
+    }
+
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        if matches!(F::SCOPE, FaultScope::Processes | FaultScope::Node) {
+            return Ok(());
+        }
+        let nodes = self.check(cx, true).await?;
+        if !F::SHOWS_USE_OF_DATA {
+            let mut searches = Vec::new();
+            for node in nodes {
+                searches.push(async move {
+                    let reach = node.ensure_reach().await;
+                    (node.name.clone(), reach.map(|()| node))
+                });
+            }
+            self.at_baseline = join_all(searches).await.into_iter().collect();
+        }
+        Ok(())
+    }
+
+    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
+        self.fault.disturbance_on(node, &choice.parameters, declared)
+    }
+
+    async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
+        let steps: Vec<_> =
+            self.active.iter_mut().map(|(node, state)| self.fault.has_fired(node, state)).collect();
+        join_all(steps).await.into_iter().try_fold(true, |all, fired| Ok(fired? && all))
     }
 }
 

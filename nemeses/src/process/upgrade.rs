@@ -10,7 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::Observation;
 use deposed_core::{
-    Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, Series, Service, Upgradable,
+    Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
+    Service, Upgradable,
 };
 use deposed_history::{Build, UpgradeStep};
 use rand_chacha::ChaCha8Rng;
@@ -166,7 +167,7 @@ impl NodeFault for Step {
 struct RollingUpgrade {
     route: Route,
     /// The adapter of [`Step`].
-    step: Box<dyn Nemesis>,
+    step: Box<dyn NemesisHooks>,
     /// The services that are upgraded, by node.
     services: BTreeMap<String, Vec<Service>>,
     taken: StepsTaken,
@@ -232,14 +233,6 @@ fn upstream_version(packaged: &str) -> &str {
 
 #[async_trait]
 impl Nemesis for RollingUpgrade {
-    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        self.step.prepare(cx).await
-    }
-
-    fn series(&self) -> Option<Series> {
-        Some(Series { done: lock(&self.taken).len(), length: self.route.steps() })
-    }
-
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let (node, build) = self.route.next(&lock(&self.taken), view, rng)?;
         let (steps, members) = (self.route.steps(), self.route.members.clone());
@@ -260,6 +253,17 @@ impl Nemesis for RollingUpgrade {
 
     async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
         self.step.heal(cx, choice, name).await
+    }
+}
+
+#[async_trait]
+impl NemesisHooks for RollingUpgrade {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        self.step.prepare(cx).await
+    }
+
+    fn series(&self) -> Option<Series> {
+        Some(Series { done: lock(&self.taken).len(), length: self.route.steps() })
     }
 
     async fn verify_restarted(

@@ -1,7 +1,7 @@
 //! A fault as the user specified it, with the nemesis that carries it out.
 
 use deposed_core::scenario::Role;
-use deposed_core::{FaultContext, FaultError, Nemesis};
+use deposed_core::{FaultContext, FaultError, NemesisHooks};
 
 use crate::Result;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind};
@@ -10,7 +10,7 @@ use crate::kind::{AT_CRASH_POINTS, NemesisKind};
 pub(crate) struct Fault {
     pub(crate) spec: String,
     pub(crate) kind: NemesisKind,
-    pub(crate) nemesis: Box<dyn Nemesis>,
+    pub(crate) nemesis: Box<dyn NemesisHooks>,
     /// The nodes that the specification names. A replay does not replace those.
     pub(crate) named_nodes: Vec<String>,
     pub(crate) names_primaries: bool,

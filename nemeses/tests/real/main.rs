@@ -17,7 +17,7 @@ mod store;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
+use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, NemesisHooks};
 use deposed_nemeses::{Agents, Nemeses, SharedState};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -38,7 +38,7 @@ const NOT_YET: [&str; 6] = [
 
 /// One injection that a test drives step by step. Failures to verify or heal become `Err(summary)`.
 struct Fault {
-    nemesis: Box<dyn Nemesis>,
+    nemesis: Box<dyn NemesisHooks>,
     cx: FaultContext,
     choice: Choice,
     name: String,

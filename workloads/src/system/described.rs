@@ -99,7 +99,7 @@ impl DescribedSystem {
         if build.image.is_none() {
             return store_build::deploy(build, state, remote).await;
         }
-        let services = &self.config(remote.node())?.services;
+        let services = &self.config(remote.node())?.services_and_jobs();
         image::deploy(build, &self.image_programs, services, self.agent, state, remote).await
     }
 
@@ -121,6 +121,25 @@ impl DescribedSystem {
             self.name(),
             build.origin
         )))
+    }
+
+    /// Runs the steps of `[init]` that precede a stage, or else those that follow all.
+    async fn run_init(&self, cluster: &Cluster, stage: Option<usize>) -> Result<(), SystemError> {
+        let mut due = BTreeMap::new();
+        for remote in cluster.remotes() {
+            let steps = self.config(remote.node())?.init.iter();
+            for step in steps.filter(|step| step.before_stage == stage) {
+                due.insert(step.position, (remote, &step.job.start));
+            }
+        }
+        for (position, (remote, script)) in due {
+            // After a fault in the first start, the stages are gone through again.
+            let notes = quote(&NodeState::new(self.name(), remote.node()).path("initialized"));
+            let (done, script) = (format!("{notes}/{position}"), quote(script));
+            let script = format!("[ -e {done} ] || {{ (eval {script}) && mkdir -p {done}; }}");
+            run_step(&**remote, "init.run", Command::new(script).deadline(SETUP_TIMEOUT)).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn config(&self, node: &Node) -> Result<&NodeConfig, SystemError> {
@@ -189,7 +208,8 @@ impl System for DescribedSystem {
                 format!("install {} if it is missing, and leave it installed", package.name)
             })
             .collect();
-        let others = config.services.iter().filter_map(|one| self.other_images.get(&one.name));
+        let services = config.services_and_jobs();
+        let others = services.iter().filter_map(|one| self.other_images.get(&one.name));
         steps.extend(self.store.iter().chain(others).map(|store| {
             format!("copy {} to {}, and delete it at teardown", store.dir.display(), store.node_dir)
         }));
@@ -212,11 +232,7 @@ impl System for DescribedSystem {
             ClientSource::Program { argv, .. } => argv.clone(),
             ClientSource::BuiltIn { .. } => Vec::new(),
         };
-        let initializer = self.nodes.iter().find(|config| config.init.is_some());
-        let initializes = initializer.is_some_and(|first| first.client.node.name == node.name);
-        let mut commands = config.commands.clone();
-        commands.retain(|(key, _)| initializes || key != "init.run");
-        Configuration { files, uploads, commands, client }
+        Configuration { files, uploads, commands: config.commands.clone(), client }
     }
 
     async fn preflight(
@@ -267,11 +283,12 @@ impl System for DescribedSystem {
             self.deploy(store, &state, remote).await?;
             deployed.insert(&store.node_dir);
         }
-        for service in &config.services {
+        let services = config.services_and_jobs();
+        for service in &services {
             if let Some(other) = self.other_images.get(&service.name)
                 && deployed.insert(&other.node_dir)
             {
-                image::deploy(other, &[], &config.services, self.agent, &state, remote).await?;
+                image::deploy(other, &[], &services, self.agent, &state, remote).await?;
             }
         }
         for file in &config.files {
@@ -291,13 +308,11 @@ impl System for DescribedSystem {
 
     async fn initialize(&self, cluster: &Cluster) -> Result<(), SystemError> {
         self.ensure_build_runs(cluster).await?;
-        for remote in cluster.remotes() {
-            if let Some(script) = &self.config(remote.node())?.init {
-                let command = Command::new(script).deadline(SETUP_TIMEOUT);
-                return run_step(&**remote, "init.run", command).await.map(drop);
-            }
-        }
-        Ok(())
+        self.run_init(cluster, None).await
+    }
+
+    async fn prepare_stage(&self, cluster: &Cluster, stage: usize) -> Result<(), SystemError> {
+        self.run_init(cluster, Some(stage)).await
     }
 
     async fn probe(&self, node: &Node) -> Result<(), ProbeError> {

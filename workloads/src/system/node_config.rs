@@ -22,7 +22,8 @@ pub(super) struct NodeConfig {
     /// The names under `hosts`.
     pub(super) hosts: Option<HostNames>,
     pub(super) install: Vec<String>,
-    pub(super) init: Option<String>,
+    /// The steps of `[init]` that this node runs.
+    pub(super) init: Vec<InitStep>,
     pub(super) version: Option<String>,
     pub(super) primaries: Option<PrimaryQuery>,
     pub(super) state: Option<StateCommands>,
@@ -38,7 +39,22 @@ pub(super) struct NodeConfig {
     pub(super) new_build: NewBuild,
 }
 
+/// One step of `[init]`.
+pub(super) struct InitStep {
+    /// Its position among all steps.
+    pub(super) position: usize,
+    /// The stage of services that it precedes. `None` if it follows all.
+    pub(super) before_stage: Option<usize>,
+    /// Its command as `start`, and its place in an image.
+    pub(super) job: Service,
+}
+
 impl NodeConfig {
+    /// Returns the services and the steps of `[init]`, any of which may have an image.
+    pub(super) fn services_and_jobs(&self) -> Vec<Service> {
+        self.services.iter().chain(self.init.iter().map(|step| &step.job)).cloned().collect()
+    }
+
     pub(super) fn probe(&self) -> Option<&dyn Probe> {
         self.endpoint.probe().map(|local| self.node_probe.get().map_or(local, |probe| &**probe))
     }

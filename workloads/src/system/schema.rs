@@ -60,7 +60,8 @@ pub(super) struct SystemFile {
     pub(super) supports: Option<Spanned<OpSet>>,
     /// A command whose first line of output is the version in reports.
     pub(super) version: Option<Template>,
-    /// The time that replacing a failed leader normally takes, such as `10s`.
+    /// The time that replacing a failed leader normally takes, such as `10s`. Without a leader, the time
+    /// until the other nodes give up on a failed one.
     pub(super) failover_time: Option<Template>,
     /// The longest other time that the store measures, such as a lock's lease. Long faults outlast it.
     pub(super) longest_timer: Option<Template>,
@@ -99,8 +100,10 @@ pub(super) struct SystemFile {
     /// The services by name, in the order in which they start.
     #[serde(default)]
     services: IndexMap<String, Spanned<ServiceSection>>,
-    /// A command that runs once, when all services are ready.
-    pub(super) init: Option<InitSection>,
+    /// A command that initializes the cluster, or several in order as `[[init]]`.
+    #[serde(default, deserialize_with = "one_or_several")]
+    #[schemars(with = "InitSections")]
+    pub(super) init: Vec<InitSection>,
     /// The logs to follow, and the lines in them that matter.
     #[serde(default)]
     pub(super) logs: LogsSection,
@@ -175,6 +178,8 @@ pub(super) struct InstallSection {
 pub(super) struct BuildsSection {
     /// The executable whose directory is put first in the `PATH` of all commands.
     pub(super) program: String,
+    /// The version to fetch if no flag selects a build. The default is the installed one.
+    pub(super) version: Option<String>,
     /// The conda-forge package.
     pub(super) conda: Option<String>,
     /// The Debian packages. The first determines the version.
@@ -218,6 +223,8 @@ pub(super) struct ServiceSection {
     pub(super) repeat_bootstrap: bool,
     /// The replacement for `start` when the data directory is empty.
     pub(super) rejoin: Option<Template>,
+    /// A command that another node runs before the wiped node `member` starts again.
+    pub(super) rejoin_on_peer: Option<Template>,
     /// The command for a graceful shutdown.
     pub(super) stop: Option<Template>,
     /// The command that makes the hung process `$MAINPID` print its threads' stacks.
@@ -271,6 +278,50 @@ pub(super) struct InitSection {
     pub(super) run: Template,
     /// The role whose first node runs it.
     pub(super) role: Option<Spanned<String>>,
+    /// The service that it precedes. By default it runs when all are ready.
+    pub(super) before: Option<Spanned<String>>,
+    /// The environment variables of the command.
+    #[serde(default)]
+    pub(super) env: BTreeMap<String, Scalar>,
+    /// The container image that `deposed_entrypoint` and `deposed_image` lead to, instead of the store's.
+    pub(super) image: Option<Spanned<String>>,
+    /// The account in that image.
+    pub(super) user: Option<Template>,
+    /// The files that appear in that image.
+    #[serde(default)]
+    pub(super) files: Vec<FileSection>,
+}
+
+/// The two forms of `init`, for the JSON Schema. Parsing an untagged enum would lose the positions.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+#[expect(dead_code)]
+enum InitSections {
+    One(Box<InitSection>),
+    Several(Vec<InitSection>),
+}
+
+fn one_or_several<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<InitSection>, D::Error> {
+    struct Tables;
+
+    impl<'de> de::Visitor<'de> for Tables {
+        type Value = Vec<InitSection>;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("a table [init], or tables [[init]]")
+        }
+
+        fn visit_map<A: de::MapAccess<'de>>(self, table: A) -> Result<Self::Value, A::Error> {
+            Ok(vec![InitSection::deserialize(de::value::MapAccessDeserializer::new(table))?])
+        }
+
+        fn visit_seq<A: de::SeqAccess<'de>>(self, tables: A) -> Result<Self::Value, A::Error> {
+            Vec::deserialize(de::value::SeqAccessDeserializer::new(tables))
+        }
+    }
+    deserializer.deserialize_any(Tables)
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
@@ -320,8 +371,9 @@ pub(super) struct StateSection {
 pub(super) struct MembershipSection {
     /// A command that prints the name or address of each member, and fails if it may be out of date.
     pub(super) list: Template,
-    /// A command that removes the node `member`. It runs on another member.
-    pub(super) remove: Template,
+    /// A command that removes the node `member`. It runs on another member. Without one, the list only
+    /// serves `doctor`.
+    pub(super) remove: Option<Template>,
     /// The same for adding it. Without one, a node joins by itself when it starts.
     pub(super) add: Option<Template>,
     /// Whether a node returns with an empty data directory, and so starts with `rejoin`.

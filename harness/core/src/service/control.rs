@@ -1,5 +1,6 @@
 //! One service on one node, and the scripts that start, list and kill its processes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -36,6 +37,8 @@ pub struct Service {
     pub repeat_bootstrap: bool,
     /// The command for a start after the data directory was wiped, if it differs.
     pub rejoin: Option<String>,
+    /// The commands with which this node lets a wiped node return, by that node's name.
+    pub rejoin_on_peer: BTreeMap<String, String>,
     /// The command for a graceful shutdown, by a fault or at teardown. Remaining processes are killed.
     pub stop: Option<String>,
     /// The command that makes the process `$MAINPID` show its threads' stacks. It may end the process.
@@ -101,6 +104,7 @@ impl Service {
             bootstrap: None,
             repeat_bootstrap: false,
             rejoin: None,
+            rejoin_on_peer: BTreeMap::new(),
             stop: None,
             stacks: None,
             unit: None,

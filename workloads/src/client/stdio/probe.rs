@@ -1,38 +1,50 @@
 //! Status probes that a client program answers, on the controller or on a node.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{Client, ClientError, Endpoint, Invocation, PrimaryClaim, Probe, ProbeError};
 use deposed_history::Value;
 use serde_json::json;
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 /// The operation behind [`Probe::ready`].
 pub(crate) const READY: &str = "ready";
 /// The operation behind [`Probe::primaries`].
 pub(crate) const PRIMARIES: &str = "primaries";
+/// The time after which a readiness check says that it is the program that keeps it waiting.
+const START_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A probe that keeps one copy of a client program, and replaces it after an unknown result.
 #[derive(Clone)]
 pub(super) struct ProgramProbe {
     programs: Arc<dyn Endpoint>,
     client: Arc<Mutex<Option<Box<dyn Client>>>>,
+    is_starting: Arc<AtomicBool>,
 }
 
 impl ProgramProbe {
     pub(super) fn new(programs: Arc<dyn Endpoint>) -> Self {
-        Self { programs, client: Arc::default() }
+        Self { programs, client: Arc::default(), is_starting: Arc::default() }
     }
 
     async fn request(&self, name: &'static str) -> Result<Value, ProbeError> {
-        let Self { programs, client } = self.clone();
+        let Self { programs, client, is_starting } = self.clone();
         let mut slot = client.lock_owned().await;
         // The task goes on if the caller gives up, so that a slow start is not repeated for ever.
         let exchange = tokio::spawn(async move {
             let mut client = match slot.take() {
                 Some(client) => client,
-                None => programs.connect(0).await?,
+                None => {
+                    is_starting.store(true, Ordering::Relaxed);
+                    let started = programs.connect(0).await;
+                    is_starting.store(false, Ordering::Relaxed);
+                    started?
+                }
             };
             let result = client.invoke(&Invocation::new(name, Value::Nil)).await;
             if !matches!(result, Err(ClientError::Indefinite(_) | ClientError::Protocol(_))) {
@@ -50,7 +62,14 @@ impl ProgramProbe {
 #[async_trait]
 impl Probe for ProgramProbe {
     async fn ready(&self) -> Result<(), ProbeError> {
-        self.request(READY).await.map(drop)
+        let mut request = pin!(self.request(READY));
+        match timeout(START_PATIENCE, &mut request).await {
+            Ok(result) => result.map(drop),
+            Err(_) if self.is_starting.load(Ordering::Relaxed) => Err(ProbeError::failed(
+                "the client is slow to start, and has not yet asked the store",
+            )),
+            Err(_) => request.await.map(drop),
+        }
     }
 
     async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {

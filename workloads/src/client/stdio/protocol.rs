@@ -130,7 +130,11 @@ pub(super) async fn handshake(
         Ok(line) => line,
         // Not a protocol error: a program may exit because its node is down.
         Err(why) => {
-            let why = with_stderr(format!("`{command}`: {why}"), &mut *program).await;
+            let why = with_stderr(
+                format!("`{command}` did not get as far as `hello`: {why}"),
+                &mut *program,
+            )
+            .await;
             return Err(ClientError::Definite(why));
         }
     };

@@ -7,7 +7,7 @@ use deposed_core::{
     CustomFault, FaultScripts, Membership, MembershipScripts, Node, NodeState, quote,
 };
 
-use super::template::{Renderer, node_value};
+use super::template::Renderer;
 use crate::system::schema::{IDENTIFIER_RULE, SystemFile, is_identifier};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -99,22 +99,18 @@ pub(super) fn render(
         let mut scripts = MembershipScripts { list, ..MembershipScripts::default() };
         let this = r.node;
         for (index, member) in nodes.iter().enumerate().filter(|(_, node)| *node != this) {
-            r.define("member", node_value((index, member)));
             let mut script = |step: &str, template| {
-                let command = r.command(&format!("membership.{step}"), template);
-                // One command for each member would otherwise have the same key.
-                r.commands
-                    .last_mut()
-                    .into_iter()
-                    .for_each(|(key, _)| *key += &format!(" {}", member.name));
+                let field = format!("membership.{step}");
+                let command = r.command_about((index, member), &field, template);
                 add_case(&format!("membership/{step}/{index}"), command)
             };
-            scripts.remove.insert(member.name.to_string(), script("remove", &section.remove));
+            if let Some(remove) = &section.remove {
+                scripts.remove.insert(member.name.to_string(), script("remove", remove));
+            }
             if let Some(add) = &section.add {
                 scripts.add.insert(member.name.to_string(), script("add", add));
             }
         }
-        r.undefine("member");
         membership.scripts.insert(this.name.to_string(), scripts);
     }
     let services = quote(&state.path("services"));

@@ -18,7 +18,7 @@ pub struct DeclaredImages {
     /// The image under test, which another build replaces: that of the first service that names one,
     /// auxiliary services last.
     pub store: Option<ImageReference>,
-    /// The image of each service that names another, by the service's name.
+    /// The image of each service and step of `[init]` that names another, by its name.
     pub others: BTreeMap<String, ImageReference>,
 }
 
@@ -30,15 +30,25 @@ pub fn declared_images(source: &SystemSource) -> Result<DeclaredImages, LoadErro
     let (file, mut declared) = (SystemFile::parse(source)?, DeclaredImages::default());
     let mut sections = file.services();
     sections.sort_by_key(|(.., section)| section.get_ref().auxiliary);
-    for (name, field, section) in sections {
-        let Some(image) = &section.get_ref().image else { continue };
+    let parse = |field: &str, image: &Spanned<String>| {
         let base = source.dir.as_deref().unwrap_or(".".as_ref());
-        let reference = ImageReference::parse(image.get_ref(), base).map_err(|error| {
+        ImageReference::parse(image.get_ref(), base).map_err(|error| {
             let message = format!("{field}.image: {error}");
             LoadError::Invalid(vec![locate(source, image.span().start, &message)])
-        })?;
+        })
+    };
+    for (name, field, section) in sections {
+        let Some(image) = &section.get_ref().image else { continue };
+        let reference = parse(&field, image)?;
         if *declared.store.get_or_insert(reference.clone()) != reference {
             declared.others.insert(name.into(), reference);
+        }
+    }
+    for (position, section) in file.init.iter().enumerate() {
+        let Some(image) = &section.image else { continue };
+        let reference = parse("init", image)?;
+        if declared.store.as_ref() != Some(&reference) {
+            declared.others.insert(super::init::name(position), reference);
         }
     }
     Ok(declared)

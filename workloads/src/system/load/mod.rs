@@ -4,6 +4,7 @@ mod claims;
 mod client;
 mod faults;
 mod image;
+mod init;
 mod options;
 mod services;
 mod shell;
@@ -95,7 +96,7 @@ pub fn load_source(
         if configs.iter().all(|config| !config.serves_clients) {
             refuse("no node has the role that [client] names");
         }
-        if file.init.is_some() && configs.iter().all(|config| config.init.is_none()) {
+        if configs.iter().flat_map(|config| &config.init).count() < file.init.len() {
             refuse("no node has the role that [init] names");
         }
     }
@@ -253,8 +254,7 @@ fn render_node(
     let (mut services, mut files) = services::render(file, source, options, r);
     image::place(file, options, &mut services, &mut files, r);
     let install = file.install.run.iter().map(|run| r.command("install.run", run)).collect();
-    let init = file.init.as_ref().filter(|init| r.has_role(init.role.as_ref()));
-    let init = init.map(|init| r.command("init.run", &init.run));
+    let init = init::render(file, source, options, &mut files, r);
     let version = file.version.as_ref().map(|version| r.command("version", version));
     let primaries = file.primaries.as_ref().filter(|at| r.has_role(at.get_ref().role.as_ref()));
     let primaries = primaries.and_then(|at| match (&at.get_ref().run, at.get_ref().client) {

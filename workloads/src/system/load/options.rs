@@ -138,8 +138,9 @@ pub(super) fn secrets(
     let defaults = file.options.values().filter(|option| option.secret.is_none());
     let mut texts: Vec<&String> =
         values.values().chain(settings).chain(defaults.map(|option| &option.default)).collect();
-    for (_, _, service) in file.services() {
-        for (name, value) in &service.get_ref().env {
+    let of_services = file.services().into_iter().map(|(.., service)| &service.get_ref().env);
+    for env in of_services.chain(file.init.iter().map(|step| &step.env)) {
+        for (name, value) in env {
             // A template takes its secrets from options. A cluster token only names a cluster.
             let ScalarValue::Template(value) = value.get_ref() else { continue };
             if !value.contains("{{") && !value.contains("{%") && !name.ends_with("CLUSTER_TOKEN") {

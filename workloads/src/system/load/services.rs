@@ -10,7 +10,7 @@ use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::system::node_config::{Contents, NodeFile};
 use crate::system::schema::{
-    FileSection, IDENTIFIER_RULE, ServiceSection, SystemFile, Template, is_identifier,
+    FileSection, IDENTIFIER_RULE, Scalar, ServiceSection, SystemFile, Template, is_identifier,
 };
 use crate::system::spanned::Spanned;
 
@@ -136,6 +136,30 @@ pub fn exportable(name: &str, value: &str) -> (String, String) {
     (format!("DEPOSED_VARIABLE_{digits}"), format!("{name}={value}"))
 }
 
+/// Returns the lines that export the `env` of the table `field`.
+pub(super) fn exports(
+    field: &str,
+    env: &BTreeMap<String, Scalar>,
+    has_image: bool,
+    r: &mut Renderer<'_>,
+) -> String {
+    let mut exports = String::new();
+    for (name, at) in env {
+        let value = r.scalar(&format!("{field}.env.{name}"), at);
+        let (exported, value) = exportable(name, &value);
+        if exported != *name && !has_image {
+            r.error(
+                &format!("{field}.env"),
+                at,
+                format!("only an image can get a variable named `{name}`"),
+            );
+        }
+        exports += &format!("export {exported}={}\n", quote(&value));
+    }
+    r.commands.extend((!exports.is_empty()).then(|| (format!("{field}.env"), exports.clone())));
+    exports
+}
+
 /// Renders the service's commands. Returns the lines that export its `env`.
 fn commands(
     service: &mut Service,
@@ -147,20 +171,14 @@ fn commands(
     if !is_identifier(&service.name) {
         r.error(field, at, IDENTIFIER_RULE);
     }
-    let mut exports = String::new();
-    for (name, value) in &section.env {
-        let value = r.scalar(&format!("{field}.env.{name}"), value);
-        let (exported, value) = exportable(name, &value);
-        if exported != *name && section.image.is_none() {
-            r.error(
-                &format!("{field}.env"),
-                at,
-                format!("only an image can get a variable named `{name}`"),
-            );
+    let exports = exports(field, &section.env, section.image.is_some(), r);
+    if let Some(template) = &section.rejoin_on_peer {
+        let (this, field) = (r.node, format!("{field}.rejoin_on_peer"));
+        for (index, member) in r.nodes.iter().enumerate().filter(|(_, node)| *node != this) {
+            let command = r.command_about((index, member), &field, template);
+            service.rejoin_on_peer.insert(member.name.to_string(), exports.clone() + &command);
         }
-        exports += &format!("export {exported}={}\n", quote(&value));
     }
-    r.commands.extend((!exports.is_empty()).then(|| (format!("{field}.env"), exports.clone())));
     let mut command = |key: &str, template: &Option<Template>| {
         Some(exports.clone() + &r.command(&format!("{field}.{key}"), template.as_ref()?))
     };
@@ -199,6 +217,7 @@ fn commands(
             [&section.start, &section.bootstrap, &section.rejoin, &section.stop, &section.user];
         if managed.iter().any(|key| key.is_some())
             || section.stacks.is_some()
+            || section.rejoin_on_peer.is_some()
             || section.image.is_some()
             || !exports.is_empty()
             || !section.files.is_empty()
@@ -239,7 +258,7 @@ fn readiness(
 }
 
 /// Renders a file that is listed under `field`. `None` if this node does not get it.
-fn node_file(
+pub(super) fn node_file(
     field: &str,
     section: &FileSection,
     source: &SystemSource,

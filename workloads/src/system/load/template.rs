@@ -23,8 +23,11 @@ pub(super) struct Renderer<'a> {
     /// miss one.
     pub(super) commands: Vec<(String, String)>,
     variables: BTreeMap<&'static str, Value>,
-    /// Whether the node has each role.
-    roles: BTreeMap<String, bool>,
+    /// All nodes, and the position of this one among them.
+    pub(super) nodes: &'a [Node],
+    index: usize,
+    /// The position of the node among those of each role, if it has that.
+    roles: BTreeMap<String, Option<usize>>,
     text: Environment<'static>,
     shell: Environment<'static>,
     /// The commands that precede every script.
@@ -58,6 +61,8 @@ impl<'a> Renderer<'a> {
         };
         let mut renderer = Self {
             node,
+            nodes,
+            index,
             uses_power_switch,
             errors: BTreeSet::new(),
             commands: Vec::new(),
@@ -88,7 +93,7 @@ impl<'a> Renderer<'a> {
                 renderer.text(&format!("roles.{name}"), &Spanned::new(condition.span(), test))
                     == "yes"
             });
-            renderer.roles.insert(name.clone(), members.contains(&all[index]));
+            renderer.roles.insert(name.clone(), members.iter().position(|one| *one == all[index]));
             roles.insert(name.clone(), Value::from(members));
             renderer.define("roles", roles.clone());
         }
@@ -141,12 +146,15 @@ impl<'a> Renderer<'a> {
 
     /// Whether a section with this `role` applies to the node. Without a role it applies to all.
     pub(super) fn has_role(&mut self, role: Option<&Spanned<String>>) -> bool {
-        role.is_none_or(|role| {
-            let known = self.roles.get(role.get_ref()).copied();
-            let known =
-                known.ok_or_else(|| format!("`{}` is not defined in [roles]", role.get_ref()));
-            self.check("role", role, known).unwrap_or(true)
-        })
+        self.position_in(role).is_some()
+    }
+
+    /// Returns the position of the node among those that have `role`.
+    pub(super) fn position_in(&mut self, role: Option<&Spanned<String>>) -> Option<usize> {
+        let Some(role) = role else { return Some(self.index) };
+        let known = self.roles.get(role.get_ref()).copied();
+        let known = known.ok_or_else(|| format!("`{}` is not defined in [roles]", role.get_ref()));
+        self.check("role", role, known).unwrap_or(Some(0))
     }
 
     pub(super) fn text(&mut self, field: &str, template: &Template) -> String {
@@ -185,6 +193,20 @@ impl<'a> Renderer<'a> {
     pub(super) fn command(&mut self, field: &str, template: &Template) -> String {
         let command = self.prelude.clone() + &self.shell(field, template);
         self.commands.push((field.into(), command.clone()));
+        command
+    }
+
+    /// Renders a command that is about another node, which it knows as `member`.
+    pub(super) fn command_about(
+        &mut self,
+        member: (usize, &Node),
+        field: &str,
+        template: &Template,
+    ) -> String {
+        self.define("member", node_value(member));
+        let command = self.prelude.clone() + &self.shell(field, template);
+        self.undefine("member");
+        self.commands.push((format!("{field} {}", member.1.name), command.clone()));
         command
     }
 
@@ -239,7 +261,7 @@ fn shell_environment(mut environment: Environment<'static>) -> Environment<'stat
     environment
 }
 
-pub(super) fn node_value((index, node): (usize, &Node)) -> Value {
+fn node_value((index, node): (usize, &Node)) -> Value {
     let mut fields = BTreeMap::from([
         ("name", Value::from(&*node.name)),
         ("addr", Value::from(node.addr.to_string())),

@@ -60,6 +60,11 @@ pub fn fetch_store(
     Ok(StoreBuild { version: Some(version.into()), origin: origin.into(), ..build })
 }
 
+/// Returns the version that `[builds]` names for a run that selects no build.
+pub fn default_version(source: &SystemSource) -> Option<String> {
+    builds_section(source).ok()?.version
+}
+
 /// Describes the user's own build of the store in `dir`. Blocks while it computes the checksum.
 ///
 /// # Errors

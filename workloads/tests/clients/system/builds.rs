@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use deposed_core::{Build, BuildChoice, System, Upgradable, UpgradePlan};
-use deposed_workloads::{fetch_store, find_system, local_store};
+use deposed_workloads::{default_version, fetch_store, find_system, local_store};
 
 use super::fixture::{Fixture, IDLE};
 
@@ -97,4 +97,21 @@ fn a_packaged_version_is_fetched() {
             .to_string()
             .contains("expected a version")
     );
+}
+
+#[test]
+fn a_version_from_another_release_of_debian_runs() {
+    // Debian 12 has Redis 7.0, and Debian 13 has Redis 8.
+    let is_bookworm = std::fs::read_to_string("/etc/debian_version").unwrap().starts_with("12");
+    let version = if is_bookworm { "8" } else { "7.0" };
+    let text = format!(
+        "schema = 2\nname = 's'\nclient.run = ['sh']\nservice.start = 'redis-server'\n\
+         builds = {{ program = 'redis-cli', debian = ['redis-tools'], version = '{version}' }}"
+    );
+    let source = deposed_core::SystemSource { label: "s.toml".into(), text, dir: None };
+    let build = fetch_store(&source, &default_version(&source).unwrap(), &mut |_| {}).unwrap();
+    let mut program = std::process::Command::new(format!("{}/redis-cli", build.node_bin));
+    let output = program.arg("--version").output().unwrap();
+    assert!(output.stdout.starts_with(format!("redis-cli {version}").as_bytes()), "{output:?}");
+    assert!(build.dir.join(".libraries/libc.so.6").exists());
 }

@@ -140,7 +140,10 @@ async fn services_follow_their_roles_and_order() {
     let f = Fixture::new(2);
     f.start(
         r#"roles.last = "node == nodes | last"
-        init = { role = "last", run = "echo init{{ node.index }} >>@/events" }
+        init = [
+            { role = "last", run = "echo init{{ node.index }} >>@/events" },
+            { before = "a", run = "echo early{{ node.index }} >>@/events" },
+        ]
         [services.z]
         data = "@/z{{ node.index }}"
         sequential = true
@@ -157,7 +160,7 @@ async fn services_follow_their_roles_and_order() {
     .await;
     f.teardown().await;
     f.teardown().await;
-    assert_eq!(f.sh("echo $(cat events)").await, "z0 z1 a1 init1 stop-z0 stop-a stop-z1");
+    assert_eq!(f.sh("echo $(cat events)").await, "z0 z1 early0 a1 init1 stop-z0 stop-a stop-z1");
 }
 
 #[tokio::test]

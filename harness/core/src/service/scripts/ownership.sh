@@ -207,7 +207,7 @@ teardown() {
     [ -d "$state" ] || return 0
     release_services
     mount_data_disk || exit 1
-    rm -rf "$state/services" "$state/order" "$state/faults" "$state/upgraded"
+    rm -rf "$state/services" "$state/order" "$state/faults" "$state/upgraded" "$state/initialized"
     for record in "$state"/files/*; do
         restore_file "$record" && rm -f "$record/path" && rm -rf "$record" || exit 1
     done

@@ -1,4 +1,6 @@
-//! A trial of a system's description and client without faults, for `deposed doctor SYSTEM`.
+//! A trial of a system's description and client without load, for `deposed doctor SYSTEM`.
+
+mod returns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,13 +8,11 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_core::{
-    ClientFactory, Cluster, ClusterView, Command, CustomFault, Effect, FaultContext, FaultError,
-    MEMBERSHIP_FAULT, Primaries, Primary, StateDetail, StateProbe, System, SystemError, quote,
+    ClientFactory, Cluster, Command, CustomFault, Primaries, Primary, StateDetail, StateProbe,
+    System, SystemError, quote,
 };
-use deposed_nemeses::{Nemeses, SharedState, perform_action};
+use deposed_nemeses::perform_action;
 use deposed_workloads::client::exercise;
-use rand::SeedableRng;
-use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep};
 
 use super::clients::StartedClients;
@@ -44,20 +44,28 @@ pub struct ConformanceCheck {
     pub detail: String,
 }
 
+/// The steps that [`check_conformance`] tries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConformanceScope {
+    /// The setup, and the operations of the client.
+    Client,
+    /// Also the probes, the administrative operations, and the ways in which a node returns.
+    Everything,
+}
+
 /// The least time that a store gets for its first election.
 const ELECTION_LIMIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
-/// The attempts, of about 15 s each, to bring a removed node back.
-const JOIN_ATTEMPTS: usize = 3;
 
 type Steps = Vec<(String, Result<String, String>)>;
 
-/// Sets the system up, tries its client, probes, administrative operations and membership, and tears it down.
+/// Sets the system up, tries the steps of `scope`, and tears it down.
 ///
 /// # Errors
 /// If the nodes cannot be reached, are in use, or fail the preflight.
 pub async fn check_conformance(
     test: &Test,
+    scope: ConformanceScope,
     nodes: &[NodeSpec],
     events: &Events,
     interrupt: &Interrupt,
@@ -70,7 +78,16 @@ pub async fn check_conformance(
         node_lock::acquire(&cluster, &test.plan.id).await?;
         let preflight = on_each(&cluster, |remote| test.system.preflight(&cluster, remote)).await;
         all(preflight.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
-        let tried = try_system(&deployment, test.plan.limits.op_timeout, events);
+        let tried = async {
+            let mut steps = try_clients(&deployment, test.plan.limits.op_timeout, events).await;
+            let is_set_up = steps[0].1.is_ok();
+            if is_set_up && scope == ConformanceScope::Everything {
+                steps.extend(try_declarations(&deployment, events).await);
+                let may_wipe = test.plan.system.guarantees.damage;
+                steps.extend(returns::try_all(&deployment, may_wipe, events).await);
+            }
+            steps
+        };
         let steps = interrupt.unless(InterruptLevel::Stop, tried).await;
         let mut logs = BTreeMap::new();
         if steps.iter().flatten().any(|(_, result)| result.is_err()) {
@@ -161,35 +178,6 @@ async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Resu
     }
 }
 
-/// Removes one node from the cluster and adds it back, as the fault does.
-async fn try_membership(deployment: &Deployment) -> Result<String, FaultError> {
-    let Deployment { cluster, system } = deployment.clone();
-    let cx =
-        &FaultContext { cluster, system, own_clocks: BTreeSet::new(), has_clients_on_nodes: false };
-    let (name, spec) = (MEMBERSHIP_FAULT, format!("{MEMBERSHIP_FAULT}:one"));
-    let mut fault = Nemeses::builtin().prepare(&spec, cx, &SharedState::default()).await?;
-    fault.baseline(cx).await?;
-    let nodes = cx.node_names();
-    let view = ClusterView { available: nodes.clone(), nodes, ..ClusterView::default() };
-    let choice = &fault.choose(&view, &mut ChaCha8Rng::seed_from_u64(0))?;
-    fault.inject(cx, choice, name).await?;
-    let removal = fault.verify(cx, choice, name).await?.summary;
-    let mut healing = fault.heal(cx, choice, name).await?;
-    for _ in 1..JOIN_ATTEMPTS {
-        if healing.effect != Effect::Proven {
-            healing = fault.heal(cx, choice, name).await?;
-        }
-    }
-    let problem = match healing.effect {
-        Effect::Proven => deployment.await_recovery().await.into_values().next(),
-        _ => return Err(FaultError::Contradicted(format!("{removal}; then {}", healing.summary))),
-    };
-    match problem {
-        Some(error) => Err(FaultError::Contradicted(format!("after the node's return, {error}"))),
-        None => Ok(format!("{removal}; then {}", healing.summary)),
-    }
-}
-
 /// Asks for the primaries until there is one, and returns the last answer.
 async fn await_election(
     discovery: &dyn Primaries,
@@ -206,7 +194,8 @@ async fn await_election(
     }
 }
 
-async fn try_system(deployment: &Deployment, op_timeout: Duration, events: &Events) -> Steps {
+/// Tries the setup first, and then the client.
+async fn try_clients(deployment: &Deployment, op_timeout: Duration, events: &Events) -> Steps {
     let Deployment { cluster, system } = deployment;
     events.working(format!("starting {}", system.name()));
     if let Err(error) = deployment.setup(events).await {
@@ -238,7 +227,11 @@ async fn try_system(deployment: &Deployment, op_timeout: Duration, events: &Even
     let started =
         StartedClients::start(Arc::new(deployment.clone()), &targets, targets.len()).await;
     let client = match started {
-        Ok(clients) => clients.connect(&targets[0], 0).await.map_err(|error| error.to_string()),
+        Ok(clients) => {
+            let slow_start = clients.slow_start(&**system, &targets[0]);
+            slow_start.into_iter().for_each(|warning| events.warn(warning));
+            clients.connect(&targets[0], 0).await.map_err(|error| error.to_string())
+        }
         Err(error) => Err(error),
     };
     match client {
@@ -261,6 +254,12 @@ async fn try_system(deployment: &Deployment, op_timeout: Duration, events: &Even
             }));
         }
     }
+    steps
+}
+
+/// Tries `[state]` and the administrative operations.
+async fn try_declarations(deployment: &Deployment, events: &Events) -> Steps {
+    let (system, mut steps) = (&deployment.system, Steps::new());
     if let Some(probe) = system.state_probe() {
         events.working("trying [state]");
         steps.push(("state".into(), try_state(probe, deployment).await));
@@ -279,20 +278,11 @@ async fn try_system(deployment: &Deployment, op_timeout: Duration, events: &Even
             untried.push(&*fault.name);
         }
     }
-    match system.membership() {
-        None => {}
-        Some(_) if system.info().attached => untried.push(MEMBERSHIP_FAULT),
-        Some(membership) if membership.scripts.len() < 3 => {
-            events.warn("[membership] was not tried, because that needs three replicas".to_owned());
-        }
-        Some(_) => {
-            events.working("trying [membership]");
-            let tried = try_membership(deployment).await;
-            steps.push(("membership".into(), tried.map_err(|error| error.to_string())));
-        }
-    }
     if !untried.is_empty() {
-        events.warn(format!("doctor injects no faults; use `run --faults {}`", untried.join(",")));
+        events.warn(format!(
+            "doctor does not try the store's own faults; use `run --faults {}`",
+            untried.join(",")
+        ));
     }
     steps
 }

@@ -1,25 +1,34 @@
-//! The container image of a plan.
+//! The build of the store that a plan selects.
 
 use deposed_core::plan::SystemPlan;
-use deposed_core::{StoreBuild, SystemSource};
+use deposed_core::{BuildChoice, StoreBuild, SystemSource};
 use deposed_lab::packages::{self, Install, Requirement};
 use deposed_workloads::{
-    ImageReference, LoadError, check_takes_image, declared_images, pull_image,
+    ImageReference, LoadError, check_takes_image, declared_images, default_version, pull_image,
 };
 
 use crate::Failure;
 
-/// Returns the image that a plan tests: the user's choice, or else the description's.
-pub(super) fn selected_image(
+/// Returns the build that a plan tests: the user's choice, or else the description's.
+pub(super) fn selected_build(
     system: &SystemPlan,
     source: &SystemSource,
-) -> Result<Option<ImageReference>, LoadError> {
-    if system.version.is_some() || system.path.is_some() {
-        return Ok(None);
+) -> Result<Option<BuildChoice>, LoadError> {
+    if let Some(path) = &system.path {
+        return Ok(Some(BuildChoice::Path(path.clone())));
     }
-    let Some(image) = &system.image else { return Ok(declared_images(source)?.store) };
-    check_takes_image(source)?;
-    ImageReference::parse(image, ".".as_ref()).map(Some)
+    if let Some(version) = &system.version {
+        return Ok(Some(BuildChoice::Version(version.clone())));
+    }
+    let image = match &system.image {
+        Some(image) => {
+            check_takes_image(source)?;
+            Some(ImageReference::parse(image, ".".as_ref())?)
+        }
+        None => declared_images(source)?.store,
+    };
+    let image = image.map(|image| BuildChoice::Image(image.to_string()));
+    Ok(image.or_else(|| default_version(source).map(BuildChoice::Version)))
 }
 
 /// Pulls an image, after installing skopeo if it is missing. If `earlier` is a build from the same
