@@ -115,19 +115,17 @@ fn translate(
     let (store_tier, mut found) = (&layout.tiers[layout.store], BTreeMap::new());
     if let Some(image) = store {
         let config = inspect(&image, args.no_install).unwrap_or_default();
-        found.insert(&store_tier.model().image, (image.to_string(), config));
+        found.insert(&*store_tier.model().image, (image.to_string(), config));
     }
-    let mut images = Vec::new();
-    for container in layout.tiers.iter().map(|tier| tier.model()) {
+    for container in layout.containers() {
         if let Entry::Vacant(entry) = found.entry(&container.image) {
             entry.insert(find_image(args, file, container)?);
         }
-        images.push(found[&container.image].clone());
     }
-    if let [others @ .., _] = &layout.tiers[..]
-        && !others.is_empty()
-    {
-        let others = Vec::from_iter(others.iter().map(|tier| &*tier.name)).join(", ");
+    if layout.tiers.len() > 1 {
+        let others =
+            layout.tiers.iter().map(|tier| &*tier.name).filter(|name| *name != store_tier.name);
+        let others = Vec::from_iter(others).join(", ");
         out(&format!(
             "Clients talk to {}, which runs with {others}. --store chooses another.\n",
             store_tier.name
@@ -141,7 +139,7 @@ fn translate(
     };
     let name = args.name.file_name().unwrap_or_default().to_string_lossy();
     let (text, omissions) =
-        compose::describe(&name, layout, &images, &project.with_file_name(""), omissions);
+        compose::describe(&name, layout, &found, &project.with_file_name(""), omissions);
     out(&lines(omissions.iter().map(|omission| format!("Not translated: {omission}"))))?;
     let copied = layout.copied_files().into_iter().map(|name| file.with_file_name(name));
     out(&visible(&lines(

@@ -5,17 +5,20 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{Context, bail, ensure};
-use deposed_core::ServicePort;
 use indexmap::{IndexMap, IndexSet};
 use regex::Regex;
 
-use super::project::{MountedFile, Project, Source};
+use super::addresses::{self, MARK};
+use super::ports::Ports;
+use super::project::{Contents, MountedFile, Project, Source};
 use super::syntax::{ComposeFile, Service, Words, entries, text};
 
 /// The value that stands in for every secret. A store in a lab works as well with this one.
 const PLACEHOLDER: &str = "deposed-placeholder";
 /// The length of a word such as `enterprise`, which a key is longer than.
 const EDITION_MAX: usize = 12;
+/// The most containers that one service is taken to have.
+const SCALE_MAX: usize = 64;
 /// Keys that make no difference to a test.
 const IRRELEVANT: [&str; 5] = ["logging", "labels", "tty", "stdin_open", "pull_policy"];
 
@@ -36,16 +39,20 @@ pub(crate) struct Container {
     pub(super) health: Option<Vec<String>>,
     pub(super) user: Option<String>,
     pub(super) env: IndexMap<String, String>,
-    pub(super) ports: Vec<ServicePort>,
+    pub(super) ports: Ports,
+    /// The fixed address that it has in Compose's network.
+    pub(super) address: Option<String>,
     pub(super) data: Vec<String>,
     /// The named volumes and the directories that are mounted there.
     pub(super) volumes: Vec<String>,
+    /// The sources of all its mounts, each with whether it can write there.
+    pub(super) sources: IndexMap<String, bool>,
     /// The mounted files by their path in the container.
     pub(super) files: IndexMap<String, MountedFile>,
     /// The services that it waits for, each with the `condition` or an empty string.
     pub(super) depends_on: IndexMap<String, String>,
     /// The words in its command, its variables, its links and its mounted files, any of which may name a host.
-    words: HashSet<String>,
+    pub(super) words: HashSet<String>,
     /// The settings that were not translated, as messages for the user.
     pub(super) omissions: Vec<String>,
 }
@@ -63,6 +70,9 @@ pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<V
     });
     let mut variables = HashMap::from_iter(assignments(&dotenv, omissions));
     variables.insert("PWD".into(), ".".into());
+    let name = ComposeFile::parse(&source, variables.clone()).ok().and_then(|file| file.name);
+    let name = name.unwrap_or_else(|| project.name()).to_lowercase();
+    let prefix = variables.entry("COMPOSE_PROJECT_NAME".into()).or_insert(name).clone();
     // Comments and `$$` are matched only to be passed over.
     for found in
         Regex::new(r"(?m)^\s*#.*|\$\$|\$\{(\w+)\}|\$([A-Za-z_]\w*)")?.captures_iter(&source)
@@ -81,20 +91,42 @@ pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<V
             extra.exists().then(|| format!("{name}, which Compose would merge with this file")),
         );
     }
-    let prefix = file.name.clone().unwrap_or_else(|| project.name()).to_lowercase();
+    for (kind, definitions) in [("volume", &file.volumes), ("network", &file.networks)] {
+        for (name, definition) in definitions.iter().flatten() {
+            let keys = definition.as_object().into_iter().flat_map(|table| table.keys());
+            let keys =
+                keys.filter(|key| !["name", "driver", "ipam", "labels"].contains(&key.as_str()));
+            omissions.extend(keys.map(|key| format!("`{key}` of the {kind} {name}")));
+        }
+    }
+    if file.networks.as_ref().is_some_and(|networks| networks.len() > 1) {
+        omissions.push("that there are several networks: every node reaches all others".into());
+    }
 
     let mut containers = Vec::new();
     for (name, at) in &file.services {
         // Services with the same `build` get the same image, so that they count as replicas.
         let builder = file.services.iter().find(|(_, other)| other.value.build == at.value.build);
-        let built = format!("{prefix}-{}", builder.map_or(name, |(name, _)| name));
+        let built = match at.value.build.as_ref().and_then(|build| build["tags"][0].as_str()) {
+            Some(tag) => tag.to_owned(),
+            None => format!("{prefix}-{}", builder.map_or(name, |(name, _)| name)),
+        };
         let mut one = Container { service: name.clone(), image: built, ..Container::default() };
         let place = || format!("the service `{name}` at line {}", at.referenced.line());
         one.read_process(&at.value, &project, &variables).with_context(place)?;
-        one.read_network(&at.value);
+        one.read_network(&at.value, &file);
         one.read_mounts(&at.value, &project);
-        one.read_words(&at.value, &project);
-        containers.push(one);
+        one.read_configs(&at.value, &file, &project);
+        one.read_settings(&at.value, &project);
+        addresses::advertise_node(&mut one, &at.value);
+        containers.extend(one.scaled(&at.value, &prefix));
+    }
+    // Compose also names each container after the project.
+    let words = HashSet::<String>::from_iter(containers.iter().flat_map(|one| one.words.clone()));
+    for one in containers.iter_mut().filter(|one| !one.hosts[0].starts_with(&format!("{prefix}-")))
+    {
+        let names = ['-', '_'].map(|c| format!("{prefix}{c}{}{c}1", one.service));
+        one.hosts.extend(names.into_iter().filter(|name| words.contains(name)));
     }
     Ok(containers)
 }
@@ -102,21 +134,51 @@ pub(crate) fn read(path: &Path, omissions: &mut Vec<String>) -> anyhow::Result<V
 impl Container {
     /// Whether its settings contain a host name of another container.
     pub(super) fn names(&self, other: &Self) -> bool {
-        other.hosts.iter().any(|host| self.words.contains(host))
+        other.hosts.iter().chain(&other.address).any(|host| self.words.contains(host))
+    }
+
+    /// Whether it starts only after another container.
+    pub(super) fn waits_for(&self, other: &Self) -> bool {
+        self.depends_on.contains_key(&other.service)
     }
 
     /// Whether it waits for another container, or names it.
     pub(super) fn refers_to(&self, other: &Self) -> bool {
-        self.depends_on.contains_key(&other.service) || self.names(other)
+        self.waits_for(other) || self.names(other)
     }
 
-    fn read_words(&mut self, service: &Service, project: &Project) {
-        let files = self.files.values().filter_map(|file| project.read(file.from.to_str()?).ok());
-        let settings = self.command.iter().skip(1).chain(self.env.values()).cloned();
-        for text in settings.chain(files).chain(service.others.get("links").map(text)) {
+    /// Returns as many containers as the service asks for. Its name leads to all of them.
+    fn scaled(mut self, service: &Service, project: &str) -> Vec<Self> {
+        let keys =
+            service.deploy.keys().filter(|key| !["replicas", "mode"].contains(&key.as_str()));
+        self.omissions.extend(keys.map(|key| format!("`deploy.{key}`")));
+        let count = service.deploy.get("replicas").or(service.scale.as_ref());
+        let count = count.and_then(|count| text(count).parse().ok()).unwrap_or(1).min(SCALE_MAX);
+        let numbered = |number| {
+            let mut one = self.clone();
+            if count > 1 {
+                one.hosts.shift_insert(0, format!("{project}-{}-{number}", self.service));
+            }
+            one
+        };
+        (1..=count).map(numbered).collect()
+    }
+
+    /// Searches the command, the variables and the mounted files for hosts and ports.
+    fn read_settings(&mut self, service: &Service, project: &Project) {
+        let mut settings = vec![self.command[1..].join(" ")];
+        settings.extend(self.env.iter().map(|(name, value)| format!("{name}={value}")));
+        settings.extend(self.files.values().filter_map(|file| match &file.contents {
+            Contents::File(path) => project.read(path.to_str()?).ok(),
+            Contents::Text(text) => Some(text.clone()),
+        }));
+        for text in settings.iter().chain(&service.links) {
             let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c));
             self.words.extend(words.map(String::from));
         }
+        let hosts = Vec::from_iter(self.hosts.iter().chain(&self.address).map(String::as_str));
+        self.ports =
+            Ports::of(service, &self.image, &hosts, &settings.join("\n"), &mut self.omissions);
     }
 
     fn read_process(
@@ -139,8 +201,12 @@ impl Container {
         for words in service.entrypoint.iter().chain(&service.command) {
             self.command.extend(words.split()?);
         }
+        // An empty entry point only removes that of the image.
+        if program == "image" && self.command.get(1).is_some_and(String::is_empty) {
+            self.command.remove(1);
+        }
         let test = match &service.healthcheck.test {
-            Some(Words::Line(script)) => vec!["CMD-SHELL".into(), script.clone()],
+            Some(Words::Line(script)) => vec!["CMD-SHELL".into(), script.replace(MARK, "")],
             Some(list) => list.split()?,
             None => Vec::new(),
         };
@@ -184,31 +250,38 @@ impl Container {
         Ok(())
     }
 
-    fn read_network(&mut self, service: &Service) {
+    fn read_network(&mut self, service: &Service, file: &ComposeFile) {
         let names = service.hostname.iter().chain([&self.service]).chain(&service.container_name);
         self.hosts.extend(names.cloned());
         for network in entries(service.networks.as_ref()).values() {
             self.hosts.extend(network["aliases"].as_array().into_iter().flatten().map(text));
             if let Some(address) = network["ipv4_address"].as_str() {
-                self.omissions.push(format!("the address {address}: use the host name instead"));
+                self.address = Some(address.into());
+                self.omissions.push("fixed addresses, other than in commands and variables".into());
             }
         }
-        for entry in service.ports.iter().chain(&service.expose) {
-            let text = match entry.get("target") {
-                Some(target) => format!("{}/{}", text(target), text(&entry["protocol"])),
-                None => text(entry),
-            };
-            if let Some(outer) = text.rsplit(':').nth(1)
-                && self.env.values().any(|value| is_on_loopback(value, outer))
-            {
-                self.omissions.push(format!(
-                    "publishing {text}, although a setting names it on the loopback address"
-                ));
+        for link in file.services.values().flat_map(|other| &other.value.links) {
+            let alias = link.split_once(':').filter(|(target, _)| *target == self.service);
+            self.hosts.extend(alias.map(|(_, alias)| alias.to_owned()));
+        }
+    }
+
+    fn read_configs(&mut self, service: &Service, file: &ComposeFile, project: &Project) {
+        for entry in &service.configs {
+            let name = text(entry.get("source").unwrap_or(entry));
+            let target = entry.get("target").map_or(name.clone(), text);
+            let target = format!("/{}", target.trim_start_matches('/'));
+            let config = file.configs.get(&name).filter(|_| !target.contains(".."));
+            if let Some(source) = config.and_then(|config| config.get("file")) {
+                self.files.extend(project.mount(&text(source), &target, &mut self.omissions));
+            } else if let Some(content) = config.and_then(|config| config.get("content")) {
+                let contents = Contents::Text(text(content));
+                self.files.insert(target, MountedFile { contents, mode: 0o644 });
+            } else {
+                self.omissions.push(format!("the config {name}"));
             }
-            match port(&text) {
-                Some(port) => self.ports.push(port),
-                None => self.omissions.push(format!("the ports {text}")),
-            }
+            let keys = ["uid", "gid", "mode"].into_iter().filter(|key| entry.get(key).is_some());
+            self.omissions.extend(keys.map(|key| format!("`{key}` of the config {name}")));
         }
     }
 
@@ -226,6 +299,9 @@ impl Container {
                 _ => (String::new(), line.clone(), false),
             };
             let target = target.trim_end_matches('/');
+            if !source.is_empty() {
+                self.sources.insert(source.trim_end_matches('/').into(), !is_read_only);
+            }
             let is_bind = source.starts_with(['.', '/', '~']) || volume["type"] == "bind";
             let found = is_bind.then(|| project.source(&source));
             let is_config = found == Some(Source::File) || is_bind && config_path.is_match(target);
@@ -246,16 +322,6 @@ impl Container {
             }
         }
     }
-}
-
-fn is_on_loopback(setting: &str, port: &str) -> bool {
-    ["localhost", "127.0.0.1"].iter().any(|host| setting.contains(&format!("{host}:{port}")))
-}
-
-/// Parses the container's side of `[[ADDRESS:]HOST:]PORT[/PROTOCOL]`.
-pub(super) fn port(text: &str) -> Option<ServicePort> {
-    let number = text.rsplit(':').next()?.split('/').next()?.parse().ok()?;
-    Some(if text.ends_with("/udp") { ServicePort::Udp(number) } else { ServicePort::Tcp(number) })
 }
 
 /// Parses the lines `NAME=VALUE` of an environment file. Whatever looks like a secret is replaced.
@@ -284,7 +350,7 @@ fn assignments(lines: &str, omissions: &mut Vec<String>) -> IndexMap<String, Str
         } else if value.contains('$') {
             omissions.push(format!("the variables in the value of {name}"));
         }
-        variables.insert(name.to_owned(), public.into_owned());
+        variables.insert(name.to_owned(), public.replace(MARK, ""));
     }
     variables
 }

@@ -1,5 +1,6 @@
 //! The text of the `system.toml` for a layout.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use deposed_core::{ServicePort, quote};
@@ -8,43 +9,35 @@ use deposed_workloads::{ImageConfig, exportable};
 use indexmap::{IndexMap, IndexSet};
 use serde_json::json;
 
-use super::container::{Container, port};
+use super::addresses::MARK;
+use super::container::Container;
+use super::jobs::Job;
 use super::layout::{Layout, Tier};
-use super::project::MountedFile;
+use super::ports::TierPorts;
+use super::project::{Contents, MountedFile};
 
 /// The name of an image, and its configuration as far as that is known.
 pub(crate) type Image = (String, ImageConfig);
 
 /// Returns the description of the system `name`, and all that was not translated, beginning with
-/// `omissions`. `images` has one for each tier. `project` leads from the description's directory to that
+/// `omissions`. `images` has each image by its name in the Compose file.
+/// `project` leads from the description's directory to that
 /// of the Compose file.
 pub(crate) fn describe(
     name: &str,
     layout: &Layout,
-    images: &[Image],
+    images: &BTreeMap<&str, Image>,
     project: &Path,
     mut omissions: Vec<String>,
 ) -> (String, Vec<String>) {
     let Layout { tiers, init, .. } = layout;
-    omissions.extend(layout.nodes().chain(init).flat_map(|one| one.omissions.clone()));
+    omissions.extend(layout.containers().flat_map(|one| one.omissions.clone()));
     let mut body = roles(layout);
-    for (position, image) in images.iter().enumerate() {
-        body += &service(layout, position, image, project, &mut omissions);
+    for (position, tier) in tiers.iter().enumerate() {
+        body += &service(layout, position, &images[&*tier.model().image], project, &mut omissions);
     }
-    if !init.is_empty() {
-        let tier = &tiers[layout.init_tier];
-        let mut script = String::new();
-        for job in init {
-            let run = command(tier, "", std::slice::from_ref(&job.command));
-            // Only the store's image is in the PATH.
-            let place = if tiers.len() > 1 {
-                format!("{{{{ services.{}.bin }}}}/", tier.name)
-            } else {
-                String::new()
-            };
-            script += &format!("(\n{}{place}{run}\n) || exit\n", exports(job.env.iter()));
-        }
-        body += &format!("\n[init]\n{}{}", role(layout, tier), assign("run", &script));
+    for job in init {
+        body += &init_step(name, layout, job, &images[&*job.container.image].0, project);
     }
     let nodes = layout.nodes().count();
     if nodes > MAX_NODES.into() {
@@ -121,20 +114,46 @@ fn service(
         several => body += &format!("image_data = {}\n", toml::Value::from(several.to_vec())),
     }
     let main_port = if is_store { "client" } else { &tier.name };
-    body += &ports(replicas, config, main_port, &mut lacks);
-    let jobs = if position == layout.init_tier { &layout.init[..] } else { &[] };
-    body += &readiness(tier, &layout.init, main_port, &mut lacks);
-    body += &format!("\n[{table}.env]\n");
-    for name in replicas[0].env.keys() {
-        if let Some(values) = each(replicas, |one| one.env.get(name).cloned()) {
-            let is_bare = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-            let key = if is_bare { name.clone() } else { json!(name).to_string() };
-            body += &assign(&key, &by_node(tier, &values, literal));
-        }
-    }
+    body += &ports(tier, config, main_port, &mut lacks);
+    let concerns_tier = |job: &&Job| {
+        job.after_tiers == position + 1
+            || job.after_tiers > position && tier.is_needed_by(&job.container)
+    };
+    let jobs = Vec::from_iter(layout.init.iter().filter(concerns_tier).map(|job| &job.container));
+    body += &readiness(tier, &jobs, main_port, &mut lacks);
     let of_tier = |lack: String| if is_alone { lack } else { format!("for {}, {lack}", tier.name) };
     omissions.extend(lacks.into_iter().map(of_tier));
-    body + &files(tier, jobs, &table, project)
+    body + &env(tier, &table) + &files(tier, &table, project)
+}
+
+/// Returns the tables of a job of the system `name`.
+fn init_step(name: &str, layout: &Layout, job: &Job, image: &str, project: &Path) -> String {
+    let Job { container, after_tiers, is_check } = job;
+    let alone =
+        Tier { name: container.service.clone(), replicas: vec![container.clone()], first_node: 0 };
+    let mut body = format!("\n# The service {:?}.\n[[init]]\n", alone.name);
+    body += &role(layout, &layout.tiers[after_tiers.saturating_sub(1)]);
+    if let Some(next) = layout.tiers.get(*after_tiers) {
+        body += &assign("before", if layout.tiers.len() > 1 { &next.name } else { name });
+    }
+    body += &assign("image", image);
+    body.extend(container.user.iter().map(|user| assign("user", &literal(user))));
+    let run = command(&alone, "", std::slice::from_ref(&container.command));
+    body += &assign("run", &if *is_check { format!("until {run}; do sleep 1; done") } else { run });
+    body + &env(&alone, "init") + &files(&alone, "init", project)
+}
+
+/// Returns the table of the variables that all replicas have.
+fn env(tier: &Tier, table: &str) -> String {
+    let mut lines = String::new();
+    for name in tier.model().env.keys() {
+        if let Some(values) = each(&tier.replicas, |one| one.env.get(name).cloned()) {
+            let is_bare = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            let key = if is_bare { name.clone() } else { json!(name).to_string() };
+            lines += &assign(&key, &by_node(tier, &values, literal));
+        }
+    }
+    if lines.is_empty() { lines } else { format!("\n[{table}.env]\n{lines}") }
 }
 
 /// Returns a value of each replica, if all have one.
@@ -152,30 +171,25 @@ fn start(tier: &Tier) -> String {
     branches(tier, own) + &command(tier, "exec ", &commands)
 }
 
-/// Returns the line of `ports`. The first TCP port that all replicas have is taken to be the `main` one.
-fn ports(
-    replicas: &[Container],
-    config: &ImageConfig,
-    main: &str,
-    omissions: &mut Vec<String>,
-) -> String {
-    let exposed = Vec::from_iter(config.exposed_ports.iter().filter_map(|text| port(text)));
-    let ports = Vec::from_iter(replicas.iter().flat_map(|one| &one.ports).chain(&exposed).copied());
-    let is_shared =
-        |port| exposed.contains(port) || replicas.iter().all(|one| one.ports.contains(port));
-    let tcp = ports.iter().filter(|port| matches!(port, ServicePort::Tcp(_)));
-    let client = tcp.min_by_key(|&port| !is_shared(port));
-    match client {
-        None => omissions.push("no port: correct `ports`".into()),
-        Some(port) if is_shared(port) => {}
-        Some(port) => omissions.push(format!(
-            "that only some replicas name the port {}, which is taken to be that of all",
-            port.number()
-        )),
+/// Returns the line of `ports`, in which that for clients has the name `main`.
+fn ports(tier: &Tier, config: &ImageConfig, main: &str, omissions: &mut Vec<String>) -> String {
+    let replicas = Vec::from_iter(tier.replicas.iter().map(|one| &one.ports));
+    let TierPorts { all, clients, is_guess } = TierPorts::of(&replicas, &config.exposed_ports);
+    let value = match clients[..] {
+        [] => {
+            omissions.push("no port: correct `ports`".into());
+            "7000".into()
+        }
+        [first, ..] if clients.iter().all(|&port| port == first) => first.to_string(),
+        // The ports of a service are also rendered for the nodes of other roles.
+        [first, ..] => format!("\"{{{{ {clients:?}[{}] | default({first}) }}}}\"", index(tier)),
+    };
+    if is_guess {
+        omissions.push(format!("which port is for clients: check `ports.{main}`"));
     }
-    let mut entries =
-        IndexSet::from([format!("{main} = {}", client.map_or(7000, |it| it.number()))]);
-    for port in ports.iter().filter(|port| Some(*port) != client) {
+    let mut entries = IndexSet::from([format!("{main} = {value}")]);
+    for port in all.iter().filter(|port| clients.iter().all(|&own| ServicePort::Tcp(own) != **port))
+    {
         entries.insert(match port {
             ServicePort::Tcp(number) => format!("tcp{number} = {number}"),
             udp => format!("udp{0} = \"udp/{0}\"", udp.number()),
@@ -187,7 +201,7 @@ fn ports(
 /// Returns the lines of `ready` and `sequential`.
 fn readiness(
     tier: &Tier,
-    init: &[Container],
+    init: &[&Container],
     main_port: &str,
     omissions: &mut Vec<String>,
 ) -> String {
@@ -198,7 +212,7 @@ fn readiness(
     };
     // `[init]` waits until the store is ready, but the store may be healthy only after it.
     let checks = each(replicas, |one| one.health.clone());
-    let checks = checks.filter(|_| init.iter().all(awaits_health));
+    let checks = checks.filter(|_| init.iter().copied().all(awaits_health));
     if checks.is_none() && replicas.iter().any(|one| one.health.is_some()) {
         omissions
             .push("`healthcheck`, which a replica lacks or which may need [init] first".into());
@@ -211,25 +225,24 @@ fn readiness(
     format!("{ready}ready.within = \"2m\"\n{sequential}")
 }
 
-/// Returns the service's `files`, which unlike uploads leave the node's own alone. The first node runs
-/// `[init]`, and so has the files of those jobs as well.
-fn files(tier: &Tier, init: &[Container], table: &str, project: &Path) -> String {
+/// Returns the tables of `files`, which unlike uploads leave the node's own alone.
+fn files(tier: &Tier, table: &str, project: &Path) -> String {
     let (replicas, mut entries) = (&tier.replicas, IndexMap::new());
-    let of_job = init.iter().flat_map(|job| &job.files);
-    let of_job = of_job.filter(|(to, _)| !replicas[0].files.contains_key(*to));
-    let of_replicas = replicas.iter().enumerate();
-    let of_replicas =
-        of_replicas.flat_map(|(index, one)| one.files.iter().map(move |file| (index, file)));
-    for (index, (to, MountedFile { from, mode })) in of_replicas.chain(of_job.map(|file| (0, file)))
-    {
-        let sources = entries.entry((to, mode)).or_insert(vec![String::new(); replicas.len()]);
-        sources[index] = project.join(from).display().to_string();
+    let all = replicas.iter().enumerate();
+    let all = all.flat_map(|(index, one)| one.files.iter().map(move |file| (index, file)));
+    for (index, (to, MountedFile { contents, mode })) in all {
+        let (key, value) = match contents {
+            Contents::File(from) => ("from", project.join(from).display().to_string()),
+            Contents::Text(text) => ("content", text.clone()),
+        };
+        entries.entry((to, key, mode)).or_insert(vec![String::new(); replicas.len()])[index] =
+            value;
     }
     let mut text = String::new();
-    for ((to, mode), sources) in entries {
-        let (from, to) =
-            (assign("from", &by_node(tier, &sources, literal)), assign("to", &literal(to)));
-        text += &format!("\n[[{table}.files]]\n{from}{to}mode = \"{mode:04o}\"\n");
+    for ((to, key, mode), values) in entries {
+        let (contents, to) =
+            (assign(key, &by_node(tier, &values, literal)), assign("to", &literal(to)));
+        text += &format!("\n[[{table}.files]]\n{contents}{to}mode = \"{mode:04o}\"\n");
     }
     text
 }
@@ -265,16 +278,39 @@ fn by_node(tier: &Tier, values: &[String], write: fn(&str) -> String) -> String 
     if values.iter().all(|value| *value == values[0]) {
         return write(&values[0]);
     }
+    let values = Vec::from_iter(values.iter().map(|value| expression(value)));
+    format!("{{{{ [{}][{}] }}}}", values.join(","), index(tier))
+}
+
+/// Returns the expression for the position of a node in its tier.
+fn index(tier: &Tier) -> String {
     match tier.first_node {
-        0 => format!("{{{{ {}[node.index] }}}}", json!(values)),
-        first => format!("{{{{ {}[node.index - {first}] }}}}", json!(values)),
+        0 => "node.index".into(),
+        first => format!("node.index - {first}"),
     }
+}
+
+/// Returns the expression for `text`, which may contain some between marks.
+fn expression(text: &str) -> String {
+    let part = |(at, part): (usize, &str)| match at % 2 {
+        0 => json!(part).to_string(),
+        _ => part.to_owned(),
+    };
+    let mut parts = Vec::from_iter(text.split(MARK).enumerate().map(part));
+    if parts.len() > 1 {
+        parts.retain(|part| part != r#""""#);
+    }
+    parts.join(" ~ ")
 }
 
 /// Returns a template for `text`, which may contain the store's own `{{ }}`.
 fn literal(text: &str) -> String {
     let has_tag = ["{{", "{%", "{#"].iter().any(|tag| text.contains(tag));
-    if has_tag { format!("{{{{ {} }}}}", json!(text)) } else { text.into() }
+    if has_tag || text.contains(MARK) {
+        format!("{{{{ {} }}}}", expression(text))
+    } else {
+        text.into()
+    }
 }
 
 /// Returns a template for `text` as one word of a shell command. There, a tag needs no quotes.

@@ -10,7 +10,10 @@ use std::path::Path;
 
 use anyhow::Context;
 
+use super::addresses;
 use super::container::Container;
+use super::jobs::{self, Job, is_job};
+use super::project::Contents;
 
 /// The words in the names of services and images that stand in front of a store or watch it.
 const TOOLS: &str = "adminer balancer client console dashboard dashboards envoy explorer exporter grafana haproxy \
@@ -22,10 +25,8 @@ pub(crate) struct Layout {
     pub(crate) tiers: Vec<Tier>,
     /// The position of the store among them.
     pub(crate) store: usize,
-    /// The jobs that initialize the cluster.
-    pub(super) init: Vec<Container>,
-    /// The position of the tier whose image they have, and on whose first node they run.
-    pub(super) init_tier: usize,
+    /// The jobs that initialize the cluster, in order.
+    pub(super) init: Vec<Job>,
 }
 
 /// Containers with one image that are replicas of one another. Each gets a node.
@@ -48,12 +49,18 @@ impl Tier {
         self.replicas.len() > 1
     }
 
-    fn is_needed_by(&self, container: &Container) -> bool {
+    pub(super) fn is_needed_by(&self, container: &Container) -> bool {
         self.replicas.iter().any(|one| container.refers_to(one))
     }
 
+    fn waits_for(&self, other: &Self) -> bool {
+        self.replicas.iter().any(|one| other.replicas.iter().any(|theirs| one.waits_for(theirs)))
+    }
+
+    /// Two tiers may name each other. The one that waits then depends on the other.
     fn depends_on(&self, other: &Self) -> bool {
-        self.name != other.name && self.replicas.iter().any(|one| other.is_needed_by(one))
+        let names_other = self.replicas.iter().any(|one| other.is_needed_by(one));
+        self.name != other.name && names_other && !other.waits_for(self)
     }
 }
 
@@ -82,44 +89,45 @@ impl Layout {
         };
         let mut tiers = Vec::new();
         add_with_dependencies(store, &found, &mut BTreeSet::new(), &mut tiers);
-        // Shards may be named only in a script, which tells the routers about them.
-        let is_shard = |tier: &&Tier| {
-            let has_image = tier.model().image == store.model().image;
-            has_image && tier.is_replicated() && !tier.depends_on(store) && chosen.is_none()
+        // Shards may be named only in a script, and workers only name the store that they register with.
+        let is_part = |tier: &&Tier| {
+            let has_vendor = vendor(tier.model()) == vendor(store.model());
+            let is_shard = tier.model().image == store.model().image && chosen.is_none();
+            tier.is_replicated()
+                && !is_tool(tier.model())
+                && (is_shard || has_vendor && tier.depends_on(store))
         };
-        for shard in found.iter().filter(is_shard) {
-            if tiers.iter().all(|tier| tier.name != shard.name) {
-                tiers.insert(tiers.len() - 1, shard.clone());
+        let position =
+            |tiers: &[Tier]| tiers.iter().position(|tier| tier.name == store.name).unwrap_or(0);
+        for part in found.iter().filter(is_part) {
+            if tiers.iter().all(|tier| tier.name != part.name) {
+                let at = if part.depends_on(store) { tiers.len() } else { position(&tiers) };
+                tiers.insert(at, part.clone());
             }
         }
-        // The store comes last, but gets the first nodes.
-        let (store, mut nodes) = (tiers.len() - 1, store.replicas.len());
-        for tier in &mut tiers[..store] {
+        // The store gets the first nodes, whenever it starts.
+        let mut nodes = store.replicas.len();
+        for tier in tiers.iter_mut().filter(|tier| tier.name != store.name) {
             tier.first_node = nodes;
             nodes += tier.replicas.len();
         }
+        let store = position(&tiers);
 
         let servers = || tiers.iter().flat_map(|tier| &tier.replicas);
-        let is_awaited = |name: &String| servers().any(|one| one.depends_on.contains_key(name));
-        let tier_of =
-            |job: &Container| tiers.iter().rposition(|tier| tier.model().image == job.image);
-        let later_jobs =
-            Vec::from_iter(jobs.iter().copied().filter(|job| !is_awaited(&job.service)));
-        let init_tier = later_jobs.iter().filter_map(|job| tier_of(job)).max().unwrap_or(store);
-        let init = later_jobs.iter().filter(|job| tier_of(job) == Some(init_tier));
-        let init = Vec::from_iter(init.map(|&job| job.clone()));
-        for Container { service, .. } in all {
-            if servers().chain(&init).any(|one| one.service == *service) {
+        let mut init = jobs::schedule(&jobs, &tiers, all);
+        for other in all {
+            let mut translated = servers().chain(init.iter().map(|job| &job.container));
+            if translated.any(|one| one.service == other.service) {
                 continue;
             }
-            let remark = if is_awaited(service) {
+            let remark = if jobs::prepares_files(other, &tiers) {
+                ", which prepares files for the store: make them once, and add them to `files`"
+            } else if servers().any(|one| one.waits_for(other)) {
                 ", on which the store depends"
-            } else if later_jobs.iter().any(|job| job.service == *service) {
-                ", a job with another image: put what it does into [init]"
             } else {
                 ""
             };
-            omissions.push(format!("the service {service}{remark}"));
+            omissions.push(format!("the service {}{remark}", other.service));
         }
         for one in servers() {
             let is_shared =
@@ -130,29 +138,50 @@ impl Layout {
                     format!("that services share {name}: each node gets an empty one")
                 }));
         }
-        Ok(Self { tiers, store, init, init_tier })
+        init.splice(..0, jobs::lone_health_checks(&mut tiers));
+        let mut layout = Self { tiers, store, init };
+        let fixed = Vec::from_iter(layout.nodes().map(|one| one.address.clone()));
+        let replicas = layout.tiers.iter_mut().flat_map(|tier| &mut tier.replicas);
+        for one in replicas.chain(layout.init.iter_mut().map(|job| &mut job.container)) {
+            addresses::replace_fixed(one, &fixed);
+        }
+        Ok(layout)
+    }
+
+    /// The containers of the nodes, and then those of the jobs.
+    pub(crate) fn containers(&self) -> impl Iterator<Item = &Container> {
+        self.nodes().chain(self.init.iter().map(|job| &job.container))
     }
 
     /// The containers in the order of their nodes.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Container> {
-        let others = &self.tiers[..self.store];
-        [&self.tiers[self.store]].into_iter().chain(others).flat_map(|tier| &tier.replicas)
+        let mut tiers = Vec::from_iter(&self.tiers);
+        tiers.sort_by_key(|tier| tier.first_node);
+        tiers.into_iter().flat_map(|tier| &tier.replicas)
     }
 
-    /// The tier that holds the data: the last replicated one by the store's vendor, if possible with a
+    /// The tier that holds the data: the largest replicated one by the store's vendor, if possible with a
     /// volume for more than logs.
     pub(super) fn data_tier(&self) -> &Tier {
         let store = &self.tiers[self.store];
         let may_hold =
             |tier: &&Tier| tier.is_replicated() && vendor(tier.model()) == vendor(store.model());
         let has_data = |tier: &&Tier| tier.model().data.iter().any(|path| !path.contains("/log"));
-        self.tiers.iter().filter(may_hold).max_by_key(has_data).unwrap_or(store)
+        self.tiers
+            .iter()
+            .filter(may_hold)
+            .max_by_key(|tier| (has_data(tier), tier.replicas.len()))
+            .unwrap_or(store)
     }
 
     /// The files that a run copies to the nodes, relative to the Compose file.
     pub(crate) fn copied_files(&self) -> BTreeSet<&Path> {
-        let files = self.nodes().chain(&self.init).flat_map(|one| one.files.values());
-        files.map(|file| &*file.from).collect()
+        let files = self.containers().flat_map(|one| one.files.values());
+        let paths = files.filter_map(|file| match &file.contents {
+            Contents::File(path) => Some(&**path),
+            Contents::Text(_) => None,
+        });
+        paths.collect()
     }
 }
 
@@ -167,7 +196,10 @@ fn tiers(servers: &[&Container]) -> Vec<Tier> {
     let (mut rest, mut tiers) = (servers.to_vec(), Vec::<Tier>::new());
     while let Some(&model) = rest.iter().min_by_key(|one| Reverse(count(one))) {
         let is_replica = |one: &mut &Container| {
-            let same_program = program(one).zip(program(model)).is_none_or(|(a, b)| a == b);
+            // Of a pair, the standby often starts with a script that copies the primary.
+            let is_pair = |name: &String| name.ends_with("sh") && count(model) == 1;
+            let programs = program(one).zip(program(model));
+            let same_program = programs.is_none_or(|(a, b)| a == b || is_pair(a) || is_pair(b));
             let may_join = count(one) == 1 && is_tool(one) == is_tool(model);
             alike(one, model) || (may_join && one.image == model.image && same_program)
         };
@@ -184,13 +216,15 @@ fn tiers(servers: &[&Container]) -> Vec<Tier> {
 }
 
 /// Returns the largest tier that no other depends on. A single container on top of a replicated tier is
-/// an application that uses it, unless both are by one vendor.
+/// an application that uses it, unless it has ports and both are by one vendor.
 fn top_tier(tiers: &[Tier]) -> Option<&Tier> {
     let replicated =
         Vec::from_iter(tiers.iter().filter(|it| it.is_replicated() && !is_tool(it.model())));
     let is_candidate = |tier: &&Tier| {
-        let is_front =
-            |back: &&Tier| tier.depends_on(back) && vendor(tier.model()) == vendor(back.model());
+        let is_front = |back: &&Tier| {
+            let has_ports = !tier.model().ports.declared.is_empty();
+            has_ports && tier.depends_on(back) && vendor(tier.model()) == vendor(back.model())
+        };
         let is_store =
             tier.is_replicated() || replicated.is_empty() || replicated.iter().any(is_front);
         is_store && !is_tool(tier.model())
@@ -201,8 +235,7 @@ fn top_tier(tiers: &[Tier]) -> Option<&Tier> {
     top.copied().or(tiers.first())
 }
 
-/// Adds a tier behind those that it needs. A single container that offers nothing over the network only
-/// prepares files.
+/// Adds a tier behind those that it needs.
 fn add_with_dependencies<'a>(
     tier: &'a Tier,
     all: &'a [Tier],
@@ -213,22 +246,12 @@ fn add_with_dependencies<'a>(
         return;
     }
     for other in all.iter().filter(|other| tier.depends_on(other) && !is_tool(other.model())) {
-        let is_addressed = tier.replicas.iter().any(|one| one.names(other.model()));
-        if other.is_replicated() || is_addressed || !other.model().ports.is_empty() {
-            add_with_dependencies(other, all, visited, ordered);
-        }
+        add_with_dependencies(other, all, visited, ordered);
     }
     ordered.push(tier.clone());
 }
 
-/// Whether a container does some work and exits, by its name or because another waits for that.
-fn is_job(one: &Container, all: &[Container]) -> bool {
-    let mut conditions = all.iter().filter_map(|other| other.depends_on.get(&one.service));
-    ["init", "setup", "creat", "migrat"].iter().any(|word| one.service.contains(word))
-        || conditions.any(|condition| condition == "service_completed_successfully")
-}
-
-fn is_tool(one: &Container) -> bool {
+pub(super) fn is_tool(one: &Container) -> bool {
     let repository = one.image.rsplit('/').next().unwrap_or_default();
     let names = [&*one.service, repository.split(':').next().unwrap_or_default()];
     let mut words =

@@ -14,13 +14,20 @@ const ENTRIES_MAX: usize = 64;
 /// The real path of the directory.
 pub(super) struct Project(PathBuf);
 
-/// A file of the project that is mounted in a container.
+/// A file that is mounted in a container.
 #[derive(Clone)]
 pub(super) struct MountedFile {
-    /// Its path in the project, without links.
-    pub(super) from: PathBuf,
+    pub(super) contents: Contents,
     /// Its permissions, without the set-ID bits.
     pub(super) mode: u32,
+}
+
+#[derive(Clone)]
+pub(super) enum Contents {
+    /// A path in the project, without links.
+    File(PathBuf),
+    /// Text in the Compose file.
+    Text(String),
 }
 
 /// The kind of source that a bind mount has.
@@ -80,7 +87,7 @@ impl Project {
                 let from = from.map_err(io::Error::other)?.to_owned();
                 if metadata.is_file() {
                     let mode = metadata.permissions().mode() & 0o777;
-                    files.insert(to.clone(), MountedFile { from, mode });
+                    files.insert(to.clone(), MountedFile { contents: Contents::File(from), mode });
                     return Ok(());
                 }
                 for entry in fs::read_dir(&path)? {

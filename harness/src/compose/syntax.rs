@@ -4,19 +4,38 @@ use std::collections::HashMap;
 
 use indexmap::IndexMap;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_saphyr::{PropertySyntax, Spanned};
 
-#[derive(Deserialize)]
+use super::addresses::MARK;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(super) struct ComposeFile {
     pub(super) name: Option<String>,
     pub(super) services: IndexMap<String, Spanned<Service>>,
     pub(super) include: Option<Value>,
+    pub(super) configs: IndexMap<String, Value>,
+    pub(super) volumes: Option<IndexMap<String, Value>>,
+    pub(super) networks: Option<IndexMap<String, Value>>,
 }
 
 impl ComposeFile {
     /// Parses the file, with its anchors, merges and `${VARIABLES}`. An error has a line and a column.
     pub(super) fn parse(text: &str, variables: HashMap<String, String>) -> anyhow::Result<Self> {
+        let file: Self = Self::read(text, variables.clone())?;
+        if !file.services.is_empty() || file.include.is_some() {
+            return Ok(file);
+        }
+        // In the first version of the format, the services are at the top.
+        Ok(Self { services: Self::read(text, variables)?, ..Self::default() })
+    }
+
+    fn read<T: DeserializeOwned>(
+        text: &str,
+        variables: HashMap<String, String>,
+    ) -> anyhow::Result<T> {
         let options = serde_saphyr::options! {
             property_syntax: PropertySyntax::DockerCompose,
             // The arguments `yes` and `007` must stay as they are.
@@ -48,6 +67,10 @@ pub(super) struct Service {
     pub(super) healthcheck: Healthcheck,
     pub(super) depends_on: Option<Entries>,
     pub(super) profiles: Vec<String>,
+    pub(super) configs: Vec<Value>,
+    pub(super) links: Vec<String>,
+    pub(super) deploy: IndexMap<String, Value>,
+    pub(super) scale: Option<Value>,
     #[serde(flatten)]
     pub(super) others: IndexMap<String, Value>,
 }
@@ -70,7 +93,8 @@ impl Words {
     /// Returns the words, splitting a line as a shell would.
     pub(super) fn split(&self) -> anyhow::Result<Vec<String>> {
         match self {
-            Self::Line(line) => shlex::split(line).ok_or(anyhow::anyhow!("a quote is not closed")),
+            Self::Line(line) => shlex::split(&line.replace(MARK, ""))
+                .ok_or(anyhow::anyhow!("a quote is not closed")),
             Self::List(words) => Ok(words.iter().map(text).collect()),
         }
     }
@@ -99,7 +123,7 @@ pub(super) fn entries(entries: Option<&Entries>) -> IndexMap<String, Value> {
 /// Returns a scalar as text. Null is empty.
 pub(super) fn text(value: &Value) -> String {
     match value {
-        Value::String(text) => text.clone(),
+        Value::String(text) => text.replace(MARK, ""),
         Value::Null => String::new(),
         other => other.to_string(),
     }

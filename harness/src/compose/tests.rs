@@ -25,9 +25,10 @@ impl Translation {
         let mut omissions = Vec::new();
         let containers = read(&dir.join("compose.yaml"), &mut omissions).unwrap();
         let layout = Layout::of(&containers, store, &mut omissions).unwrap();
-        let images =
-            layout.tiers.iter().map(|it| (it.model().image.clone(), ImageConfig::default()));
-        let images = Vec::from_iter(images);
+        let images = layout
+            .containers()
+            .map(|one| (&*one.image, (one.image.clone(), ImageConfig::default())));
+        let images = images.collect();
         let (text, omissions) = describe("mine", &layout, &images, "..".as_ref(), omissions);
         assert!(!text.contains("hunter2"), "{text}");
 
@@ -43,10 +44,10 @@ impl Translation {
     /// between brackets, and then the value of `variable`.
     fn run(&self, node: usize, field: &str, variable: &str) -> String {
         let commands = &self.nodes[node].commands;
-        let find = |field| commands.iter().find(|(key, _)| key == field).map(|(_, it)| &**it);
+        let find = |field: &str| commands.iter().find(|(key, _)| key == field).map(|(_, it)| &**it);
         let script = format!(
             "show() {{ printf '[%s]' \"$@\"; printf %s \"${{{variable}-unset}}\"; }}\n{}{}",
-            find("service.env").unwrap_or_default(),
+            find(&format!("{}.env", field.rsplit_once('.').unwrap().0)).unwrap_or_default(),
             find(field).unwrap().replace("exec deposed_", "deposed_")
         );
         let script =
@@ -93,7 +94,6 @@ fn merges_and_variables_are_resolved_without_secrets_or_our_environment() {
         "the service prometheus",
         "HOME, which is not set in .env",
         "`restart`: here a process that exits is a finding",
-        "that only some replicas name the port 2379, which is taken to be that of all",
     ];
     assert_eq!(etcd.omissions, omissions);
 }
@@ -129,10 +129,10 @@ fn each_node_gets_its_own_files_and_the_stores_templates_stay_as_they_are() {
     assert_eq!(files(0), std::slice::from_ref(&one));
     assert_eq!(files(1), [one, ("../conf/two.json".into(), "/consul/config/two.json")]);
     let omissions = [
-        "the address 10.5.0.2: use the host name instead",
-        "the ports 21000-21255:21000-21255",
+        "fixed addresses, other than in commands and variables",
         "the mount of /var/run/docker.sock at /var/run/docker.sock: it is not relative to the \
          Compose file",
+        "the ports 21000-21255:21000-21255",
         "no volume: set `image_data`, or disk faults miss the data",
     ];
     assert_eq!(consul.omissions, omissions);
@@ -166,10 +166,10 @@ fn the_tier_that_no_other_needs_is_the_store_and_the_others_get_roles() {
     ]);
     assert!(patroni.text.find("[services.etcd]") < patroni.text.find("[services.db]"));
     assert_eq!(patroni.run(3, "services.etcd.start", "X"), "[etcd][--name][two]unset");
-    let job = "the service migrate, a job with another image: put what it does into [init]";
-    assert_eq!(patroni.omissions, ["the service haproxy", job]);
-    assert!(patroni.text.contains("{{ services.db.bin }}/deposed_entrypoint createdb"));
-    Translation::with_store("patroni", Some("etcd2")).has(&[r#"hosts = ["etcd1", "etcd2"]"#]);
+    assert_eq!(patroni.omissions, ["the service haproxy"]);
+    assert_eq!(patroni.text.matches("[[init]]").count(), 2, "{}", patroni.text);
+    let etcd = Translation::with_store("patroni", Some("etcd2"));
+    etcd.has(&[r#"hosts = ["etcd1", "etcd2", "db1", "db2"]"#, "ports = { client = 2379 }"]);
 }
 
 #[test]
@@ -186,15 +186,98 @@ fn settings_are_not_taken_for_secrets_and_an_override_is_named() {
 }
 
 #[test]
-fn a_shared_volume_and_a_reliance_on_published_ports_are_named() {
+fn a_shared_volume_is_named_and_a_node_advertises_itself() {
     let db = beside_secrets(
         "services:
-          db1: { image: a, volumes: ['certs:/tls'], ports: ['29092:9092'], environment: [A=localhost:29092] }
+          db1: { image: a, volumes: ['certs:/tls'], ports: ['29092:9092'], environment: ['ADVERTISE=localhost:29092'] }
           db2: { image: a, volumes: ['certs:/tls'] }",
     );
-    for start in ["that services share certs", "publishing 29092:9092"] {
+    assert_eq!(db.run(0, "service.start", "ADVERTISE"), "[]10.0.0.1:9092");
+    for start in ["that services share certs", "the loopback address in ADVERTISE"] {
         assert!(db.omissions.iter().any(|it| it.starts_with(start)), "{}", db.text);
     }
+}
+
+#[test]
+fn a_job_runs_in_its_own_image_between_the_tiers() {
+    let db = beside_secrets(
+        "services:
+          meta: { image: meta, ports: [2181] }
+          db: { image: db, scale: 2, command: --meta meta, depends_on: { format: { condition: service_completed_successfully } } }
+          format: { image: tool, command: format meta, volumes: ['./conf/db.conf:/etc/tool.conf'] }
+          create-users: { image: tool, depends_on: [create-table] }
+          create-table: { image: tool, command: create db }
+          grafana: { image: grafana }
+          grafana-setup: { image: curl, command: grafana }",
+    );
+    db.has(&[
+        r#"hosts = ["vendor-db-1 db", "vendor-db-2 db", "meta"]"#,
+        r#"before = "db""#,
+        r#"image = "tool""#,
+    ]);
+    let steps =
+        |node: usize| db.nodes[node].commands.iter().filter(|(key, _)| key == "init.run").count();
+    assert_eq!([0, 1, 2].map(steps), [2, 0, 1]);
+    assert!(db.text.find("create-table") < db.text.find("create-users"));
+    assert_eq!(db.nodes[2].uploads.len(), 1);
+    assert_eq!(db.omissions[1..3], ["the service grafana", "the service grafana-setup"]);
+}
+
+#[test]
+fn the_clients_port_is_found_among_the_others() {
+    for (first, second, expected) in [
+        ("ports: [7000, 9042]", "", "client = 9042,"),
+        ("command: --port 7001, expose: [6379]", "command: --port=7001", "client = 7001,"),
+        ("environment: [STORE_PORT=7001, OTHER_PORT=5432]", "", "client = 7001 "),
+        ("command: '--peers http://0.0.0.0:2380 --listen :2379'", "", "client = 2379,"),
+        ("ports: [8080, 9080]", "ports: [8081, 9081]", "[9080, 9081][node.index]"),
+        (
+            "command: --listen db1:19091",
+            "command: --listen db2:19092",
+            "[19091, 19092][node.index]",
+        ),
+        ("environment: [STORE_HOST=db2, STORE_PORT=3306], ports: [6446]", "", "client = 6446 "),
+    ] {
+        let db = beside_secrets(&format!(
+            "db1: {{ image: store, {first} }}\ndb2: {{ image: store, {second} }}"
+        ));
+        assert!(db.text.contains(expected), "{expected}\n{}", db.text);
+    }
+}
+
+#[test]
+fn a_config_is_a_file_and_a_lone_health_check_is_a_job() {
+    let db = beside_secrets(
+        "configs: { peers: { content: 'db1,db2' } }\nservices:
+          db1: { image: a, configs: [peers], healthcheck: { test: [CMD, initiate] } }
+          db2: { image: a, configs: [{ source: peers, target: /peers }] }",
+    );
+    db.has(&[
+        r#"content = "db1,db2""#,
+        r#"run = "until deposed_image initiate; do sleep 1; done""#,
+    ]);
+}
+
+#[test]
+fn a_job_is_known_by_its_command_and_has_to_end() {
+    let db = beside_secrets(
+        "services:
+          db: { image: a, scale: 2, entrypoint: [''], command: serve }
+          admin: { image: b, depends_on: [db], command: [sh, -c, 'create db; tail -f /dev/null'] }",
+    );
+    assert_eq!(db.run(0, "service.start", "X"), "[image][serve]unset");
+    assert_eq!(db.run(0, "init.run", "X"), "[sh][-c][create db; true]unset");
+}
+
+#[test]
+fn fixed_addresses_and_links_lead_to_the_nodes() {
+    let db = beside_secrets(
+        "services:
+          db1: { image: a, command: '--seeds 172.9.0.11:7,172.9.0.1', networks: { n: { ipv4_address: 172.9.0.1 } } }
+          db2: { image: a, links: ['db1:seed'], networks: { n: { ipv4_address: 172.9.0.11 } } }",
+    );
+    db.has(&[r#"hosts = ["db1 seed", "db2"]"#]);
+    assert_eq!(db.run(0, "service.start", "X"), "[--seeds][10.0.0.2:7,10.0.0.1]unset");
 }
 
 #[test]
@@ -203,7 +286,7 @@ fn services_with_the_same_build_are_replicas() {
     zoo.has(&[
         r#"image = "zoo-zoo1""#,
         r#"user = "1000""#,
-        r#"image_data = ["/data", "/datalog"]"#,
+        r#"image_data = ["/data", "/datalog", "/tls"]"#,
         r#"ZOO_SERVERS = "server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181""#,
     ]);
     assert_eq!(
@@ -213,9 +296,9 @@ fn services_with_the_same_build_are_replicas() {
     let omissions = [
         "$FLAGS is not set in .env, so it is empty",
         "the service zoo3",
-        "the service certs, on which the store depends",
+        "the service certs, which prepares files for the store: make them once, and add them to `files`",
+        "that services share tls: each node gets an empty one",
         "the secret in LICENSE_KEY, for which `deposed-placeholder` stands",
-        "no port: correct `ports`",
     ];
     assert_eq!(zoo.omissions, omissions);
 }
@@ -268,7 +351,7 @@ fn nothing_outside_the_directory_is_read() {
         ("volumes: ['./conf:/var/lib/deposed/mine/../../../../etc:ro']", "a plain absolute path"),
         ("extends: { file: ../private/base.yaml, service: base }", "`extends`"),
         ("secrets: [s]\nsecrets: { s: { file: ../private/env } }", "`secrets`"),
-        ("configs: [c]\nconfigs: { c: { file: ../private/env } }", "`configs`"),
+        ("configs: [c]\nconfigs: { c: { file: ../private/env } }", "at /c: it leads out"),
         ("user: db\ninclude: [../private/base.yaml]", "`include`"),
     ] {
         let db = beside_secrets(&format!("services:\n  db:\n    image: a\n    {setting}\n"));

@@ -26,3 +26,8 @@ services:
     environment: { <<: *env, ETCD_NAME: c, ETCD_INITIAL_ADVERTISE_PEER_URLS: "http://third:2380" }
   dashboard:
     image: dashboard
+  init-key:
+    build: .
+    image: tools
+    entrypoint: [etcdctl, --endpoints, "http://second:2379", put, initialized, by-the-job]
+    depends_on: { etcd2: { condition: service_healthy } }

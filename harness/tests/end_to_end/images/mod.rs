@@ -97,11 +97,14 @@ fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
         .exits(0)
         .prints(&["Not translated: the service dashboard", "copies passwd"]);
     finish(sandbox.deposed(new)).exits(64).prints(&["cannot create mine"]);
+    finish(sandbox.command("sh".as_ref(), "build.sh mine/tools.tar 1002")).exits(0);
     sandbox.write("path.yaml", "services: { db: { image: ../etcd.tar } }");
     finish(sandbox.deposed("new other --from path.yaml")).exits(64).prints(&["is a path"]);
 
     let text = std::fs::read_to_string(dir.join("mine/system.toml")).unwrap();
     let text = text.split_once("\n[client]").unwrap().0.replace("supports =", "# supports =");
+    let read = "version = 'deposed_image etcdctl get initialized --print-value-only' #";
+    let text = text.replace("# version =", read);
     let client = "[client]\nkind = 'etcd'\nendpoint = '{{ node.client_addr }}:{{ ports.client }}'";
     // The second node must have its name at every start, also after a reboot.
     let start = "exec deposed_entrypoint";
@@ -110,6 +113,7 @@ fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
     let run = "run mine --time 5s --rate 100 --faults power-off:all --fault-duration 1s";
     finish(sandbox.deposed(run)).exits(0);
     sandbox.assert_proven_and_healed(&["power-off"]);
+    assert_eq!(sandbox.json("plan.json")["environment"]["system_version"], "by-the-job");
     finish(sandbox.deposed("run mine --lab-nodes 5")).exits(64).prints(&["hosts: names 3 nodes"]);
 }
 
