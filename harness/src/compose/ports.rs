@@ -89,7 +89,7 @@ pub(super) struct TierPorts {
     pub(super) all: IndexSet<ServicePort>,
     /// The clients' port of each replica. Empty if no TCP port is known.
     pub(super) clients: Vec<u16>,
-    /// Whether nothing favors that port over another.
+    /// Whether nothing favors that port over another, or only some replicas are known to have it.
     pub(super) is_guess: bool,
 }
 
@@ -99,21 +99,28 @@ impl TierPorts {
         let mut all = IndexSet::from_iter(replicas.iter().flat_map(|one| &one.declared).copied());
         all.extend(replicas.iter().filter_map(|one| one.main).map(ServicePort::Tcp));
         all.extend(replicas.iter().flat_map(|one| &one.addressed));
-        all.extend(exposed.iter().filter_map(|text| parse(text)));
+        let exposed = Vec::from_iter(exposed.iter().filter_map(|text| parse(text)));
+        all.extend(&exposed);
 
         let model = replicas[0];
         let tcp = all.iter().copied().filter(|port| matches!(port, ServicePort::Tcp(_)));
-        let rank = |port: &ServicePort| {
-            (!CLIENT_PORTS.contains(&port.number()), !model.declared.contains(port))
+        let is_on_all = |port: ServicePort| {
+            exposed.contains(&port)
+                || replicas.iter().all(|one| one.counterpart(model, port).is_some())
+        };
+        let is_known = |port: ServicePort| CLIENT_PORTS.contains(&port.number());
+        let rank = |&port: &ServicePort| {
+            (!is_known(port), !is_on_all(port), !model.declared.contains(&port))
         };
         let Some(best) = tcp.clone().min_by_key(rank) else {
             return Self { all, clients: Vec::new(), is_guess: false };
         };
         let has_rival = tcp.filter(|port| rank(port) == rank(&best)).count() > 1;
+        let is_guess = model.main.is_none() && (has_rival || !is_known(best) && !is_on_all(best));
         let of_replica =
             |one: &&Ports| one.main.or(one.counterpart(model, best)).unwrap_or(best.number());
         let clients = replicas.iter().map(of_replica).collect();
-        Self { all, clients, is_guess: has_rival && model.main.is_none() }
+        Self { all, clients, is_guess }
     }
 }
 

@@ -226,6 +226,7 @@ fn a_job_runs_in_its_own_image_between_the_tiers() {
 #[test]
 fn the_clients_port_is_found_among_the_others() {
     for (first, second, expected) in [
+        ("ports: [8100], expose: [7001]", "expose: [7001]", "client = 7001,"),
         ("ports: [7000, 9042]", "", "client = 9042,"),
         ("command: --port 7001, expose: [6379]", "command: --port=7001", "client = 7001,"),
         ("environment: [STORE_PORT=7001, OTHER_PORT=5432]", "", "client = 7001 "),
