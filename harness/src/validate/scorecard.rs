@@ -83,7 +83,8 @@ impl Validation<'_> {
     }
 
     /// Describes the findings. Those that no trial has told apart are one: they have the same symptom, and
-    /// either the same title or reductions that are both unfinished.
+    /// either the same title or reductions that are both unfinished. One that needs no fault is told
+    /// apart from one that has only been seen with some.
     fn distinct<'r>(
         &self,
         groups: Vec<FindingGroup<'r>>,
@@ -92,8 +93,10 @@ impl Validation<'_> {
         for group in groups {
             let own = self.describe(&group);
             let twin = distinct.iter_mut().find(|(other, described)| {
+                let are_unfinished = !described.reduced && !own.reduced;
+                let have_faults_alike = other.suspects().is_empty() == group.suspects().is_empty();
                 other.looks_like(&group)
-                    && (described.title == own.title || !described.reduced && !own.reduced)
+                    && (described.title == own.title || are_unfinished && have_faults_alike)
             });
             match twin {
                 Some((twin, described)) => {

@@ -788,6 +788,18 @@ fn a_finding_takes_in_only_what_breaks_its_guarantee_or_follows_in_its_workload(
 }
 
 #[test]
+fn a_loss_without_faults_does_not_take_in_one_that_faults_cause_in_another_workload() {
+    let mut records = [(1, "failover-log"), (2, "register")].map(|(number, workload)| {
+        let mut record = Record { number, ..any_walk() };
+        let outcome = record.outcome.as_mut().unwrap();
+        violate_in((&record.trial, outcome), workload, "lost-acked-write", |_| true);
+        record
+    });
+    records[0].outcome.as_mut().unwrap().injections.clear();
+    assert_eq!(scorecard(&records).findings.len(), 2);
+}
+
+#[test]
 fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| match trial.purpose {
