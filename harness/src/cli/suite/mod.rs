@@ -90,7 +90,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         Command::Report { suite, deathwatch: true, publish } => {
             // The name is that of the results, which a file of the same name must not replace.
             let is_dismissed = std::io::stdin().lines().next().is_some();
-            Ok(if is_dismissed || publish.report(suite) {
+            Ok(if is_dismissed || publish.report_death(suite) {
                 exit::VALID
             } else {
                 exit::INFRASTRUCTURE

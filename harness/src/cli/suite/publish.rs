@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use deposed_analysis::nightly::{Night, Triage};
 use deposed_report::dashboard::{problem_notification, terminal};
@@ -30,6 +31,9 @@ pub(super) struct PublishArgs {
     pub(super) results: ResultsArgs,
 }
 
+/// The longest wait for a killed execution to let go of its locks. Its tasks in Slurm may never do so.
+const EXIT_TIME: Duration = Duration::from_secs(10);
+
 /// A process that reports the execution if this one is killed. It acts when its input ends.
 pub(super) struct Deathwatch(Child);
 
@@ -53,6 +57,18 @@ impl PublishArgs {
         command.envs(self.results_url.iter().map(|url| ("DEPOSED_RESULTS_URL", url)));
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         command.process_group(0).spawn().ok().map(Deathwatch)
+    }
+
+    /// Reports the execution that a [`Deathwatch`] belongs to. A dying process closes its files one by one,
+    /// so its locks can outlast the watch's input, and it would still seem to run.
+    pub(super) fn report_death(&self, name: &str) -> bool {
+        let suite = self.results.results.join(SUITES_DIR).join(name);
+        let has_died = |dir: &SuiteDir| dir.is_newly_dead() && dir.night().has_died;
+        let deadline = Instant::now() + EXIT_TIME;
+        while !SuiteDir::all(&suite, &|_| {}).iter().any(has_died) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        self.report(name)
     }
 
     /// Completes the results of a suite's executions that have died, and posts every message that is due.
