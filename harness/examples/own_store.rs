@@ -226,12 +226,12 @@ fn main() -> std::process::ExitCode {
     let mut info = SystemInfo::new("cell", &["read", "write"]);
     info.defaults.workload = Some("read-write".into());
     let stall =
-        NemesisKind::new("stall", "stop the server with SIGSTOP", |args| match args.argument {
+        NemesisKind::new("stall", "stop the server with SIGSTOP", |args| match args.spec.target {
             Some(_) => Err("this fault chooses its node itself".into()),
             None => Ok(Box::new(Stall::new(args))),
         })
         .causing(deposed::history::disturbance::Processes::Paused);
-    let stall = NemesisKind { arguments: Vec::new(), ..stall };
+    let stall = NemesisKind { targets: Vec::new(), ..stall };
     let registry = Registry::builtin().with_system(Cell(info)).with_workload(ReadWrite);
     deposed::main(registry.with_nemesis(stall))
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::Result;
 use crate::evidence::{ensure, eventually, observed};
-use crate::kind::{NemesisKind, Usage};
+use crate::kind::{Abilities, FaultArgs, NemesisKind};
 use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 
 pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
@@ -25,15 +25,13 @@ pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     };
     NemesisKind {
         disturbance,
-        usage: if is_known { Usage::OneNode } else { Usage::Alone },
+        abilities: Abilities { needs_healthy_cluster: !is_known, ..Abilities::default() },
         destroys_data: fault.destructive,
         instantaneous: fault.is_instantaneous(),
         ..NemesisKind::new(&fault.name, &fault.about, move |args| {
-            adapt(
-                CommandFault(definition.clone()),
-                args,
-                args.argument.or(definition.target.as_deref()),
-            )
+            let mut spec = args.spec.clone();
+            spec.target = spec.target.or_else(|| definition.target.clone());
+            adapt(CommandFault(definition.clone()), &FaultArgs { spec: &spec, ..*args })
         })
     }
 }
@@ -146,8 +144,14 @@ mod tests {
     fn a_fault_that_declares_its_effect_is_treated_like_the_built_in_one() {
         let declared = |effect| kind(&CustomFault { effect, ..CustomFault::default() });
         let (freeze, unknown) = (declared(Some(DeclaredEffect::Pause)), declared(None));
-        assert_eq!((freeze.family(), freeze.usage), (FaultFamily::Pause, Usage::OneNode));
+        assert_eq!(
+            (freeze.family(), freeze.abilities.needs_healthy_cluster),
+            (FaultFamily::Pause, false)
+        );
         assert!(freeze.disturbance.is_absence());
-        assert_eq!((unknown.family(), unknown.usage), (FaultFamily::Operation, Usage::Alone));
+        assert_eq!(
+            (unknown.family(), unknown.abilities.needs_healthy_cluster),
+            (FaultFamily::Operation, true)
+        );
     }
 }

@@ -1,16 +1,19 @@
-//! The description of a kind of fault: its name, its properties and its constructor.
+//! The description of a kind of fault: its name, its effect, its abilities and its constructor.
 
 use std::sync::Arc;
 
-use deposed_core::{FaultFamily, InputError, NemesisHooks, Node, System, Trigger};
+use deposed_core::{
+    FaultFamily, FaultSpec, InputError, NemesisHooks, Node, PartitionShape, PointCall, System,
+    Target,
+};
 use deposed_history::Disturbance;
-use deposed_history::disturbance::{Disk, Processes};
+use deposed_history::disturbance::Processes;
 
+use crate::footprint::Footprint;
 use crate::shared::SharedState;
 use crate::syntax::Keyword;
-use crate::target::Target;
 
-/// The words after the name of a fault under which a walk reports that it cannot be used with a trigger.
+/// The words after the name of a fault under which a run reports that it cannot be used with a trigger.
 pub const AT_CRASH_POINTS: &str = " at crash points";
 
 /// A nemesis, or the error in its specification.
@@ -23,27 +26,49 @@ pub struct NemesisKind {
     pub name: String,
     /// A one-line description.
     pub about: String,
-    /// The keywords that may follow the name, with descriptions.
-    pub arguments: Vec<Keyword>,
-    /// The effect on each of its nodes, which [`NemesisHooks::disturbance_on`] may make more exact.
+    /// The keywords of its options, with descriptions.
+    pub options: Vec<Keyword>,
+    /// The keywords of its targets, with descriptions.
+    pub targets: Vec<Keyword>,
+    /// The effect on each of its nodes, which [`NemesisHooks::disturbance_on`] may make more exact. The
+    /// faults that it conflicts with follow from this.
     pub disturbance: Disturbance,
-    /// The ways in which `deposed validate` uses the fault.
-    pub usage: Usage,
-    /// The resource that an injection needs for itself.
-    pub exclusion: Exclusion,
+    /// The ways in which it can be injected.
+    pub abilities: Abilities,
     /// Whether the fault can destroy data. On an attached store it then needs the user's consent.
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
     pub instantaneous: bool,
-    /// Whether a [`Trigger`] may follow the specification.
-    pub takes_trigger: bool,
     /// The constructor. It validates the arguments and must not touch the nodes.
     pub build: Arc<dyn Fn(&FaultArgs<'_>) -> Built + Send + Sync>,
 }
 
+/// The ways in which a kind of fault can be injected, and a store should survive it. `deposed validate`
+/// plans from these. The default is a fault that hits one node at once, while others may be active elsewhere.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Abilities {
+    /// Whether it can hit any number of nodes, whatever else happens to them.
+    pub hits_any_nodes: bool,
+    /// Whether it can hit only the links between two sides.
+    pub hits_links: bool,
+    /// The shapes that it can have.
+    pub shapes: Vec<PartitionShape>,
+    /// Whether the cluster must be healthy apart from it.
+    pub needs_healthy_cluster: bool,
+    /// The calls for which it can wait. Empty if it takes no trigger.
+    pub calls: Vec<PointCall>,
+    /// Whether it exists only at a crash point, because it replaces or delays the call.
+    pub needs_crash_point: bool,
+    /// Whether it takes the options `jump=OFFSET` and `drift=RATE`.
+    pub skews_clocks: bool,
+    /// Whether it traces the store even without a trigger. A thread has only one tracer.
+    pub traces: bool,
+    /// Whether it only observes the store, and so is no fault.
+    pub only_observes: bool,
+}
+
 impl NemesisKind {
-    /// Describes a fault that takes a [`Target`] and locks its nodes. Its effect is unknown, and all
-    /// flags start out false.
+    /// Describes a fault that takes a [`Target`]. Its effect is unknown, and all flags start out false.
     pub fn new(
         name: &str,
         about: &str,
@@ -52,21 +77,19 @@ impl NemesisKind {
         Self {
             name: name.to_owned(),
             about: about.to_owned(),
-            arguments: Target::KEYWORDS.to_vec(),
+            options: Vec::new(),
+            targets: Target::KEYWORDS.to_vec(),
             disturbance: Processes::Unknown.into(),
-            usage: Usage::OneNode,
-            exclusion: Exclusion::Nodes,
+            abilities: Abilities::default(),
             destroys_data: false,
             instantaneous: false,
-            takes_trigger: false,
             build: Arc::new(build),
         }
     }
 
-    /// Adds the keywords of an option that may precede the target.
-    pub fn with_options(mut self, options: &[Keyword]) -> Self {
-        self.arguments = [options, &self.arguments].concat();
-        self
+    /// Sets the keywords of the option that may precede the target.
+    pub fn with_options(self, options: &[Keyword]) -> Self {
+        Self { options: options.to_vec(), ..self }
     }
 
     /// Declares the fault's effect on each of its nodes.
@@ -74,19 +97,35 @@ impl NemesisKind {
         Self { disturbance: disturbance.into(), ..self }
     }
 
-    /// Sets the ways in which `deposed validate` uses the fault.
-    pub fn used_as(self, usage: Usage) -> Self {
-        Self { usage, ..self }
+    /// Declares [`Abilities::hits_any_nodes`].
+    pub fn on_any_nodes(mut self) -> Self {
+        self.abilities.hits_any_nodes = true;
+        self
     }
 
-    /// Lets a [`Trigger`] follow the specification.
-    pub fn taking_trigger(self) -> Self {
-        Self { takes_trigger: true, ..self }
+    /// Declares [`Abilities::needs_healthy_cluster`].
+    pub fn alone(mut self) -> Self {
+        self.abilities.needs_healthy_cluster = true;
+        self
     }
 
-    /// Sets the resource that an injection locks.
-    pub fn excluding(self, exclusion: Exclusion) -> Self {
-        Self { exclusion, ..self }
+    /// Lets the fault wait for any crash point.
+    pub fn taking_trigger(mut self) -> Self {
+        self.abilities.calls = PointCall::ALL.into();
+        self
+    }
+
+    /// Declares that the fault exists only at these calls.
+    pub fn only_at(mut self, calls: &[PointCall]) -> Self {
+        self.abilities.calls = calls.into();
+        self.abilities.needs_crash_point = true;
+        self
+    }
+
+    /// Declares [`Abilities::traces`].
+    pub fn tracing(mut self) -> Self {
+        self.abilities.traces = true;
+        self
     }
 
     /// Declares that the fault can destroy data.
@@ -99,77 +138,48 @@ impl NemesisKind {
         FaultFamily::of(self.disturbance)
     }
 
-    /// Returns whether the fault may leave services down. After healing, the lane then starts them
-    /// and waits until they are ready. A store may give up on a disk that is merely slow.
-    pub(crate) fn restarts_services(&self) -> bool {
-        self.disturbance.restarts_store() || self.disturbance.disk == Disk::Slow
+    /// Returns the keywords that may follow the name: those of the options, then those of the targets.
+    pub fn keywords(&self) -> impl Iterator<Item = &Keyword> {
+        self.options.iter().chain(&self.targets)
+    }
+
+    /// Returns the footprint of an injection with this specification.
+    pub(crate) const fn footprint(&self, spec: &FaultSpec) -> Footprint {
+        let has_trigger = spec.trigger.is_some() || self.abilities.needs_crash_point;
+        Footprint {
+            effect: self.disturbance,
+            traces: has_trigger || self.abilities.traces,
+            has_trigger,
+        }
+    }
+
+    /// Settles what the words of a specification mean on a cluster. The name of a node is just that,
+    /// even if it is also a role. A lone word that is no node's name may be an option, or a misspelled one,
+    /// so that its error suggests the right word.
+    pub(crate) fn bind(&self, spec: &FaultSpec, nodes: &[String]) -> FaultSpec {
+        let mut bound = spec.clone();
+        match &spec.target {
+            Some(Target::Role(role)) if nodes.iter().any(|node| node == role.keyword()) => {
+                bound.target = Some(Target::Nodes(vec![role.to_string()]));
+            }
+            Some(Target::Nodes(words)) if spec.option.is_none() && !nodes.contains(&words[0]) => {
+                let options = self.options.iter().map(|option| option.0);
+                let is_amount = words[0].starts_with(|c: char| c.is_ascii_digit());
+                if is_amount || deposed_core::closest(&words[0], options).is_some() {
+                    bound.option = Some(words.join("+"));
+                    bound.target = None;
+                }
+            }
+            _ => {}
+        }
+        bound
     }
 }
 
-/// The ways in which `deposed validate` may use a fault: those that a store should survive. It also
-/// uses any fault that takes a trigger at crash points.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Usage {
-    /// On one node or on many, and together with any other fault.
-    AnyNodes,
-    /// On one node, which no other fault hits meanwhile. This is the default.
-    OneNode,
-    /// On one node at a time and a minority in all, while the other nodes take any fault.
-    Minority,
-    /// On one node, while the cluster is otherwise healthy.
-    Alone,
-    /// Around one node, on the link between two, and with each of these further arguments.
-    Links(&'static [&'static str]),
-    /// On one node of three or more, which is then made to lead, unless the system waives `damage`.
-    Damage,
-    /// Like [`Self::Damage`], for a fault that leaves no data at all. With this option it starts the
-    /// node even if the others lack writes that it had, which only some stores claim to survive.
-    Erasure(&'static str),
-    /// Only at crash points.
-    AtCrashPoints,
-    /// Once for each replica, without a target, and each time while the cluster is otherwise healthy.
-    Series,
-    /// Not at all, because it only observes the store.
-    NoFault,
-}
-
-/// The resource that an injection locks, so that concurrent faults do not spoil its evidence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exclusion {
-    /// The services on the chosen nodes.
-    Nodes,
-    /// The right to trace the services on the chosen nodes, since a thread has only one tracer.
-    /// Faults that need no tracer may hit the same services.
-    Tracer,
-    /// Both [`Exclusion::Nodes`] and [`Exclusion::Tracer`].
-    NodesAndTracer,
-    /// The chosen machines, which become unreachable for all other faults.
-    Machines,
-    /// A cluster-wide resource with this name, such as the firewall.
-    Cluster(&'static str),
-}
-
-impl Exclusion {
-    /// Returns whether the fault traces the store.
-    pub(crate) const fn needs_tracer(self) -> bool {
-        matches!(self, Self::Tracer | Self::NodesAndTracer)
-    }
-
-    /// Returns whether the fault acts between nodes, and so also on one that is no member.
-    pub(crate) const fn is_on_links(self) -> bool {
-        matches!(self, Self::Cluster(_))
-    }
-}
-
-/// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER] [TRIGGER]` in
-/// context.
+/// The input to a nemesis constructor: a specification in context.
 pub struct FaultArgs<'a> {
-    /// The text between the first `:` and the `@`.
-    pub argument: Option<&'a str>,
-    /// The text after the `@`: service names, or also ports for partitions.
-    pub qualifier: Option<&'a str>,
-    /// The trigger, if the kind takes one.
-    pub trigger: Option<&'a Trigger>,
+    /// The specification. It has an option or a trigger only if the kind takes one.
+    pub spec: &'a FaultSpec,
     /// The nodes of the cluster.
     pub nodes: &'a [Node],
     /// The system under test.
@@ -184,18 +194,8 @@ impl FaultArgs<'_> {
         self.nodes.iter().map(|node| node.name.to_string()).collect()
     }
 
-    /// Splits an argument of the form `OPTION`, `TARGET` or `OPTION:TARGET`. A misspelled option
-    /// counts as an option, so that its error suggests the right word.
-    pub fn option_and_target(&self, options: &[Keyword]) -> (Option<&str>, Option<&str>) {
-        let Some(text) = self.argument else { return (None, None) };
-        if let Some((option, target)) = text.split_once(':') {
-            return (Some(option), Some(target));
-        }
-        let first = text.split('+').next().unwrap_or(text);
-        let is_option = Target::parse(first, &self.node_names()).is_err()
-            && (first.contains('=')
-                || first.starts_with(|c: char| c.is_ascii_digit())
-                || deposed_core::closest(first, options.iter().map(|option| option.0)).is_some());
-        if is_option { (Some(text), None) } else { (None, Some(text)) }
+    /// Returns the specification's option.
+    pub fn option(&self) -> Option<&str> {
+        self.spec.option.as_deref()
     }
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::Result;
 use crate::evidence::{ensure, observed};
-use crate::kind::{Exclusion, NemesisKind, Usage};
+use crate::kind::NemesisKind;
 use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 
 /// The time after which a node that has not answered over SSH counts as down.
@@ -34,13 +34,10 @@ pub(crate) fn fence() -> NemesisKind {
 }
 
 fn power_off(name: &str, about: &str, starts_services: bool) -> NemesisKind {
-    NemesisKind::new(name, about, move |args| {
-        adapt(PowerOff { starts_services }, args, args.argument)
-    })
-    .causing(Disturbance { processes: Processes::PoweredOff, ..Disk::LosesUnsynced.into() })
-    .used_as(Usage::Alone)
-    .excluding(Exclusion::Machines)
-    .destructive()
+    NemesisKind::new(name, about, move |args| adapt(PowerOff { starts_services }, args))
+        .causing(Disturbance { processes: Processes::PoweredOff, ..Disk::LosesUnsynced.into() })
+        .alone()
+        .destructive()
 }
 
 struct PowerOff {

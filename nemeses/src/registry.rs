@@ -4,16 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_core::scenario::Scenario;
+use deposed_core::scenario::{Scenario, Step, Victim};
 use deposed_core::{
-    FaultContext, FaultError, FaultPlan, InputError, Lane, NemesisHooks, Node, SCHEDULE_FILE,
-    System, Trigger,
+    FaultContext, FaultError, FaultPlan, FaultSpec, InputError, Lane, NemesisHooks, Node,
+    SCHEDULE_FILE, System,
 };
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
-use crate::kind::{Exclusion, FaultArgs, NemesisKind};
+use crate::kind::{FaultArgs, NemesisKind};
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::fault::Fault;
 use crate::schedule::lane::FaultLane;
@@ -21,7 +21,7 @@ use crate::schedule::own_outages::OwnOutages;
 use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
 use crate::shared::SharedState;
-use crate::syntax::{split, unknown};
+use crate::syntax::unknown;
 use crate::{Result, clock, command, disk, machine, membership, network, process};
 
 /// The fault kinds that a run can name, in addition to those that its system defines.
@@ -77,7 +77,7 @@ impl Nemeses {
     }
 
     fn trigger_takers(&self) -> String {
-        let kinds = self.kinds.iter().filter(|kind| kind.takes_trigger);
+        let kinds = self.kinds.iter().filter(|kind| !kind.abilities.calls.is_empty());
         Vec::from_iter(kinds.map(|kind| format!("`{}`", kind.name))).join(" or ")
     }
 
@@ -94,6 +94,23 @@ impl Nemeses {
     ) -> Result<Vec<String>, InputError> {
         let (faults, _) = self.resolve(plan, nodes, system, time_limit, &SharedState::default())?;
         Ok(faults.into_iter().map(|fault| fault.kind.name).collect())
+    }
+
+    /// Checks that a scenario could inject one fault, on a victim that the rule `victim` selects.
+    ///
+    /// # Errors
+    /// The reasons why the system or the cluster does not allow that.
+    pub fn check(
+        &self,
+        spec: &FaultSpec,
+        victim: Victim,
+        nodes: &[Node],
+        system: &dyn System,
+    ) -> Result<(), InputError> {
+        let fault = self.build(spec, nodes, system, &SharedState::default())?;
+        let steps = vec![Step::inject(spec.clone())];
+        let scenario = Scenario { steps, victim, ..Scenario::default() };
+        InputError::check(scenario::errors(&scenario, &[fault], nodes, system))
     }
 
     /// Builds and prepares the lanes of a run, which record their schedule in `run_dir`. Call this
@@ -150,13 +167,13 @@ impl Nemeses {
     /// The reason why the fault is not available on this cluster and system.
     pub async fn prepare(
         &self,
-        spec: &str,
+        spec: &FaultSpec,
         cx: &FaultContext,
         shared: &SharedState,
     ) -> Result<Box<dyn NemesisHooks>> {
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let mut fault = self
-            .parse(spec, &nodes, &*cx.system, shared)
+            .build(spec, &nodes, &*cx.system, shared)
             .map_err(|error| FaultError::Unsupported(error.to_string()))?;
         fault.nemesis.prepare(cx).await?;
         Ok(fault.nemesis)
@@ -174,13 +191,12 @@ impl Nemeses {
             let timing = Timing::new(plan, 1, time_limit, system.info().failover_time);
             return Ok((self.resolve_scenario(scenario, nodes, system, shared)?, timing));
         }
-        let list = plan.faults.join(",");
-        let specs: Vec<&str> = match &plan.schedule {
+        let specs: Vec<&FaultSpec> = match &plan.schedule {
             _ if plan.is_empty() => Vec::new(),
-            Some(schedule) => schedule.iter().map(|injection| &*injection.fault).collect(),
-            None => list.split(',').map(str::trim).collect(),
+            Some(schedule) => schedule.iter().map(|injection| &injection.fault).collect(),
+            None => plan.faults.iter().collect(),
         };
-        let upgrades = Vec::from_iter(specs.iter().filter(|spec| FaultPlan::is_upgrade(spec)));
+        let upgrades = Vec::from_iter(specs.iter().filter(|spec| spec.is_upgrade()));
         let (mut faults, mut errors) = (Vec::new(), Vec::new());
         if let [first, second, ..] = upgrades[..]
             && plan.schedule.is_none()
@@ -193,11 +209,11 @@ impl Nemeses {
                 errors.extend(plan.schedule.is_none().then(|| format!("`{spec}` is listed twice")));
                 continue;
             }
-            match self.parse(spec, nodes, system, shared) {
-                Ok(fault) if !fault.roles.is_empty() => errors.push(format!(
+            match self.build(spec, nodes, system, shared) {
+                Ok(fault) if !fault.spec.roles().is_empty() => errors.push(format!(
                     "`{spec}`: `{}` is a role, which only a --scenario can use; the leader of the \
                      moment is `primaries`",
-                    fault.roles[0]
+                    fault.spec.roles()[0]
                 )),
                 Ok(fault) => faults.push(fault),
                 Err(error) => errors.push(format!("`{spec}`: {error}")),
@@ -226,7 +242,7 @@ impl Nemeses {
     ) -> Result<Vec<Fault>, InputError> {
         let (mut faults, mut errors) = (Vec::new(), Vec::new());
         for (_, spec) in scenario::injections(scenario) {
-            match self.parse(spec, nodes, system, shared) {
+            match self.build(&spec, nodes, system, shared) {
                 Ok(fault) => faults.push(fault),
                 Err(error) => errors.push(format!("`{spec}`: {error}")),
             }
@@ -235,42 +251,34 @@ impl Nemeses {
         InputError::check(errors).map(|()| faults)
     }
 
-    fn parse(
+    fn build(
         &self,
-        spec: &str,
+        spec: &FaultSpec,
         nodes: &[Node],
         system: &dyn System,
         shared: &SharedState,
     ) -> Result<Fault, InputError> {
-        let (head, trigger) = split(spec, ' ');
-        let (head, qualifier) = split(head, '@');
-        let (name, argument) = split(head, ':');
-        if name == "none" {
+        let name = &spec.kind;
+        if name == FaultSpec::NONE {
             return Err(
                 format!("`{name}` cannot be combined with other faults or arguments").into()
             );
         }
         let kinds = self.kinds_for(system);
-        let kind = (kinds.iter().find(|kind| kind.name == name))
+        let kind = (kinds.iter().find(|kind| kind.name == *name))
             .ok_or_else(|| unknown("fault", name, kinds.iter().map(|kind| &*kind.name)))?;
-        let trigger = trigger.map(str::parse::<Trigger>).transpose().map_err(|e| e.to_string())?;
-        let mut kind = kind.clone();
-        if trigger.is_some() {
-            if !kind.takes_trigger {
-                return Err(format!("only {} can wait for a trigger", self.trigger_takers()).into());
-            }
-            if kind.exclusion == Exclusion::Nodes {
-                kind.exclusion = Exclusion::NodesAndTracer;
-            }
+        let names = Vec::from_iter(nodes.iter().map(|node| node.name.to_string()));
+        let spec = kind.bind(spec, &names);
+        if spec.trigger.is_some() && kind.abilities.calls.is_empty() {
+            return Err(format!("only {} can wait for a trigger", self.trigger_takers()).into());
         }
-        let trigger = trigger.as_ref();
-        let nemesis =
-            (kind.build)(&FaultArgs { argument, qualifier, trigger, nodes, system, shared })?;
+        if let Some(option) = spec.option.as_ref().filter(|_| kind.options.is_empty()) {
+            return Err(format!("`{option}` is no target, and {name} has no options").into());
+        }
+        let nemesis = (kind.build)(&FaultArgs { spec: &spec, nodes, system, shared })?;
 
         let info = system.info();
-        let words = || argument.unwrap_or_default().split([':', '+', '/']);
-        let names_primaries = words().any(|word| word == "primaries");
-        if names_primaries && system.primaries().is_none() {
+        if spec.names_primaries() && system.primaries().is_none() {
             return Err(format!(
                 "{} cannot report its leader; add [primaries] to its description",
                 info.name
@@ -280,26 +288,14 @@ impl Nemeses {
         if kind.destroys_data && info.attached && !info.allow_data_loss {
             return Err("this fault can destroy the data of the attached store; pass --allow-data-loss to consent".into());
         }
-        let is_node = |word: &str| nodes.iter().any(|node| *node.name == *word);
-        let named_nodes = words().filter(|word| is_node(word)).map(Into::into).collect();
-        let roles = words().filter(|word| !is_node(word)).filter_map(|word| word.parse().ok());
-        let roles = roles.collect();
-        Ok(Fault {
-            spec: spec.to_owned(),
-            kind,
-            nemesis,
-            named_nodes,
-            names_primaries,
-            is_partial: qualifier.is_some(),
-            roles,
-        })
+        Ok(Fault { is_partial: !spec.services.is_empty(), spec, kind: kind.clone(), nemesis })
     }
 }
 
 /// Draws the order in which faults take turns. A list that names nodes is a script, and keeps its
 /// order.
 fn shuffle_turns(faults: &mut [Fault], seed: u64) {
-    if faults.iter().all(|fault| fault.named_nodes.is_empty()) {
+    if faults.iter().all(|fault| fault.spec.named_nodes().is_empty()) {
         faults.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
     }
 }

@@ -7,7 +7,7 @@ use deposed_core::{Activity, DigestDifference, FaultContext, StateDetail};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::target::majority;
+use deposed_core::majority;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time that replicas get to reach one position once the clients have paused.

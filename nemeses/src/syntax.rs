@@ -1,4 +1,4 @@
-//! Parsers for the parts of a fault specification: `FAULT[:OPTION][:TARGET][@QUALIFIER]`.
+//! Parsers for the options of faults.
 
 use std::ops::Range;
 
@@ -38,27 +38,6 @@ pub(crate) fn option_index(word: &str, options: &[Keyword]) -> Result<usize, Str
 /// Splits `text` at the first `separator`, if there is one.
 pub(crate) fn split(text: &str, separator: char) -> (&str, Option<&str>) {
     text.split_once(separator).map_or((text, None), |(head, tail)| (head, Some(tail)))
-}
-
-/// Parses node names joined by `+` and sorts them. `keywords` are suggested in errors.
-pub(crate) fn node_list(
-    text: &str,
-    nodes: &[String],
-    keywords: &[&str],
-) -> Result<Vec<String>, String> {
-    let mut names = Vec::new();
-    for name in text.split('+').map(str::to_owned) {
-        if !nodes.contains(&name) {
-            let known = keywords.iter().copied().chain(nodes.iter().map(String::as_str));
-            return Err(unknown("target", &name, known));
-        }
-        if names.contains(&name) {
-            return Err(format!("{name} is named twice"));
-        }
-        names.push(name);
-    }
-    names.sort();
-    Ok(names)
 }
 
 /// Parses a finite number with one of the given units, and multiplies it by the unit's factor.

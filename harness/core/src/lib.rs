@@ -11,6 +11,7 @@ mod endpoint;
 mod event_sender;
 mod excerpt;
 mod fault_family;
+mod fault_spec;
 mod function;
 pub mod generator;
 mod input_error;
@@ -36,6 +37,7 @@ mod spelling;
 mod state;
 mod store_build;
 mod system;
+mod target;
 pub mod text_value;
 mod upgrade;
 mod workload;
@@ -54,6 +56,7 @@ pub use endpoint::{
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
 pub use fault_family::FaultFamily;
+pub use fault_spec::FaultSpec;
 pub use function::{
     Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, UNPARSED, WITHHELD,
 };
@@ -88,5 +91,6 @@ pub use system::{
     CustomFault, DeclaredEffect, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo,
     SystemSource,
 };
+pub use target::{PartitionShape, Target, majority, minority};
 pub use upgrade::{Upgradable, UpgradePlan};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

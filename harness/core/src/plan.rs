@@ -14,7 +14,7 @@ use deposed_checkers::{Guarantee, Guarantees};
 use serde::{Deserialize, Serialize};
 
 pub use crate::limits::Limits;
-use crate::{FaultPlan, Node, StoreBuild, SystemSource, UpgradePlan, Workload};
+use crate::{FaultPlan, FaultSpec, Node, StoreBuild, SystemSource, UpgradePlan, Workload};
 
 /// The schema version of `plan.json` that this build writes.
 pub const PLAN_SCHEMA: u32 = 2;
@@ -279,7 +279,7 @@ impl Plan {
 
     /// Returns whether the plan's faults include an upgrade.
     pub fn has_upgrade(&self) -> bool {
-        self.fault_specs().into_iter().any(FaultPlan::is_upgrade)
+        self.fault_specs().into_iter().any(FaultSpec::is_upgrade)
     }
 
     /// Names the build that the run upgrades to: by the version that it reported, or else as it was
@@ -322,28 +322,26 @@ impl Plan {
     }
 
     /// The distinct fault specifications, also of a scenario or a schedule. Empty for `none`.
-    pub fn fault_specs(&self) -> Vec<&str> {
-        let mut specs: Vec<&str> = match (&self.faults.scenario, &self.faults.schedule) {
+    pub fn fault_specs(&self) -> Vec<&FaultSpec> {
+        let mut specs: Vec<&FaultSpec> = match (&self.faults.scenario, &self.faults.schedule) {
             (Some(scenario), _) => scenario.faults().collect(),
-            (None, Some(schedule)) => {
-                schedule.iter().map(|injection| injection.fault.as_str()).collect()
-            }
-            (None, None) => self.faults.faults.iter().map(|spec| spec.trim()).collect(),
+            (None, Some(schedule)) => schedule.iter().map(|injection| &injection.fault).collect(),
+            (None, None) => self.faults.faults.iter().collect(),
         };
-        let mut seen = std::collections::BTreeSet::from(["", "none"]);
-        specs.retain(|spec| seen.insert(spec));
+        let mut seen = std::collections::BTreeSet::new();
+        specs.retain(|spec| !spec.is_none() && seen.insert(*spec));
         specs
     }
 
     /// The workload and faults as in the path of the run directory: `register+partition+kill`.
     pub fn cell(&self) -> String {
         let faults = match &self.faults.scenario {
-            Some(scenario) => vec![scenario.name.as_str()],
-            None => self.fault_specs(),
+            Some(scenario) => vec![scenario.name.clone()],
+            None => self.fault_specs().iter().map(ToString::to_string).collect(),
         };
         // A trigger has spaces and wildcards, which would need quoting in a path.
         let workload = if self.workload.parts.is_empty() { &self.workload.name } else { "mixed" };
-        let cell = [vec![workload], faults].concat().join("+");
+        let cell = [vec![workload.to_owned()], faults].concat().join("+");
         match cell.contains(' ') {
             true => cell.replace(' ', "-").replace(['*', '?', '$'], "_"),
             false => cell,

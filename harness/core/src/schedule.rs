@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::scenario::Scenario;
-use crate::{Choice, InputError};
+use crate::{Choice, FaultSpec, InputError};
 
 /// The file in a run directory that lists the run's injections, one JSON object per line.
 pub const SCHEDULE_FILE: &str = "schedule.jsonl";
@@ -16,7 +16,7 @@ pub const SCHEDULE_FILE: &str = "schedule.jsonl";
 #[serde(default, deny_unknown_fields)]
 pub struct FaultPlan {
     /// Fault specifications such as `partition:one`.
-    pub faults: Vec<String>,
+    pub faults: Vec<FaultSpec>,
     /// Mean time between injections of each fault. With an interval, faults run independently and
     /// may overlap; without one, they take turns and the store recovers in between.
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
@@ -42,14 +42,9 @@ pub struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// Returns whether a fault specification, such as `upgrade:rollback`, is that of an upgrade.
-    pub fn is_upgrade(spec: &str) -> bool {
-        Self::name_in(spec) == deposed_history::UPGRADE_FAULT
-    }
-
-    /// Returns the name of the fault in a specification: `kill` for `kill:one after sync *`.
-    pub fn name_in(spec: &str) -> &str {
-        spec.trim().split([':', '@', ' ']).next().unwrap_or_default()
+    /// Returns the plan of a run without faults.
+    pub fn none() -> Self {
+        Self { faults: vec![FaultSpec::new(FaultSpec::NONE)], ..Self::default() }
     }
 
     /// Returns whether the plan is a [walk](Scenario::walk).
@@ -62,8 +57,15 @@ impl FaultPlan {
         match (&self.scenario, &self.schedule) {
             (Some(scenario), _) => scenario.faults().next().is_none(),
             (None, Some(schedule)) => schedule.is_empty(),
-            (None, None) => self.faults.iter().all(|fault| matches!(fault.trim(), "" | "none")),
+            (None, None) => self.faults.iter().all(FaultSpec::is_none),
         }
+    }
+}
+
+/// Prints the list of faults as `--faults` takes it.
+impl std::fmt::Display for FaultPlan {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&Vec::from_iter(self.faults.iter().map(FaultSpec::to_string)).join(","))
     }
 }
 
@@ -76,7 +78,7 @@ pub struct ScheduledInjection {
     /// Time from injection to healing, in milliseconds.
     pub duration_ms: u64,
     /// The fault specification, such as `partition:one`.
-    pub fault: String,
+    pub fault: FaultSpec,
     /// The nodes and parameters that were chosen.
     pub choice: Choice,
     /// The primaries at that moment. A replay swaps them with its own primaries, so that a fault

@@ -338,7 +338,8 @@ pub struct RunDefaults {
     /// The default of `--workload`.
     pub workload: Option<String>,
     /// The default of `--faults`, one fault per entry. Empty means no preference.
-    pub faults: Vec<String>,
+    #[schemars(with = "Vec<String>")]
+    pub faults: Vec<crate::FaultSpec>,
     /// The default of `--lab-nodes`.
     pub nodes: Option<usize>,
 }
@@ -362,7 +363,7 @@ pub struct CustomFault {
     /// A one-line description.
     pub about: String,
     /// The default target, such as `one` or `primaries`.
-    pub target: Option<String>,
+    pub target: Option<crate::Target>,
     /// The kind of administrative operation that this is, if it is one.
     pub operation: Option<Operation>,
     /// Its effect on the target, if that is the effect of a built-in fault.

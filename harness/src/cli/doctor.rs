@@ -40,7 +40,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     }
     let mut plan =
         Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
-    plan.faults.faults = vec!["none".into()];
+    plan.faults.faults = deposed_core::FaultPlan::none().faults;
     let consent = Consent { install: true, data_loss: false };
     let (nodes, lab) = if let Some(hosts) = Hosts::choose(&args.cluster, None, None)? {
         (hosts.nodes, None)

@@ -56,7 +56,7 @@ pub(super) fn main(
     plan.system.image.clone_from(&args.store_image);
     plan.system.path =
         args.store_path.as_ref().map(std::path::absolute).transpose().map_err(Failure::usage)?;
-    plan.faults.faults = vec!["none".into()];
+    plan.faults.faults = deposed_core::FaultPlan::none().faults;
     let mut nodes = Vec::new();
     if let Some(hosts) = Hosts::choose(cluster, args.lab_nodes, None)? {
         (plan.cluster, nodes) = (hosts.plan, hosts.nodes);

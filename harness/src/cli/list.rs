@@ -92,10 +92,12 @@ fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
         details.extend(
             defaults.workload.iter().map(|workload| format!("default workload: {workload}")),
         );
-        details.extend(
-            (!defaults.faults.is_empty())
-                .then(|| format!("default faults: {}", defaults.faults.join(","))),
-        );
+        details.extend((!defaults.faults.is_empty()).then(|| {
+            format!(
+                "default faults: {}",
+                Vec::from_iter(defaults.faults.iter().map(ToString::to_string)).join(",")
+            )
+        }));
         details.extend(
             summary.faults.iter().map(|fault| format!("--faults {}: {}", fault.name, fault.about)),
         );
@@ -139,13 +141,11 @@ fn workloads(registry: &Registry) -> Vec<Entry> {
 fn faults(registry: &Registry) -> Vec<Entry> {
     let kinds = registry.nemeses.kinds();
     let entries = kinds.iter().map(|kind| {
-        let details = match kinds.iter().find(|first| first.arguments == kind.arguments) {
-            Some(first) if first.name != kind.name && kind.arguments.len() > 1 => {
+        let details = match kinds.iter().find(|first| first.keywords().eq(kind.keywords())) {
+            Some(first) if first.name != kind.name && kind.keywords().count() > 1 => {
                 vec![format!("arguments as for {}", first.name)]
             }
-            _ => {
-                kind.arguments.iter().map(|(word, about)| format!(":{word:<18} {about}")).collect()
-            }
+            _ => kind.keywords().map(|(word, about)| format!(":{word:<18} {about}")).collect(),
         };
         (kind.name.to_string(), kind.about.to_string(), details)
     });

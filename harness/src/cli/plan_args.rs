@@ -4,8 +4,8 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use deposed_core::FaultPlan;
 use deposed_core::plan::{Plan, WorkloadPlan};
+use deposed_core::{FaultPlan, FaultSpec};
 
 use super::values::{GuaranteeArgs, duration, pair, upgrade_to};
 use crate::Failure;
@@ -73,7 +73,7 @@ pub(super) struct PlanArgs {
     /// The default is the system's faults. Some faults can wait for a file operation or a log
     /// line, as in 'kill:one after rename */currentEpoch'.
     #[arg(long, value_name = "FAULT[:TARGET],…", value_delimiter = ',', help_heading = "Faults")]
-    faults: Vec<String>,
+    faults: Vec<FaultSpec>,
     /// Mean time between injections of each fault; faults may then overlap [default: they take turns]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults", hide_short_help = true)]
     fault_interval: Option<Duration>,

@@ -253,7 +253,11 @@ impl State {
 
 fn describe(plan: &Plan) -> String {
     let rate = plan.load.rate.map_or("unthrottled".into(), |rate| format!("~{rate:.0} op/s"));
-    let faults = if plan.faults.is_empty() { "none".into() } else { plan.fault_specs().join(",") };
+    let faults = if plan.faults.is_empty() {
+        "none".into()
+    } else {
+        Vec::from_iter(plan.fault_specs().iter().map(ToString::to_string)).join(",")
+    };
     let faults = if plan.faults.is_walk() { "a walk" } else { &faults };
     let nodes = counted(plan.cluster.nodes.len() as u64, "node");
     let bound = if plan.faults.scenario.is_some() { "at most " } else { "" };

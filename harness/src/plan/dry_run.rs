@@ -7,8 +7,9 @@ use deposed_core::plan::Plan;
 use deposed_core::{
     BuildChoice, Configuration, FaultFamily, SystemSource, TRUNCATED, quote, visible,
 };
+use deposed_history::disturbance::Processes;
 use deposed_lab::packages;
-use deposed_nemeses::{Exclusion, NemesisKind};
+use deposed_nemeses::NemesisKind;
 use deposed_workloads::declared_images;
 use humantime::format_duration;
 
@@ -117,7 +118,8 @@ fn controller_steps(host: &NodeSpec, faults: &[NemesisKind], store_fences: bool)
     }
     let Some(power) = &host.power else { return steps };
     let (off, on) = (program(&power.off), program(&power.on));
-    for fault in faults.iter().filter(|fault| fault.exclusion == Exclusion::Machines) {
+    for fault in faults.iter().filter(|fault| fault.disturbance.processes == Processes::PoweredOff)
+    {
         steps.push(format!(
             "cut the power of {name} with its `power.off`{off} whenever {} selects it",
             fault.name

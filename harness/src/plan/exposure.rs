@@ -45,7 +45,7 @@ mod tests {
         let mut plan = Plan::new("standby", 0);
         (plan.cluster.origin, plan.cluster.nodes) =
             ("cluster.toml".into(), vec![host.node.clone()]);
-        plan.faults.faults = vec!["none".into()];
+        plan.faults.faults = deposed_core::FaultPlan::none().faults;
         let consent = Consent { install: false, data_loss: false };
         let test = validate(plan, &Registry::builtin(), consent).unwrap();
         let in_lab = NodeSpec { lab_socket: Some("lab.sock".into()), ..host.clone() };

@@ -11,7 +11,8 @@ use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, WorkloadPlan};
 use deposed_core::scenario::{Load, Step};
 use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{
-    BuildChoice, MixedWorkload, Node, StoreBuild, System, SystemInfo, Workload, WorkloadOptions,
+    BuildChoice, FaultSpec, MixedWorkload, Node, StoreBuild, System, SystemInfo, Workload,
+    WorkloadOptions,
 };
 use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
@@ -179,11 +180,11 @@ pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
 ///
 /// let (registry, consent) = (Registry::builtin(), Consent::default());
 /// let mut plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new("standby", 7) };
-/// plan.faults.faults = vec!["kill:primaries".into()];
+/// plan.faults.faults = vec!["kill:primaries".parse().unwrap()];
 /// let test = plan::validate(plan.clone(), &registry, consent)?;
 /// assert!(!test.plan.workload.name.is_empty(), "defaults are filled in");
 ///
-/// plan.faults.faults = vec!["partiton".into()];
+/// plan.faults.faults = vec!["partiton".parse().unwrap()];
 /// let failure = plan::validate(plan, &registry, consent).err().unwrap();
 /// assert_eq!(failure.code(), exit::USAGE);
 /// assert!(failure.to_string().contains("did you mean `partition`?"));
@@ -243,9 +244,12 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.actions = actions.map(|fault| fault.name.clone()).collect();
     // A random jump would mostly exceed a declared bound, and excuse the rest of the run.
     let bound_ms = plan.system.guarantees.clock_error_ms;
-    for spec in plan.faults.faults.iter_mut().filter(|it| *it == DEFAULT_CLOCK_FAULT) {
+    for spec in plan.faults.faults.iter_mut().filter(|it| **it == built_in(DEFAULT_CLOCK_FAULT)) {
         if has_default_faults && bound_ms > 0 {
-            *spec = format!("{spec}=-{bound_ms}ms");
+            *spec = FaultSpec {
+                option: Some(format!("jump=-{bound_ms}ms")),
+                ..FaultSpec::new(&spec.kind)
+            };
         }
     }
     errors.extend(resolve_workload(&mut plan, &*system, &*workload));
@@ -277,6 +281,10 @@ pub(super) fn find_system(plan: &Plan, registry: &Registry) -> Result<Registered
     })
 }
 
+fn built_in(fault: &str) -> FaultSpec {
+    fault.parse().expect("the default faults are well-formed")
+}
+
 fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     let defaults = &info.defaults;
     plan.schema = PLAN_SCHEMA;
@@ -293,15 +301,15 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     {
         plan.faults.faults = if defaults.faults.is_empty() {
             let clock = (!info.attached).then_some(DEFAULT_CLOCK_FAULT);
-            DEFAULT_FAULTS.into_iter().chain(clock).map(Into::into).collect()
+            DEFAULT_FAULTS.into_iter().chain(clock).map(built_in).collect()
         } else {
             defaults.faults.clone()
         };
     }
     let is_fixed = plan.faults.schedule.is_some() || plan.faults.scenario.is_some();
     if plan.system.upgrade.is_some() && !is_fixed && !plan.has_upgrade() {
-        plan.faults.faults.retain(|spec| spec.trim() != "none");
-        plan.faults.faults.insert(0, UPGRADE_FAULT.into());
+        plan.faults.faults.retain(|spec| !spec.is_none());
+        plan.faults.faults.insert(0, FaultSpec::new(UPGRADE_FAULT));
     }
     // A fault that ends before the store has reacted tests nothing, however short the run is meant to be.
     if !is_fixed && !plan.faults.is_empty() {
@@ -514,7 +522,7 @@ mod tests {
     fn a_run_with_faults_has_overtime_however_short_it_is() {
         let overtime = |faults: &str, seconds| {
             let mut plan = Plan::new("etcd", 1);
-            plan.faults.faults = vec![faults.into()];
+            plan.faults.faults = vec![built_in(faults)];
             plan.limits.time = Duration::from_secs(seconds);
             let plan = validate(plan, &Registry::builtin(), Consent::default()).unwrap().plan;
             plan.faults.overtime.map(|time| time.as_secs())
@@ -555,9 +563,9 @@ mod tests {
         let faults = |specs: &str| {
             let mut plan = Plan::new("etcd", 7);
             plan.system.upgrade = Some(BuildChoice::Version("3.5".into()).into());
-            plan.faults.faults = specs.split_terminator(',').map(Into::into).collect();
+            plan.faults.faults = specs.split_terminator(',').map(built_in).collect();
             let test = validate(plan, &Registry::builtin(), Consent::default());
-            test.map_or_else(|error| error.to_string(), |test| test.plan.faults.faults.join(","))
+            test.map_or_else(|error| error.to_string(), |test| test.plan.faults.to_string())
         };
         assert_eq!(faults(""), "upgrade,partition,kill,pause,clock:jump");
         assert_eq!(faults("none"), "upgrade");
@@ -603,7 +611,7 @@ mod tests {
                 client.run = ["toy-client"]"#
             );
             let mut plan = Plan::new("toy", 1);
-            let steps = vec![Step::Load(load), Step::inject("kill:victim")];
+            let steps = vec![Step::Load(load), Step::inject(built_in("kill:victim"))];
             plan.faults.scenario = Some(Scenario { steps, ..Scenario::default() });
             let registry = Registry::builtin().with_system_toml("toy", &text);
             let test = validate(plan, &registry, Consent::default());
@@ -621,7 +629,7 @@ mod tests {
         plan.workload.name = "lock".into();
         plan.system.guarantee_overrides = vec!["clock_error=250ms".into()];
         let test = validate(plan, &Registry::builtin(), Consent::default()).unwrap();
-        assert_eq!(test.plan.faults.faults.last().unwrap(), "clock:jump=-250ms");
+        assert_eq!(test.plan.faults.faults.last().unwrap().to_string(), "clock:jump=-250ms");
     }
 
     #[test]
@@ -646,7 +654,7 @@ mod tests {
         let client = *builtin.clients.iter().find(|kind| kind.name == "etcd").unwrap();
         let fault = builtin.nemeses.kinds()[0].clone();
         let mut plan = Plan::new("mine", 7);
-        plan.faults.faults = vec!["mine".into()];
+        plan.faults.faults = vec![built_in("mine")];
         let resolves =
             |registry: &Registry| validate(plan.clone(), registry, Consent::default()).map(drop);
         let registry = builtin

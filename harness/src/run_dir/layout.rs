@@ -315,7 +315,7 @@ mod tests {
     fn create(results: &Path, id: &str, fault: &str) -> RunDir {
         let mut plan = Plan { id: id.into(), ..Plan::default() };
         (plan.system.name, plan.workload.name) = ("store".into(), "register".into());
-        plan.faults.faults = vec![fault.into()];
+        plan.faults.faults = vec![fault.parse().unwrap()];
         RunDir::create(&results.canonicalize().unwrap(), &plan).unwrap()
     }
 

@@ -51,18 +51,11 @@ impl Played<'_> {
     pub(crate) fn within(&self, positions: Range<usize>) -> Option<Scenario> {
         let mut scenario = self.scenario.clone();
         for injection in self.applied() {
-            if let (Some(Step::Inject { fault, .. }), Some(hit)) =
-                (scenario.steps.get_mut(injection.step), &injection.hit)
-            {
-                *fault = format!("{} {hit}", fault.split(' ').next().unwrap_or_default());
-            }
-            if let (Some(Step::Inject { fault, .. }), Some(option)) =
-                (scenario.steps.get_mut(injection.step), &injection.corruption)
-                && let Some((_, target)) = fault.rsplit_once(':')
-                && !target.starts_with(option.split('=').next().unwrap_or_default())
-            {
-                *fault = format!("{}:{option}:{target}", injection.fault);
-            }
+            let Some(Step::Inject { fault, .. }) = scenario.steps.get_mut(injection.step) else {
+                continue;
+            };
+            fault.trigger = injection.hit.clone().or(fault.trigger.take());
+            fault.option = injection.corruption.clone().or(fault.option.take());
         }
         let hits = self.applied().filter(|it| it.hit.is_some() && positions.contains(&it.step));
         // Any point of a chain may be the one that did the harm.
@@ -112,7 +105,7 @@ mod tests {
             });
             let (any, within) =
                 (vec![Condition::Fired(name.into())], Some(Duration::from_millis(1)));
-            let fault = "kill:victim after sync *".into();
+            let fault = "kill:victim after sync *".parse().unwrap();
             scenario
                 .steps
                 .extend([Step::Inject { fault, name: name.into() }, Step::Wait { any, within }]);

@@ -312,7 +312,7 @@ mod tests {
         let injection = |index: u64| ScheduledInjection {
             at_ms: 2000 + index * 3000,
             duration_ms: 4000,
-            fault: index.to_string(),
+            fault: deposed_core::FaultSpec::new(index.to_string()),
             choice: Choice { nodes: Vec::new(), parameters: ().into() },
             primaries: Vec::new(),
         };
@@ -344,11 +344,15 @@ mod tests {
 
     fn has(config: &TrialConfig, fault: u32, duration_ms: u64) -> bool {
         let mut schedule = config.schedule().iter();
-        schedule.any(|it| it.fault == fault.to_string() && it.duration_ms >= duration_ms)
+        schedule.any(|it| it.fault.kind == fault.to_string() && it.duration_ms >= duration_ms)
     }
 
     fn durations(config: &TrialConfig) -> Vec<(u32, u64)> {
-        config.schedule().iter().map(|it| (it.fault.parse().unwrap(), it.duration_ms)).collect()
+        config
+            .schedule()
+            .iter()
+            .map(|it| (it.fault.kind.parse().unwrap(), it.duration_ms))
+            .collect()
     }
 
     #[test]
@@ -385,7 +389,8 @@ mod tests {
 
     #[test]
     fn faults_workloads_settings_and_nodes_that_are_not_needed_go() {
-        let move_of = |fault: &str| [Step::inject(fault), Step::Heal { name: fault.into() }];
+        let move_of =
+            |fault: &str| [Step::inject(fault.parse().unwrap()), Step::Heal { name: fault.into() }];
         let steps = ["pause:victim", "kill:leader", "partition:victim"].map(move_of).concat();
         let scenario = Some(Scenario { name: "three".into(), steps, ..Scenario::default() });
         let config = TrialConfig {
@@ -396,7 +401,7 @@ mod tests {
         };
         let found = shrink(&config, |config| {
             let mut faults = config.faults.scenario.iter().flat_map(Scenario::faults);
-            faults.any(|it| it == "kill:leader")
+            faults.any(|it| it.kind == "kill")
                 && config.settings.contains_key("b")
                 && config.nodes > 1
         });

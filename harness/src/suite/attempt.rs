@@ -84,7 +84,7 @@ fn longest_outages(metrics: &Metrics) -> BTreeMap<String, f64> {
 /// Summarizes a validation as if it were one run.
 fn summarize_scorecard(card: &Scorecard) -> RunSummary {
     let record = |finding: &scorecard::ScorecardFinding| {
-        let names = finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next());
+        let names = finding.faults.iter().map(|spec| spec.kind.as_str());
         FindingRecord {
             faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),
             impact: finding.impact,

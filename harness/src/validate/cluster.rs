@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::validation::Column;
-use deposed_core::scenario::{Role, Scenario, Step, Victim};
-use deposed_core::{FaultFamily, FaultPlan, Operation, PointCall};
-use deposed_nemeses::{AT_CRASH_POINTS, NemesisKind, Usage};
+use deposed_core::scenario::{Role, Victim};
+use deposed_core::{
+    CrashPoint, FaultFamily, FaultSpec, Operation, PartitionShape, PointCall, Target, When,
+};
+use deposed_history::Disturbance;
+use deposed_history::disturbance::{Disk, Links};
+use deposed_nemeses::{AT_CRASH_POINTS, Abilities, NemesisKind};
 
 use super::timers::Skew;
 use super::trial::Record;
@@ -32,7 +36,8 @@ pub(super) struct SizedCluster {
 pub(super) struct UsableFault {
     pub(super) name: String,
     pub(super) family: FaultFamily,
-    pub(super) usage: Usage,
+    pub(super) effect: Disturbance,
+    pub(super) abilities: Abilities,
     /// The targets that it accepts there.
     pub(super) targets: Vec<TargetRule>,
     /// Whether it is a single event, which ends by itself.
@@ -42,9 +47,7 @@ pub(super) struct UsableFault {
     /// The directions and sizes that it can have, if it is a clock fault.
     pub(super) skews: Vec<Skew>,
     pub(super) at_crash_points: bool,
-    /// The kinds of call at which it can strike then.
-    pub(super) calls: Vec<PointCall>,
-    /// Whether that includes those of a node's very first start.
+    /// Whether those include the points of a node's very first start.
     pub(super) at_first_start: bool,
 }
 
@@ -62,8 +65,7 @@ pub(super) enum TargetRule {
     All,
     /// The links from a follower to the leader and, among five nodes, to one more.
     Link,
-    /// An argument that the fault declares, such as `bridge`.
-    Shape(&'static str),
+    Shape(PartitionShape),
     /// The nodes that have a role around the present victim.
     Role(Role),
     /// The default target of a fault that only some nodes can have.
@@ -110,7 +112,7 @@ impl SizedCluster {
     pub(super) fn columns(&self) -> BTreeSet<Column> {
         let mut columns = BTreeSet::from([Column::Mixes]);
         for fault in &self.faults {
-            let has_moves = !fault.targets.is_empty() || fault.usage == Usage::Series;
+            let has_moves = !fault.targets.is_empty() || fault.is_upgrade();
             columns.extend(has_moves.then_some(Column::Family(fault.family)));
             columns.extend(fault.at_crash_points.then_some(Column::CrashPoints));
         }
@@ -124,68 +126,67 @@ impl SizedCluster {
 }
 
 impl UsableFault {
-    /// Tries the specifications that a walk would use. The error is the reason why none is accepted.
+    /// Finds the uses of a kind that a test's system and cluster allow. The error is the reason why there
+    /// is none.
     fn new(kind: &NemesisKind, test: &Test, replicas: usize) -> Result<Option<Self>, String> {
         let Test { plan, system, registry, .. } = test;
-        let check = |spec: &str, victim: Option<Victim>| {
-            let (steps, victim) = (vec![Step::inject(spec)], victim.unwrap_or_default());
-            let scenario = Some(Scenario { steps, victim, ..Scenario::default() });
-            let faults = FaultPlan { scenario, ..FaultPlan::default() };
-            let (nodes, time) = (&plan.cluster.nodes, plan.limits.time);
-            registry.nemeses.validate(&faults, nodes, &**system, time).map(drop).map_err(|error| {
-                let message = &error.messages()[0];
-                message.strip_prefix(&format!("`{spec}`: ")).unwrap_or(message).to_owned()
-            })
+        let check = |spec: FaultSpec, victim: Option<Victim>| {
+            let checked = registry.nemeses.check(
+                &spec,
+                victim.unwrap_or_default(),
+                &plan.cluster.nodes,
+                &**system,
+            );
+            checked.map_err(|error| error.messages()[0].clone())
         };
-        let takes = |arguments: &str| check(&format!("{}:{arguments}", kind.name), None);
-        let accepts = |target: &TargetRule| check(&target.spec(&kind.name), target.victim());
+        let accepts = |target: &TargetRule| check(target.spec(&kind.name), target.victim());
+        let at_crash_point_of = |role: Role| {
+            let point = CrashPoint { call: PointCall::Write, subject: "*".into() };
+            let trigger = Some(point.trigger(When::Before, 1));
+            check(FaultSpec { trigger, ..FaultSpec::new(&kind.name).on(role) }, None)
+        };
         let own = system.custom_faults().iter().find(|fault| fault.name == kind.name);
         let mut targets = match own {
-            Some(own) if own.target.as_deref() == Some("primaries") && replicas == 1 => {
+            Some(own) if own.target == Some(Target::Primaries) && replicas == 1 => {
                 return Err("a lone node has nobody to hand its leadership to".into());
             }
             Some(own) if own.destructive && replicas == 1 => {
                 return Err("a lone node has the only copy of the data".into());
             }
-            Some(own) if own.target.as_deref() == Some("primaries") => vec![TargetRule::LEADER],
+            Some(own) if own.target == Some(Target::Primaries) => vec![TargetRule::LEADER],
             Some(own) if own.scripts.len() < replicas => vec![TargetRule::Default],
-            _ => TargetRule::all_for(kind.usage, replicas),
+            _ => TargetRule::all_for(kind, replicas),
         };
         let operation = own.and_then(|own| own.operation).filter(|_| kind.instantaneous);
         if operation.is_some() && targets.contains(&TargetRule::FOLLOWER) {
             targets.push(TargetRule::SameNode);
         }
-        let at_crash_points = takes("victim before write *");
-        let mut calls = Vec::from(PointCall::ALL);
-        calls.retain(|call| {
-            at_crash_points.is_ok() && takes(&format!("victim before {} *", call.as_str())).is_ok()
-        });
-        match kind.usage {
-            Usage::NoFault => return Ok(None),
-            Usage::Damage | Usage::Erasure(_) if !plan.system.guarantees.damage => {
+        let at_crash_points = at_crash_point_of(Role::Victim);
+        match kind.family() {
+            _ if kind.abilities.only_observes => return Ok(None),
+            FaultFamily::Damage if !plan.system.guarantees.damage => {
                 return Err("the guarantee `damage` is waived".into());
             }
-            Usage::Damage | Usage::Erasure(_) if replicas < 3 => {
+            FaultFamily::Damage if replicas < 3 => {
                 return Err("only a minority is damaged, which takes three replicas".into());
             }
-            Usage::Series => check(&kind.name, None)?,
-            Usage::AtCrashPoints => at_crash_points.clone()?,
+            FaultFamily::Upgrade => accepts(&TargetRule::Default)?,
+            _ if kind.abilities.needs_crash_point => at_crash_points.clone()?,
             _ if targets.iter().any(|target| accepts(target).is_ok()) => {}
             _ => targets.iter().rev().try_for_each(accepts)?,
         }
         targets.retain(|target| accepts(target).is_ok());
-        let takes_skew = kind.family() == FaultFamily::Clock && takes("jump=1s:victim").is_ok();
         Ok(Some(Self {
             name: kind.name.clone(),
             family: kind.family(),
-            usage: kind.usage,
+            effect: kind.disturbance,
+            abilities: kind.abilities.clone(),
             targets,
             is_event: kind.instantaneous,
             operation,
-            skews: if takes_skew { Skew::ALL.into() } else { Vec::new() },
+            skews: if kind.abilities.skews_clocks { Skew::ALL.into() } else { Vec::new() },
             at_crash_points: at_crash_points.is_ok(),
-            calls,
-            at_first_start: takes("first-start before write *").is_ok(),
+            at_first_start: at_crash_point_of(Role::FirstStart).is_ok(),
         }))
     }
 
@@ -196,7 +197,25 @@ impl UsableFault {
 
     /// Whether the fault can hit any nodes, whatever else happens to them.
     pub(super) const fn is_plain(&self) -> bool {
-        matches!(self.usage, Usage::AnyNodes | Usage::Links(_))
+        self.abilities.hits_any_nodes || self.abilities.hits_links
+    }
+
+    /// Whether the fault hits one node, which no other fault should hit meanwhile.
+    pub(super) fn needs_own_node(&self) -> bool {
+        use FaultFamily::{Damage, Membership, Upgrade};
+        let Abilities { needs_healthy_cluster, needs_crash_point, .. } = self.abilities;
+        let is_special = matches!(self.family, Damage | Membership | Upgrade);
+        !(self.is_plain() || needs_healthy_cluster || needs_crash_point || is_special)
+    }
+
+    /// Whether each injection moves one more node to another build.
+    pub(super) fn is_upgrade(&self) -> bool {
+        self.family == FaultFamily::Upgrade
+    }
+
+    /// Whether the fault leaves its node no data at all.
+    pub(super) fn erases_data(&self) -> bool {
+        self.effect.disk == Disk::Wiped
     }
 
     /// Whether the fault puts what a node stores at risk, and can be healed at any moment.
@@ -207,8 +226,8 @@ impl UsableFault {
 
     /// Whether the fault needs the network for itself. Its healing is proven with pings, which a
     /// second such fault would hold up.
-    pub(super) const fn holds_network(&self) -> bool {
-        matches!(self.usage, Usage::Links(_))
+    pub(super) fn holds_network(&self) -> bool {
+        self.effect.links != Links::Intact
     }
 
     /// Whether the fault leaves its nodes serving, so that it can stay while other moves come and go.
@@ -218,7 +237,7 @@ impl UsableFault {
 
     /// Whether the fault lasts, and leaves its node's machine able to take a command.
     pub(super) fn leaves_machine_up(&self) -> bool {
-        !self.is_event && (self.is_plain() || self.usage == Usage::OneNode)
+        !self.is_event && (self.is_plain() || self.needs_own_node())
     }
 }
 
@@ -226,27 +245,26 @@ impl TargetRule {
     pub(super) const LEADER: Self = Self::Node(Victim::Leader);
     pub(super) const FOLLOWER: Self = Self::Node(Victim::Follower);
 
-    /// Returns the targets that a usage allows among this many replicas.
-    fn all_for(usage: Usage, replicas: usize) -> Vec<Self> {
-        let by_events = [Victim::Returned, Victim::FurthestBehind, Victim::FormerLeader];
-        let mut targets = vec![Self::LEADER, Self::FOLLOWER];
-        match usage {
-            Usage::NoFault | Usage::AtCrashPoints | Usage::Series => {
-                targets.clear();
-            }
-            Usage::Alone | Usage::Damage | Usage::Erasure(_) => {}
-            Usage::OneNode => targets.extend(by_events.map(Self::Node)),
-            Usage::Minority => targets.push(Self::SameNode),
-            Usage::AnyNodes => {
-                targets.extend(by_events.map(Self::Node));
-                targets.extend([Self::SameNode, Self::Followers, Self::Majority, Self::All]);
-            }
-            Usage::Links(shapes) => {
-                targets.extend(by_events.map(Self::Node));
-                targets.extend([Self::SameNode, Self::Link]);
-                targets.extend(shapes.iter().map(|shape| Self::Shape(shape)));
-            }
+    /// Returns the targets on which a store should survive a kind of fault, among this many replicas.
+    fn all_for(kind: &NemesisKind, replicas: usize) -> Vec<Self> {
+        let Abilities { hits_any_nodes, hits_links, shapes, .. } = &kind.abilities;
+        if kind.abilities.needs_crash_point || kind.family() == FaultFamily::Upgrade {
+            return Vec::new();
         }
+        let mut targets = vec![Self::LEADER, Self::FOLLOWER];
+        if kind.family() == FaultFamily::Membership {
+            targets.push(Self::SameNode);
+        } else if !kind.abilities.needs_healthy_cluster && kind.family() != FaultFamily::Damage {
+            let by_events = [Victim::Returned, Victim::FurthestBehind, Victim::FormerLeader];
+            targets.extend(by_events.map(Self::Node));
+        }
+        if *hits_any_nodes {
+            targets.extend([Self::SameNode, Self::Followers, Self::Majority, Self::All]);
+        }
+        if *hits_links {
+            targets.extend([Self::SameNode, Self::Link]);
+        }
+        targets.extend(shapes.iter().copied().map(Self::Shape));
         if replicas == 1 {
             targets.retain(|target| matches!(*target, Self::FOLLOWER | Self::SameNode));
         }
@@ -263,16 +281,18 @@ impl TargetRule {
         }
     }
 
-    /// The specification of a fault on this target. `fault` may end with an option.
-    pub(super) fn spec(self, fault: &str) -> String {
-        let argument = match self {
-            Self::Node(_) | Self::SameNode => "victim",
-            Self::Followers | Self::Majority => "others",
-            Self::Link => "victim/partners",
-            Self::All | Self::Shape(_) | Self::Role(_) => self.name(),
-            Self::Default => return fault.into(),
-        };
-        format!("{fault}:{argument}")
+    /// The specification of a kind of fault on this target.
+    pub(super) fn spec(self, kind: &str) -> FaultSpec {
+        let spec = FaultSpec::new(kind);
+        match self {
+            Self::Node(_) | Self::SameNode => spec.on(Role::Victim),
+            Self::Followers | Self::Majority => spec.on(Role::Others),
+            Self::Link => spec.on(Target::between(Role::Victim, Role::Partners)),
+            Self::All => spec.on(Target::All),
+            Self::Shape(shape) => spec.on(Target::Shape(shape)),
+            Self::Role(role) => spec.on(role),
+            Self::Default => spec,
+        }
     }
 
     /// The number of replicas that a disruptive fault on this target is known to take out of service.
@@ -298,7 +318,7 @@ impl TargetRule {
             Self::Majority => "majority",
             Self::All => "all",
             Self::Link => "link",
-            Self::Shape(shape) => shape,
+            Self::Shape(shape) => shape.into(),
             Self::Role(role) => role.keyword(),
             Self::Default => "default",
         }

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use deposed_core::FaultFamily::{Crash, Pause, PowerLoss};
 use deposed_core::{CrashPoint, PointCall, When};
-use deposed_nemeses::Usage;
 
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
@@ -108,12 +107,12 @@ impl<'a> Action<'a> {
     /// Returns the sides of a call on which the action is worth a row.
     fn sides(self, call: PointCall) -> &'static [When] {
         match call {
-            _ if !self.fault.calls.contains(&call) => &[],
+            _ if !self.fault.abilities.calls.contains(&call) => &[],
             // A log line only marks the gap between two file operations.
             PointCall::Log if self.fault.family == Crash => &[When::After],
             PointCall::Log => &[],
             // These replace or delay the call.
-            _ if self.fault.usage == Usage::AtCrashPoints => &[When::Before],
+            _ if self.fault.abilities.needs_crash_point => &[When::Before],
             _ => &[When::Before, When::After],
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use deposed_analysis::validation::{Column, GuaranteeTable, Judgement, Scope, TrialResult};
 use deposed_analysis::{FindingRecord, percentile};
 use deposed_checkers::{AnomalyKind, Verdict};
-use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
+use deposed_core::{Effect, FaultFamily, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{
     self, CrashPointTable, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard,
@@ -127,8 +127,8 @@ impl Validation<'_> {
         let family =
             |name: &str| (!self.store.is_bulk_load(name)).then(|| self.store.family_of(name));
         let mut seen = BTreeSet::new();
-        let faults = played.faults().filter(|it| family(FaultPlan::name_in(it)).is_some());
-        let faults = Vec::from_iter(faults.filter(|it| seen.insert(*it)).map(String::from));
+        let faults = played.faults().filter(|it| family(&it.kind).is_some());
+        let faults = Vec::from_iter(faults.filter(|it| seen.insert(*it)).cloned());
         // Causes were added before their consequences.
         let mut seen = BTreeSet::new();
         let symptoms = finding.occurrences.iter().map(|(_, it)| &it.signature.anomaly);

@@ -216,7 +216,7 @@ impl Store {
     pub(crate) fn plan(&self, config: &TrialConfig, base: &Plan, seed: u64) -> Plan {
         let mut plan = Plan { seed, faults: config.faults.clone(), ..resized(base, config.nodes) };
         if plan.faults.scenario.is_none() {
-            plan.faults.faults = vec!["none".into()];
+            plan.faults.faults = deposed_core::FaultPlan::none().faults;
         } else {
             plan.limits.op_timeout = WALK_OP_TIMEOUT;
             plan.limits.patience = Some(self.timers.long() * 2);

@@ -62,7 +62,7 @@ fn test_of(system: &str) -> Test {
 fn store_of(system: &str) -> Store {
     let test = test_of(system);
     let mut base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new(system, 1) };
-    base.faults.faults = vec!["none".into()];
+    base.faults.faults = deposed_core::FaultPlan::none().faults;
     Store::new(&test, &base, Consent::default(), true)
 }
 
@@ -95,9 +95,9 @@ fn play(store: &Store, TrialConfig { faults, time, .. }: &TrialConfig) -> Outcom
     for (step, taken) in steps.clone().enumerate() {
         let Step::Inject { fault: spec, .. } = taken else { continue };
         let (mut effect, mut hit) = (Effect::Proven, None);
-        if let Some((_, trigger)) = spec.split_once(' ') {
+        if let Some(trigger) = spec.trigger.as_ref().map(ToString::to_string) {
             let mut points = crash_points();
-            points.retain(|it| it.call != PointCall::Rename || !spec.contains("first-start"));
+            points.retain(|it| it.call != PointCall::Rename || !spec.is_at_first_start());
             traced.insert(step, points);
             if trigger.ends_with(" /") {
                 effect = Effect::Skipped;
@@ -105,7 +105,7 @@ fn play(store: &Store, TrialConfig { faults, time, .. }: &TrialConfig) -> Outcom
                 hit = Some(trigger.replace('*', "f0").parse().unwrap());
             }
         }
-        let fault = spec.split([':', ' ']).next().unwrap().to_owned();
+        let fault = spec.kind.clone();
         let (family, begin_ms) = (store.family_of(&fault), step as u64 * 1000);
         let overlapped = injections.last().is_some_and(|it: &Injected| it.step + 1 == step);
         injections.push(Injected {
@@ -257,7 +257,9 @@ fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
         for step in &scenario.steps {
             match step {
                 Step::Victim(rule) => victim = TargetRule::Node(*rule).name(),
-                Step::Inject { fault, .. } => active.push(fault.replace("victim", victim)),
+                Step::Inject { fault, .. } => {
+                    active.push(fault.to_string().replace("victim", victim))
+                }
                 Step::Heal { .. } | Step::Load(_) => active.clear(),
                 Step::Wait { any, .. } if matches!(any[..], [Condition::Time(it)] if it >= time) => {
                     found.extend((!active.is_empty()).then(|| active.join(" + ")));
@@ -456,7 +458,7 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
             let scenarios =
                 records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref());
             let mut specs =
-                BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(String::from)));
+                BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(ToString::to_string)));
             specs.retain(|spec| spec.starts_with("corrupt") || spec.starts_with("wipe"));
             Vec::from_iter(specs)
         };

@@ -9,7 +9,10 @@ use crate::toy::{FORGETS_WRITES, write_store};
 fn targets(sandbox: &Sandbox) -> Value {
     let schedule = std::fs::read_to_string(sandbox.latest().join("schedule.jsonl")).unwrap();
     let injections = deposed::core::ScheduledInjection::parse_lines(&schedule).unwrap();
-    injections.into_iter().map(|injection| (injection.fault, injection.choice.nodes)).collect()
+    injections
+        .into_iter()
+        .map(|injection| (injection.fault.to_string(), injection.choice.nodes))
+        .collect()
 }
 
 #[test]

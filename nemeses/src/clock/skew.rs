@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 
 use crate::Result;
 use crate::evidence::{ensure, on_nodes, sh};
-use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
+use crate::kind::{Built, FaultArgs, NemesisKind};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::process::trace::check_tracing;
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
@@ -33,15 +33,18 @@ const SYSTEM_DRIFT_MAX_PPM: f64 = 90_000.0;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 pub(super) fn kind() -> NemesisKind {
-    NemesisKind::new("clock", "make the store's wall clock jump, or all its clocks drift", build)
+    let about = "make the store's wall clock jump, or all its clocks drift";
+    let mut kind = NemesisKind::new("clock", about, build)
         .with_options(&OPTIONS)
         .causing(disturbance::Clock::Wrong)
-        .used_as(Usage::AnyNodes)
-        .excluding(Exclusion::NodesAndTracer)
+        .on_any_nodes()
+        .tracing();
+    kind.abilities.skews_clocks = true;
+    kind
 }
 
 fn build(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&OPTIONS);
+    let option = args.option();
     let mut clock = Clock::default();
     if let Some((name, amount)) = option.map(|text| split(text, '=')) {
         clock.change = Some(OPTIONS[option_index(name, &OPTIONS)?].0);
@@ -62,7 +65,7 @@ fn build(args: &FaultArgs<'_>) -> Built {
         };
         clock.amount = amount.map(parse).transpose()?;
     }
-    adapt(clock, args, target)
+    adapt(clock, args)
 }
 
 #[derive(Default)]

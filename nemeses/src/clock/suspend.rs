@@ -11,7 +11,7 @@ use deposed_history::Disturbance;
 use deposed_history::disturbance::{Clock, Processes};
 
 use crate::Result;
-use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind};
+use crate::kind::{Built, FaultArgs, NemesisKind};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::process::pause::Pause;
 use crate::process::trace::check_tracing;
@@ -23,13 +23,13 @@ pub(super) fn kind() -> NemesisKind {
     NemesisKind::new("suspend", "pause the store, and stop its monotonic clock meanwhile", build)
         .with_options(&OPTIONS)
         .causing(Disturbance { clock: Clock::Stopped, ..Processes::Paused.into() })
-        .excluding(Exclusion::NodesAndTracer)
+        .tracing()
 }
 
 fn build(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&OPTIONS);
+    let option = args.option();
     option.map(|word| option_index(word, &OPTIONS)).transpose()?;
-    adapt(Suspend(ClockChange::Standstill { stops_boot_clock: option.is_some() }), args, target)
+    adapt(Suspend(ClockChange::Standstill { stops_boot_clock: option.is_some() }), args)
 }
 
 struct Suspend(ClockChange);

@@ -35,7 +35,7 @@ use crate::node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt}
 use crate::replicas::{self, Comparison};
 use crate::shared::DamageLog;
 use crate::syntax::{Keyword, option_index, split};
-use crate::target::{Target, majority, minority};
+use deposed_core::{Target, majority, minority};
 
 pub(super) const OPTIONS: [Keyword; 2] = [
     ("flip", "flip one bit, in any file or as in flip=*.wal"),
@@ -49,7 +49,7 @@ const PATIENCE: (u32, Duration) = (3, Duration::from_secs(10));
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&OPTIONS);
+    let option = args.option();
     let (name, pattern) = split(option.unwrap_or_default(), '=');
     let files = pattern.unwrap_or("*").to_owned();
     if files.is_empty() {
@@ -63,21 +63,21 @@ pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     };
     let mut damage = Damage::new(choices, args);
     // Whoever names nodes, or more than a minority, gets them.
-    damage.max_nodes = match target.map(|it| Target::parse(it, &args.node_names())).transpose()? {
+    damage.max_nodes = match &args.spec.target {
         Some(Target::Nodes(_)) => usize::MAX,
-        Some(target) if size(&target, replicas(args)) > damage.minority => usize::MAX,
+        Some(target) if size(target, replicas(args)) > damage.minority => usize::MAX,
         _ => damage.minority.max(1),
     };
-    adapt(damage, args, target)
+    adapt(damage, args)
 }
 
 pub(super) fn wipe(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&WIPE_OPTIONS);
+    let option = args.option();
     option.map(|option| option_index(option, &WIPE_OPTIONS)).transpose()?;
     let damage = Damage { at_once: option.is_some(), ..Damage::new(vec![Corruption::Wipe], args) };
     let (count, max_nodes) = (replicas(args), damage.max_nodes);
-    let nemesis = adapt(damage, args, target)?;
-    let target = Target::parse(target.unwrap_or("one"), &args.node_names())?;
+    let nemesis = adapt(damage, args)?;
+    let target = args.spec.target.clone().unwrap_or(Target::One);
     if max_nodes == 0 || size(&target, count) > max_nodes {
         return Err(format!(
             "a majority must keep its data: at most {max_nodes} of {count} nodes can be wiped"
@@ -97,6 +97,7 @@ fn size(target: &Target, replicas: usize) -> usize {
         Target::Role(Role::Partners) => replicas / 2,
         Target::Nodes(names) => names.len(),
         Target::One | Target::Primaries | Target::Role(_) => 1,
+        Target::Between(_) | Target::Shape(_) => 0,
     }
 }
 
@@ -140,7 +141,7 @@ async fn announce_return(node: &TargetNode) -> Result<()> {
 fn replicas(args: &FaultArgs<'_>) -> usize {
     let targeted = |service: &Service| {
         service.data.is_some()
-            && args.qualifier.map_or(!service.auxiliary, |name| name == service.name)
+            && args.spec.services.first().map_or(!service.auxiliary, |name| *name == service.name)
     };
     args.nodes.iter().filter(|node| args.system.services(node).iter().any(targeted)).count()
 }

@@ -32,24 +32,24 @@ const KINDS: [IoKind; 3] = [IoKind::Read, IoKind::Write, IoKind::Fsync];
 const REQUEST_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn errors(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&OPERATIONS);
+    let option = args.option();
     let parse = |text: &str| {
         text.split('+')
             .map(|word| option_index(word, &OPERATIONS).map(|index| KINDS[index]))
             .collect::<Result<Vec<_>, _>>()
     };
     let kinds = option.map(parse).transpose()?;
-    adapt(DiskIo::Errors { kinds, injected: false.into() }, args, target)
+    adapt(DiskIo::Errors { kinds, injected: false.into() }, args)
 }
 
 pub(super) fn latency(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&[]);
+    let option = args.option();
     let parse = |text| {
         quantity(text, TIME_UNITS)
             .filter(|ms| (1.0..=60_000.0).contains(ms))
             .ok_or("expected a duration from 1ms to 60s, such as 500ms")
     };
-    adapt(DiskIo::Latency(option.map(parse).transpose()?), args, target)
+    adapt(DiskIo::Latency(option.map(parse).transpose()?), args)
 }
 
 /// The requested behaviour. Absent values are drawn for each injection.

@@ -18,7 +18,7 @@ use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 use crate::process::trace::{Triggered, Undone, has_seen_data_file};
 
 pub(super) fn build(loss: Loss, trigger: &Trigger, args: &FaultArgs<'_>) -> Built {
-    adapt(TriggeredPowerLoss { kill: Triggered::kill(trigger, args), loss }, args, args.argument)
+    adapt(TriggeredPowerLoss { kill: Triggered::kill(trigger, args), loss }, args)
 }
 
 /// Proven if both the kill and the cut are.

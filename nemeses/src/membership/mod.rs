@@ -29,10 +29,11 @@ use self::change::{Change, WayBack};
 pub use self::poll::MemberList;
 use crate::Result;
 use crate::evidence::on_nodes;
-use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
+use crate::kind::{Built, FaultArgs, NemesisKind};
 use crate::shared::Removed;
 use crate::syntax::{Keyword, log_uniform, option_index};
-use crate::target::Target;
+use crate::target::among;
+use deposed_core::Target;
 
 const OPTIONS: [Keyword; 4] = [
     ("running", "remove the node while it runs"),
@@ -53,11 +54,10 @@ pub(crate) fn has_failed_to_join(healing: &Evidence) -> bool {
 pub(crate) fn kind() -> NemesisKind {
     let about = "remove a node from the cluster, then add it back";
     let targets = Target::KEYWORDS.into_iter().filter(|it| matches!(it.0, "one" | "primaries"));
-    NemesisKind { arguments: targets.collect(), ..NemesisKind::new(MEMBERSHIP_FAULT, about, build) }
+    NemesisKind { targets: targets.collect(), ..NemesisKind::new(MEMBERSHIP_FAULT, about, build) }
         .with_options(&OPTIONS)
         .causing(Disturbance { is_removed: true, ..Processes::Stopped.into() })
-        .used_as(Usage::Minority)
-        .excluding(Exclusion::NodesAndTracer)
+        .tracing()
         .destructive()
 }
 
@@ -74,10 +74,10 @@ fn build(args: &FaultArgs<'_>) -> Built {
         let count = replicas.len();
         return Err(format!("a majority must stay, which needs 3 replicas, not {count}").into());
     }
-    if args.qualifier.is_some() {
+    if !args.spec.services.is_empty() {
         return Err("this fault acts on whole nodes and cannot target a service".into());
     }
-    let (option, target) = args.option_and_target(&OPTIONS);
+    let option = args.option();
     let mut stopped = None;
     let mut interrupted = if args.shared.is_walk { SHARE_IN_WALK } else { 0.0 };
     // A system with `stop_first` says that a node must not run once it is out.
@@ -92,7 +92,7 @@ fn build(args: &FaultArgs<'_>) -> Built {
     if membership.stop_first && stopped == Some(false) {
         return Err("the system's [membership] has `stop_first`, so use `stopped`".into());
     }
-    let target = target.map(|text| Target::parse(text, &replicas)).transpose()?;
+    let target = args.spec.target.as_ref().map(|target| among(target, &replicas)).transpose()?;
     match &target {
         None | Some(Target::One | Target::Primaries | Target::Role(_)) => {}
         Some(Target::Nodes(names)) if names.len() == 1 => {}

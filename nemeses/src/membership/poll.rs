@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::Result;
 use crate::evidence::ensure;
-use crate::target::majority;
+use deposed_core::majority;
 
 /// The answers of the other members about one node. One that did not answer has `None`.
 pub(super) struct Poll(pub(super) BTreeMap<String, Option<bool>>);

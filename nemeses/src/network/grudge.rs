@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_core::scenario::{Role, Roles};
-use deposed_core::{ClusterView, TargetBias};
+use deposed_core::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
 use deposed_history::disturbance::Links;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::syntax::{Keyword, node_list};
-use crate::target::{majority, minority};
+use crate::syntax::Keyword;
+use crate::target::{node_list, unknown_target};
 
 /// For each node, the nodes whose packets it drops.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,12 +97,12 @@ pub(super) enum Side {
 }
 
 impl Side {
-    fn parse(text: &str, nodes: &[String]) -> Result<Self, String> {
-        match text {
-            "primaries" => Ok(Self::Primaries),
-            _ => node_list(text, nodes, &["primaries"])
-                .map(Self::Nodes)
-                .or_else(|error| text.parse().map(Self::Role).map_err(|_| error)),
+    fn of(target: &Target, nodes: &[String]) -> Result<Self, String> {
+        match target {
+            Target::Primaries => Ok(Self::Primaries),
+            Target::Role(role) => Ok(Self::Role(*role)),
+            Target::Nodes(names) => node_list(names, nodes, &["primaries"]).map(Self::Nodes),
+            other => Err(unknown_target(&other.to_string(), nodes, &["primaries"])),
         }
     }
 
@@ -179,16 +179,24 @@ impl Shape {
         Self::Primaries,
     ];
 
-    pub(super) fn parse(text: &str, nodes: &[String]) -> Result<Self, String> {
-        let known = Self::SYMBOLIC.into_iter().find(|shape| shape.keyword() == text);
-        let shape = match (known, text.split_once('/')) {
-            (Some(shape), _) => shape,
-            (None, Some((a, b))) => Self::Between(Side::parse(a, nodes)?, Side::parse(b, nodes)?),
-            (None, None) => {
-                let words = Self::SYMBOLIC.map(|shape| shape.keyword());
-                node_list(text, nodes, &words.each_ref().map(String::as_str))
-                    .map(Self::Nodes)
-                    .or_else(|error| text.parse().map(Self::Role).map_err(|_| error))?
+    pub(super) fn of(target: &Target, nodes: &[String]) -> Result<Self, String> {
+        let words = Self::SYMBOLIC.map(|shape| shape.keyword());
+        let words = words.each_ref().map(String::as_str);
+        let shape = match target {
+            Target::One => Self::One,
+            Target::Minority => Self::Minority,
+            Target::Primaries => Self::Primaries,
+            Target::Shape(PartitionShape::Halves) => Self::Halves,
+            Target::Shape(PartitionShape::Bridge) => Self::Bridge,
+            Target::Shape(PartitionShape::MajoritiesRing) => Self::MajoritiesRing,
+            Target::Shape(PartitionShape::OneWay) => Self::OneWay,
+            Target::Role(role) => Self::Role(*role),
+            Target::Nodes(names) => Self::Nodes(node_list(names, nodes, &words)?),
+            Target::Between(sides) => {
+                Self::Between(Side::of(&sides[0], nodes)?, Side::of(&sides[1], nodes)?)
+            }
+            Target::Majority | Target::All => {
+                return Err(unknown_target(&target.to_string(), nodes, &words));
             }
         };
         shape.check(nodes.len())?;
@@ -424,7 +432,7 @@ mod tests {
     fn only_links_between_the_two_sides_are_cut() {
         let (nodes, mut rng) = (names(5), ChaCha8Rng::seed_from_u64(42));
         let mut draw = |text: &str, leaders: &[String]| {
-            Shape::parse(text, &nodes).unwrap().partition(&nodes, leaders, &mut rng)
+            Shape::of(&Target::parse(text), &nodes).unwrap().partition(&nodes, leaders, &mut rng)
         };
         let drawn = draw("primaries/n1+n2+n4", &names(1));
         assert_eq!(drawn.cut, "n1 | n2 n4 only");
@@ -434,7 +442,7 @@ mod tests {
         assert_eq!(drawn.grudge.links().collect::<Vec<_>>(), [("n2", "n5"), ("n5", "n2")]);
         assert!(draw("primaries/n1", &names(1)).grudge.0.is_empty());
         for wrong in ["n1/n1", "n1/n9", "n1/", "primaries/primaries/n1"] {
-            assert!(Shape::parse(wrong, &nodes).is_err(), "{wrong}");
+            assert!(Shape::of(&Target::parse(wrong), &nodes).is_err(), "{wrong}");
         }
     }
 

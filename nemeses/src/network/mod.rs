@@ -11,21 +11,19 @@ mod traffic;
 use deposed_history::disturbance::Links;
 use firewall::Mode;
 
-use crate::kind::{Exclusion, NemesisKind, Usage};
-
-/// The partitions that do not merely cut off one node or one link.
-const SHAPES: &[&str] = &["halves", "bridge", "majorities-ring", "one-way"];
+use crate::kind::{Abilities, NemesisKind};
+use deposed_core::PartitionShape::{Bridge, Halves, MajoritiesRing, OneWay};
 
 pub(crate) fn kinds() -> Vec<NemesisKind> {
+    let on_links = |shapes| Abilities { hits_links: true, shapes, ..Abilities::default() };
     let partition = |name, about, mode| NemesisKind {
-        arguments: grudge::Shape::KEYWORDS.to_vec(),
+        targets: grudge::Shape::KEYWORDS.to_vec(),
         disturbance: Links::Cut.into(),
-        usage: Usage::Links(match mode {
-            Mode::Drop => SHAPES,
-            Mode::Delay => &["one-way"],
-            Mode::Reject => &[],
+        abilities: on_links(match mode {
+            Mode::Drop => vec![Halves, Bridge, MajoritiesRing, OneWay],
+            Mode::Delay => vec![OneWay],
+            Mode::Reject => Vec::new(),
         }),
-        exclusion: Exclusion::Cluster("firewall"),
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
     };
     let packets =
@@ -40,8 +38,7 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         partition("delay", "keep packets back, and deliver them when healed", Mode::Delay),
         NemesisKind {
             disturbance: Links::Degraded.into(),
-            usage: Usage::Links(&[]),
-            exclusion: Exclusion::Cluster("queues"),
+            abilities: on_links(Vec::new()),
             ..packets.with_options(&packets::OPTIONS)
         },
     ]

@@ -23,7 +23,8 @@ use crate::agents::Agents;
 use crate::evidence::{combine, ensure, on_nodes, sh};
 use crate::kind::{Built, FaultArgs};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
-use crate::target::Target;
+use crate::target::among;
+use deposed_core::Target;
 
 pub(super) const OPTIONS: [Keyword; 5] = [
     ("loss", "drop packets: loss=10%"),
@@ -42,13 +43,14 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     if nodes.len() < 2 {
         return Err("this fault needs at least 2 nodes".into());
     }
-    if args.qualifier.is_some() {
+    if !args.spec.services.is_empty() {
         return Err("this fault acts on whole links and cannot target a service or port".into());
     }
-    let (option, target) = args.option_and_target(&OPTIONS);
-    let (target, peers) = target.map(|text| split(text, '/')).unzip();
-    let parse = |text: Option<&str>| text.map(|text| Target::parse(text, &nodes)).transpose();
-    let (target, peers) = (parse(target)?, parse(peers.flatten())?);
+    let option = args.option();
+    let sides = args.spec.target.as_ref().map_or(&[][..], Target::sides);
+    let side = |index: usize| sides.get(index).map(|side| among(side, &nodes)).transpose();
+    let target = side(0)?;
+    let peers = side(1)?;
     let shape = option.map(parse_shape).transpose()?;
     Ok(Box::new(Packets {
         shape,

@@ -25,7 +25,7 @@ use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes, sh};
 use crate::kind::{Built, FaultArgs};
-use crate::target::majority;
+use deposed_core::majority;
 
 /// The time that the store gets to send something across a new cut.
 const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
@@ -36,11 +36,11 @@ pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
     if args.nodes.len() < 2 {
         return Err("a partition needs at least 2 nodes".into());
     }
-    let shape = args.argument.filter(|text| !text.is_empty() || args.qualifier.is_none());
+    let shape = args.spec.target.as_ref().map(|target| Shape::of(target, &args.node_names()));
     Ok(Box::new(Partitioner {
         mode,
-        shape: shape.map(|text| Shape::parse(text, &args.node_names())).transpose()?,
-        only: args.qualifier.map(|text| Traffic::parse(text, args)).transpose()?,
+        shape: shape.transpose()?,
+        only: (!args.spec.services.is_empty()).then(|| Traffic::of(args)).transpose()?,
         agents: args.shared.agents.clone(),
         topology: Topology::default(),
         pingable: BTreeMap::new(),

@@ -14,12 +14,12 @@ use crate::syntax::unknown;
 pub(super) struct Traffic(pub(super) BTreeSet<ServicePort>);
 
 impl Traffic {
-    /// Parses ports and names of services, joined by `+`. A service stands for the ports that it declares.
-    pub(super) fn parse(text: &str, args: &FaultArgs<'_>) -> Result<Self, String> {
+    /// Returns the ports that a fault is limited to. A service stands for the ports that it declares.
+    pub(super) fn of(args: &FaultArgs<'_>) -> Result<Self, String> {
         let services = args.nodes.iter().flat_map(|node| args.system.services(node));
         let services = Vec::from_iter(services);
         let mut ports = BTreeSet::new();
-        for word in text.split('+') {
+        for word in &args.spec.services {
             if word.contains('/') {
                 ports.insert(word.parse::<ServicePort>().map_err(|error| error.to_string())?);
             } else {

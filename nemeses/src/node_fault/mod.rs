@@ -25,7 +25,8 @@ use crate::agents::Agents;
 use crate::evidence::{at_node, combine, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use crate::syntax::unknown;
-use crate::target::Target;
+use crate::target::among;
+use deposed_core::Target;
 
 /// The part of a node that a fault acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,15 +157,13 @@ pub trait NodeFault: Send + Sync + 'static {
     async fn heal(&self, node: &TargetNode, state: &mut Self::State) -> Result<Observation>;
 }
 
-/// Builds the nemesis for `fault` on the given target and on the services that `args` names.
-///
-/// `target` is the text of a [`Target`], usually [`FaultArgs::argument`]. Without one, each injection
-/// draws its own.
+/// Builds the nemesis for `fault` on the target and the services that `args` names. Without a target,
+/// each injection draws its own.
 ///
 /// # Errors
 /// If the target or a service is unknown, or if the fault applies to none of the selected services.
-pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>) -> Built {
-    let named: Vec<&str> = args.qualifier.iter().flat_map(|names| names.split('+')).collect();
+pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>) -> Built {
+    let named = &args.spec.services;
     if F::SCOPE == FaultScope::Node && !named.is_empty() {
         return Err("this fault acts on whole nodes and cannot target a service".into());
     }
@@ -179,7 +178,7 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
             known.extend((!known.contains(&service.name)).then(|| service.name.clone()));
             let selected = match named.is_empty() {
                 true => !service.auxiliary || F::HITS_AUXILIARY,
-                false => named.contains(&&*service.name),
+                false => named.contains(&service.name),
             };
             match fault.applies_to(&node.name, &service) {
                 _ if !selected => {}
@@ -194,7 +193,8 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
     if let Some(name) = named.iter().find(|name| known.iter().all(|known| known != *name)) {
         return Err(unknown("service", name, known.iter().map(String::as_str)).into());
     }
-    let target = target.map(|text| Target::parse(text, &args.node_names())).transpose()?;
+    let target = args.spec.target.as_ref().map(|target| among(target, &args.node_names()));
+    let target = target.transpose()?;
     let mut candidates: Vec<String> = services.keys().cloned().collect();
     match &target {
         _ if services.is_empty() => return Err(obstacle),
@@ -202,10 +202,11 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
             Some(name) => return Err(format!("on {name}, {obstacle}").into()),
             None => candidates.clone_from(names),
         },
-        Some(target) => drop(Target::parse(&target.to_string(), &candidates)?),
+        Some(target) => drop(among(target, &candidates)?),
         None => {}
     }
-    let (agents, qualifier) = (args.shared.agents.clone(), args.qualifier.map(str::to_owned));
+    let agents = args.shared.agents.clone();
+    let qualifier = (!named.is_empty()).then(|| named.join("+"));
     Ok(Box::new(Adapter {
         fault,
         target,

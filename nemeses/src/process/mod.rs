@@ -8,25 +8,25 @@ mod supervisor;
 pub(crate) mod trace;
 mod upgrade;
 
-use deposed_history::UPGRADE_FAULT;
 use deposed_history::disturbance::Processes;
+use deposed_history::{PointCall, UPGRADE_FAULT};
 
-use crate::kind::{Exclusion, NemesisKind as Kind, Usage};
+use crate::kind::{Abilities, NemesisKind as Kind};
 use crate::node_fault::adapt;
 
 pub(crate) fn kinds() -> Vec<Kind> {
     vec![
         Kind::new("kill", "kill the store with SIGKILL, then restart it", |args| {
-            match args.trigger {
-                Some(trigger) => adapt(trace::Triggered::kill(trigger, args), args, args.argument),
-                None => adapt(kill::Kill, args, args.argument),
+            match &args.spec.trigger {
+                Some(trigger) => adapt(trace::Triggered::kill(trigger, args), args),
+                None => adapt(kill::Kill, args),
             }
         })
         .causing(Processes::Stopped)
-        .used_as(Usage::AnyNodes)
+        .on_any_nodes()
         .taking_trigger(),
         Kind::new("stop", "stop the store gracefully, then restart it", |args| {
-            adapt(stop::GracefulStop::new(args), args, args.argument)
+            adapt(stop::GracefulStop::new(args), args)
         })
         .causing(Processes::Stopped),
         Kind {
@@ -38,23 +38,19 @@ pub(crate) fn kinds() -> Vec<Kind> {
             )
             .with_options(&upgrade::OPTIONS)
             .causing(Processes::Upgraded)
-            .used_as(Usage::Series)
         },
-        Kind::new("pause", "stop the store with SIGSTOP", |args| {
-            adapt(pause::Pause, args, args.argument)
-        })
-        .causing(Processes::Paused)
-        .used_as(Usage::AnyNodes),
+        Kind::new("pause", "stop the store with SIGSTOP", |args| adapt(pause::Pause, args))
+            .causing(Processes::Paused)
+            .on_any_nodes(),
         Kind::new("hold", "stop one thread of the store at a file operation", trace::hold)
             .causing(Processes::Held)
-            .used_as(Usage::AtCrashPoints)
-            .taking_trigger()
-            .excluding(Exclusion::Tracer),
-        Kind::new("trace", "list the store's crash points, for use in triggers", |args| {
-            adapt(trace::List, args, args.argument)
-        })
-        .used_as(Usage::NoFault)
-        .excluding(Exclusion::Tracer),
+            .only_at(&PointCall::ALL),
+        Kind {
+            abilities: Abilities { traces: true, only_observes: true, ..Abilities::default() },
+            ..Kind::new("trace", "list the store's crash points, for use in triggers", |args| {
+                adapt(trace::List, args)
+            })
+        },
         Kind::new(
             "supervisor",
             "kill or pause only the store's supervisor process",

@@ -18,9 +18,9 @@ pub(super) const OPTIONS: [Keyword; 2] = [("kill", "send SIGKILL"), ("stop", "se
 const ACTIONS: [SupervisorAction; 2] = [SupervisorAction::Kill, SupervisorAction::Stop];
 
 pub(super) fn build(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&OPTIONS);
+    let option = args.option();
     let index = option.map(|word| option_index(word, &OPTIONS)).transpose()?;
-    adapt(Supervisor(index.map(|index| ACTIONS[index])), args, target)
+    adapt(Supervisor(index.map(|index| ACTIONS[index])), args)
 }
 
 struct Supervisor(Option<SupervisorAction>);

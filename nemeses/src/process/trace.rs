@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use deposed_agent::image::Mount;
 use deposed_agent::trace::{self, Action, CallFailure, Report, Restarts, Trace, TracedService};
 use deposed_agent::{Observation, Spec};
-use deposed_core::scenario::Role;
 use deposed_core::{FaultError, Service};
 use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, When};
 use rand::RngExt;
@@ -31,10 +30,13 @@ pub(crate) const FAILURES: [Keyword; 3] = [
     ("short", "the write returns a short count"),
 ];
 
+/// The failure that each of the [`FAILURES`] stands for.
+const CALL_FAILURES: [CallFailure; 3] = [CallFailure::Eio, CallFailure::Enospc, CallFailure::Short];
+
 /// Builds the `hold` fault. Without a trigger it holds the next sync of any file.
 pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
     let trigger = trigger_or_next(PointCall::Sync, args);
-    adapt(Triggered::new(Strike::Hold, &trigger, args), args, args.argument)
+    adapt(Triggered::new(Strike::Hold, &trigger, args), args)
 }
 
 /// Builds the `torn-write` fault. Without a trigger it tears the next write that can be torn.
@@ -43,13 +45,13 @@ pub(crate) fn torn_write(args: &FaultArgs<'_>) -> Built {
     if trigger.call != PointCall::Write {
         return Err("only a write can be torn, as in `before write *`".into());
     }
-    adapt(Triggered::new(Strike::Tear, &trigger, args), args, args.argument)
+    adapt(Triggered::new(Strike::Tear, &trigger, args), args)
 }
 
 /// Builds the `failed-call` fault. Without a trigger it fails the next write.
 pub(crate) fn failed_call(args: &FaultArgs<'_>) -> Built {
-    let (option, target) = args.option_and_target(&FAILURES);
-    let mut failures = vec![CallFailure::Eio, CallFailure::Enospc, CallFailure::Short];
+    let option = args.option();
+    let mut failures = Vec::from(CALL_FAILURES);
     if let Some(option) = option {
         failures = vec![failures[option_index(option, &FAILURES)?]];
     }
@@ -60,12 +62,21 @@ pub(crate) fn failed_call(args: &FaultArgs<'_>) -> Built {
             format!("`{}` cannot be made to fail in that way", trigger.call.as_str()).into()
         );
     }
-    adapt(Triggered::new(Strike::Fail(failures), &trigger, args), args, target)
+    adapt(Triggered::new(Strike::Fail(failures), &trigger, args), args)
+}
+
+/// Returns the calls that `failed-call` can make fail in some way.
+pub(crate) fn calls_that_can_fail() -> Vec<PointCall> {
+    let can_fail = |call: &PointCall| {
+        convert(*call)
+            .is_ok_and(|call| CALL_FAILURES.iter().any(|failure| failure.applies_to(call)))
+    };
+    PointCall::ALL.into_iter().filter(can_fail).collect()
 }
 
 fn trigger_or_next(call: PointCall, args: &FaultArgs<'_>) -> Trigger {
     let next = CrashPoint { call, subject: "*".into() }.trigger(When::Before, 1);
-    args.trigger.cloned().unwrap_or(next)
+    args.spec.trigger.clone().unwrap_or(next)
 }
 
 /// Holds every thread that syncs a file, as part of another fault, until the agent undoes `name`.
@@ -114,9 +125,7 @@ enum Strike {
 
 impl Triggered {
     fn new(strike: Strike, trigger: &Trigger, args: &FaultArgs<'_>) -> Self {
-        let target = args.argument.and_then(|argument| argument.rsplit(':').next());
-        let is_at_first_start = target == Some(Role::FirstStart.keyword());
-        Self { trigger: trigger.clone(), strike, is_at_first_start }
+        Self { trigger: trigger.clone(), strike, is_at_first_start: args.spec.is_at_first_start() }
     }
 
     pub(crate) fn kill(trigger: &Trigger, args: &FaultArgs<'_>) -> Self {

@@ -24,7 +24,8 @@ use crate::evidence::{combine, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, unknown};
-use crate::target::Target;
+use crate::target::among;
+use deposed_core::Target;
 
 pub(super) const OPTIONS: [Keyword; 2] = [
     ("rollback", "upgrade every node, then return each to the old build"),
@@ -47,12 +48,12 @@ fn upgradable(cx: &FaultContext) -> Result<&dyn Upgradable> {
 
 pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     args.system.upgradable().ok_or(NO_SECOND_BUILD)?;
-    let (option, target) = args.option_and_target(&OPTIONS);
+    let option = args.option();
     let taken = args.shared.upgrade.clone();
-    let step = adapt(Step(taken.clone()), args, target)?;
-    let is_selected = |service: &Service| match args.qualifier {
-        Some(names) => names.split('+').any(|name| name == service.name),
-        None => !service.auxiliary,
+    let step = adapt(Step(taken.clone()), args)?;
+    let is_selected = |service: &Service| match &args.spec.services[..] {
+        [] => !service.auxiliary,
+        names => names.contains(&service.name),
     };
     let mut services = BTreeMap::<String, Vec<Service>>::new();
     for node in args.nodes {
@@ -68,7 +69,7 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         Some("abort") => return Err("`abort` needs at least 2 nodes; use `rollback`".into()),
         Some(word) => return Err(unknown("option", word, OPTIONS.map(|option| option.0)).into()),
     };
-    let first = target.map(|text| Target::parse(text, &members)).transpose()?;
+    let first = args.spec.target.as_ref().map(|target| among(target, &members)).transpose()?;
     let route = Route { members, upgrades, rolls_back, first };
     Ok(Box::new(RollingUpgrade { route, step, services, taken }))
 }

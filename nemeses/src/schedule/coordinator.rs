@@ -131,7 +131,7 @@ impl Coordinator {
     pub(super) async fn save_for_replay(&self, injection: &ScheduledInjection) {
         let line = format!("{}\n", json!(injection));
         if let Err(error) = self.schedule_file.lock().await.write_all(line.as_bytes()) {
-            tracing::warn!(fault = injection.fault, %error, "cannot record the injection for replay");
+            tracing::warn!(fault = %injection.fault, %error, "cannot record the injection for replay");
         }
     }
 }

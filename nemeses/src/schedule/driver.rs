@@ -207,7 +207,7 @@ impl<'a> Driver<'a> {
             return self.discard_undo_scripts(choice, name).await.map(|()| choice.nodes.clone());
         }
         let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
-        if healed && self.fault.kind.restarts_services() {
+        if healed && self.fault.footprint().restarts_services() {
             failed = self.restart_services(&choice.nodes, &mut evidence).await;
             let seen = self.verify_restarted(choice, event, &failed).await;
             let seen = seen.filter(|_| failed.is_empty());
@@ -247,7 +247,8 @@ impl<'a> Driver<'a> {
     /// Records the positions of nodes that this fault is about to stop, or has just restarted.
     async fn sample_positions(&self, nodes: &[String]) {
         let cx = &self.run.cx;
-        if let Some(probe) = cx.system.state_probe().filter(|_| self.fault.kind.restarts_services())
+        if let Some(probe) =
+            cx.system.state_probe().filter(|_| self.fault.footprint().restarts_services())
         {
             // Asking a store that is down would only run into the time limit.
             let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
@@ -355,7 +356,7 @@ impl<'a> Driver<'a> {
         FaultEvent {
             fault: self.fault.kind.name.clone(),
             id,
-            lane: self.fault.spec.clone(),
+            lane: self.fault.spec.to_string(),
             action: FaultAction::Plan,
             choice: parameters.into(),
             nodes: nodes.to_vec(),

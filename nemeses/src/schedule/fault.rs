@@ -1,29 +1,27 @@
 //! A fault as the user specified it, with the nemesis that carries it out.
 
-use deposed_core::scenario::Role;
-use deposed_core::{FaultContext, FaultError, NemesisHooks};
+use crate::footprint::Footprint;
+use deposed_core::{FaultContext, FaultError, FaultSpec, NemesisHooks};
 
 use crate::Result;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind};
 
 /// A parsed fault specification with its nemesis.
 pub(crate) struct Fault {
-    pub(crate) spec: String,
+    pub(crate) spec: FaultSpec,
     pub(crate) kind: NemesisKind,
     pub(crate) nemesis: Box<dyn NemesisHooks>,
-    /// The nodes that the specification names. A replay does not replace those.
-    pub(crate) named_nodes: Vec<String>,
-    pub(crate) names_primaries: bool,
-    /// Whether the specification limits the fault to some services, or to some ports.
+    /// Whether the fault is limited to some services, or to some ports.
     pub(crate) is_partial: bool,
-    /// The roles of a scenario that the specification names.
-    pub(crate) roles: Vec<Role>,
 }
 
 impl Fault {
+    pub(super) const fn footprint(&self) -> Footprint {
+        self.kind.footprint(&self.spec)
+    }
     /// Names what the fault needs of the nodes: its kind, and whether it traces the store.
     pub(super) fn need(&self) -> String {
-        let suffix = if self.spec.contains(' ') { AT_CRASH_POINTS } else { "" };
+        let suffix = if self.spec.trigger.is_some() { AT_CRASH_POINTS } else { "" };
         format!("{}{suffix}", self.kind.name)
     }
 

@@ -35,7 +35,7 @@ impl FaultLane {
 #[async_trait]
 impl Lane for FaultLane {
     fn name(&self) -> String {
-        self.fault.spec.clone()
+        self.fault.spec.to_string()
     }
 
     async fn baseline(&mut self) -> Result<()> {
@@ -80,7 +80,7 @@ enum Reach {
 /// Injects randomly chosen faults until there is no time for another.
 async fn generate(lane: &mut Injector<'_>) -> Result<()> {
     let run = lane.driver.run;
-    let mut rotation = Rotation::new(lane.driver.fault.kind.restarts_services());
+    let mut rotation = Rotation::new(lane.driver.fault.footprint().restarts_services());
     let mut next = run.timing.first_start(lane.driver.index);
     let mut obstacle = "the run ended before this fault's turn; raise --time".to_owned();
     while lane.driver.sleep_until(next).await {
@@ -183,7 +183,7 @@ fn fit_hold(
 ) -> Hold {
     let kind = &lane.driver.fault.kind;
     // A pair has no majority to lose: when it is split, the standby takes over.
-    let is_split_pair = view.nodes.len() == 2 && !kind.restarts_services();
+    let is_split_pair = view.nodes.len() == 2 && !lane.driver.fault.footprint().restarts_services();
     let can_fail_over = !hits_majority || is_split_pair;
     if !can_fail_over || !timing.takes_turns() {
         deposes.clear();
@@ -192,7 +192,7 @@ fn fit_hold(
         Duration::ZERO
     } else if view.bias == TargetBias::Majority && hits_majority {
         QUICK_RESTART
-    } else if kind.restarts_services() && !deposes.is_empty() {
+    } else if lane.driver.fault.footprint().restarts_services() && !deposes.is_empty() {
         duration
     } else {
         // A leader that lives on needs time to notice the fault, even after its successor has.

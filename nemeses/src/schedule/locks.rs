@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use deposed_core::FaultFamily;
-
-use crate::kind::{Exclusion, NemesisKind};
+use crate::footprint::Footprint;
 
 /// The locks of all lanes of a run. Each lane holds at most one.
 #[derive(Default)]
@@ -25,12 +23,8 @@ struct State {
 }
 
 struct Lock {
-    exclusion: Exclusion,
+    footprint: Footprint,
     nodes: Vec<String>,
-    /// The family of a scenario's fault.
-    family: Option<FaultFamily>,
-    /// Whether a scenario's fault [keeps tracing](keeps_tracing) the store.
-    keeps_tracing: bool,
     /// Whether the store has powered the node off.
     is_fence: bool,
     /// Whether the healing of the fault has begun.
@@ -52,42 +46,30 @@ impl Lock {
 }
 
 impl State {
-    fn insert(&mut self, lane: u32, exclusion: Exclusion, nodes: &[String], restarts: bool) {
-        if exclusion == Exclusion::Machines {
+    fn insert(&mut self, lane: u32, footprint: Footprint, nodes: &[String], restarts: bool) {
+        if footprint.powers_off() {
             self.outages.extend_from_slice(nodes);
         }
         self.generation += 1;
-        let (nodes, inherited) = (nodes.to_vec(), Vec::new());
-        let (family, keeps_tracing, healing, recovering) = (None, false, false, false);
         let lock = Lock {
-            exclusion,
-            nodes,
-            family,
-            keeps_tracing,
+            footprint,
+            nodes: nodes.to_vec(),
             is_fence: false,
-            healing,
-            recovering,
+            healing: false,
+            recovering: false,
             restarts,
             nested: 0,
-            inherited,
+            inherited: Vec::new(),
         };
         self.by_lane.insert(lane, lock);
     }
 
-    fn is_free(&self, wanted: Exclusion, node: &String) -> bool {
-        self.by_lane.values().all(|lock| match (lock.exclusion, wanted) {
-            (Exclusion::Cluster(_), _) => lock.exclusion != wanted,
-            (Exclusion::Nodes | Exclusion::NodesAndTracer, Exclusion::Cluster(_))
-            | (Exclusion::Tracer, Exclusion::Nodes | Exclusion::Machines | Exclusion::Cluster(_))
-            | (Exclusion::Nodes, Exclusion::Tracer) => true,
-            _ => !lock.nodes.contains(node),
+    fn is_free(&self, wanted: Footprint, node: &str) -> bool {
+        !self.by_lane.values().any(|lock| {
+            lock.footprint.shares_network_with(wanted)
+                || lock.holds(node) && lock.footprint.crowds(wanted)
         })
     }
-}
-
-/// Returns whether a fault stops the store at its system calls for as long as it lasts.
-fn keeps_tracing(kind: &NemesisKind) -> bool {
-    kind.family() == FaultFamily::Disk && kind.exclusion.needs_tracer() && !kind.takes_trigger
 }
 
 impl TargetLocks {
@@ -95,81 +77,43 @@ impl TargetLocks {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn available(&self, exclusion: Exclusion, nodes: &[String]) -> Vec<String> {
+    pub(super) fn available(&self, footprint: Footprint, nodes: &[String]) -> Vec<String> {
         let state = self.state();
-        nodes.iter().filter(|node| state.is_free(exclusion, node)).cloned().collect()
+        nodes.iter().filter(|node| state.is_free(footprint, node)).cloned().collect()
     }
 
     /// Locks all of `nodes` or none.
-    pub(super) fn try_lock(&self, lane: u32, exclusion: Exclusion, nodes: &[String]) -> bool {
+    pub(super) fn try_lock(&self, lane: u32, footprint: Footprint, nodes: &[String]) -> bool {
         let mut state = self.state();
-        if !nodes.iter().all(|node| state.is_free(exclusion, node)) {
+        if !nodes.iter().all(|node| state.is_free(footprint, node)) {
             return false;
         }
-        state.insert(lane, exclusion, nodes, false);
+        state.insert(lane, footprint, nodes, false);
         true
     }
 
     /// Locks `nodes` for a fault of a scenario, which may be nested within others on purpose. Only
     /// a machine that is unreachable and a cluster-wide resource that is taken are in its way.
-    pub(super) fn try_nest(&self, lane: u32, kind: &NemesisKind, nodes: &[String]) -> bool {
+    pub(super) fn try_nest(&self, lane: u32, footprint: Footprint, nodes: &[String]) -> bool {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
-        // A clock fault begins by running code in the store. A frozen process runs none, and one that is
-        // paused must not run. So a plain pause may only come second, and the sequencer ends it first.
-        // Nor can a process have two wrong clocks, or be woken while its clock stands still.
-        let disturbs_clock = |lock: &Lock| {
-            use FaultFamily::{Clock, Pause, Suspend};
-            match (lock.family, kind.family()) {
-                (Some(Clock), Pause) => {
-                    !kind.disturbance.is_absence() || kind.exclusion != Exclusion::Nodes
-                }
-                (Some(Clock | Pause | Suspend), Clock | Suspend) | (Some(Suspend), Pause) => true,
-                _ => false,
-            }
-        };
-        // A change of membership stops, wipes and starts its node in an order that must not be disturbed.
-        let disturbs_change = |lock: &Lock| {
-            let families = [lock.family, Some(kind.family())];
-            families.contains(&Some(FaultFamily::Membership))
-                && !families.contains(&Some(FaultFamily::Clock))
-                && ![lock.exclusion, kind.exclusion]
-                    .iter()
-                    .any(|it| matches!(it, Exclusion::Cluster(_)))
-        };
-        // A thread has only one tracer, and one that a tracer keeps stopping looks paused.
-        let disturbs_tracer = |lock: &Lock| {
-            use FaultFamily::{Clock, Pause, Suspend};
-            match lock.keeps_tracing {
-                true => kind.exclusion.needs_tracer() || kind.family() == Pause,
-                false => {
-                    keeps_tracing(kind) && matches!(lock.family, Some(Clock | Pause | Suspend))
-                }
-            }
-        };
-        let conflicts = |lock: &Lock| match lock.exclusion {
-            _ if disturbs_clock(lock) || disturbs_change(lock) || disturbs_tracer(lock) => {
-                overlaps(lock)
-            }
-            Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
-            exclusion => exclusion == Exclusion::Machines && overlaps(lock),
+        let conflicts = |lock: &Lock| {
+            lock.footprint.shares_network_with(footprint)
+                || overlaps(lock) && lock.footprint.rules_out(footprint)
         };
         if state.by_lane.values().any(|lock| !lock.recovering && conflicts(lock)) {
             return false;
         }
         state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
-        state.insert(lane, kind.exclusion, nodes, kind.restarts_services());
-        state.by_lane.entry(lane).and_modify(|lock| {
-            (lock.family, lock.keeps_tracing) = (Some(kind.family()), keeps_tracing(kind));
-        });
+        state.insert(lane, footprint, nodes, footprint.restarts_services());
         true
     }
 
     /// Locks a machine that the store powers off, whatever faults are active on it.
-    pub(super) fn seize_machine(&self, lane: u32, node: &str) {
+    pub(super) fn seize_machine(&self, lane: u32, footprint: Footprint, node: &str) {
         let mut state = self.state();
         state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(lock.holds(node)));
-        state.insert(lane, Exclusion::Machines, &[node.to_owned()], false);
+        state.insert(lane, footprint, &[node.to_owned()], false);
         state.by_lane.entry(lane).and_modify(|lock| lock.is_fence = true);
     }
 
@@ -296,38 +240,28 @@ impl TargetLocks {
 mod tests {
     use super::*;
 
-    const FIREWALL: Exclusion = Exclusion::Cluster("firewall");
+    fn kind(name: &str) -> Footprint {
+        let kinds = crate::Nemeses::builtin();
+        let kind = kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        kind.footprint(&deposed_core::FaultSpec::new(name))
+    }
 
     #[test]
     fn only_conflicting_faults_exclude_each_other() {
         let (locks, nodes) = (TargetLocks::default(), ["n1", "n2", "n3"].map(String::from));
-        assert!(locks.try_lock(0, Exclusion::Machines, &nodes[..1]));
-        assert!(locks.try_lock(1, Exclusion::Nodes, &nodes[1..2]));
-        assert_eq!(locks.available(FIREWALL, &nodes), nodes[1..]);
-        assert!(!locks.try_lock(2, FIREWALL, &nodes));
-        assert!(locks.try_lock(2, FIREWALL, &nodes[1..]));
-        assert!(locks.available(FIREWALL, &nodes).is_empty());
-        assert_eq!(locks.available(Exclusion::Nodes, &nodes), nodes[2..]);
+        assert!(locks.try_lock(0, kind("power-off"), &nodes[..1]));
+        assert!(locks.try_lock(1, kind("kill"), &nodes[1..2]));
+        assert_eq!(locks.available(kind("partition"), &nodes), nodes[1..]);
+        assert!(!locks.try_lock(2, kind("partition"), &nodes));
+        assert!(locks.try_lock(2, kind("partition"), &nodes[1..]));
+        assert!(locks.available(kind("partition"), &nodes).is_empty());
+        assert_eq!(locks.available(kind("kill"), &nodes), nodes[2..]);
         assert_eq!((locks.outages(&nodes), locks.outages(&nodes[1..])), (1, 0));
-    }
-
-    #[test]
-    fn a_hold_excludes_only_other_tracers() {
-        let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
-        assert!(locks.try_lock(0, Exclusion::Tracer, &nodes[..1]));
-        for free in [Exclusion::Nodes, Exclusion::Machines, FIREWALL] {
-            assert_eq!(locks.available(free, &nodes), nodes);
-        }
-        for taken in [Exclusion::Tracer, Exclusion::NodesAndTracer] {
-            assert_eq!(locks.available(taken, &nodes), nodes[1..]);
-        }
     }
 
     #[test]
     fn a_nested_kill_takes_over_the_restart() {
         let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
-        let kinds = crate::Nemeses::builtin();
-        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
         assert!(locks.try_nest(0, kind("kill"), &nodes));
         assert!(locks.try_nest(1, kind("kill"), &nodes[..1]));
         locks.begin_recovery(0);
@@ -341,8 +275,7 @@ mod tests {
 
     #[test]
     fn a_node_that_leaves_the_cluster_takes_only_faults_of_the_network() {
-        let (kinds, node) = (crate::Nemeses::builtin(), ["n1".to_owned()]);
-        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        let node = ["n1".to_owned()];
         for (other, may_nest) in [("kill", false), ("disk-error", false), ("partition", true)] {
             for [first, second] in [["remove-member", other], [other, "remove-member"]] {
                 let locks = TargetLocks::default();
@@ -354,8 +287,7 @@ mod tests {
 
     #[test]
     fn a_failing_disk_shares_its_node_with_no_other_tracer_and_no_pause() {
-        let (kinds, node) = (crate::Nemeses::builtin(), ["n1".to_owned()]);
-        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        let node = ["n1".to_owned()];
         for (other, may_nest) in [
             ("clock", false),
             ("pause", false),
@@ -374,22 +306,20 @@ mod tests {
     #[test]
     fn a_recovered_node_is_free_before_the_others() {
         let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
-        assert!(locks.try_lock(0, Exclusion::Nodes, &nodes));
+        assert!(locks.try_lock(0, kind("kill"), &nodes));
         assert_eq!(locks.healing_period(), None);
         locks.begin_healing(0);
         assert_eq!((locks.healing_period(), locks.quiet_period()), (Some(1), None));
         locks.begin_recovery(0);
         assert!(locks.quiet_period().is_some());
         locks.unlock_node(0, "n1");
-        assert!(locks.try_lock(1, Exclusion::Nodes, &nodes[..1]));
+        assert!(locks.try_lock(1, kind("kill"), &nodes[..1]));
         locks.unlock(0);
-        assert_eq!(locks.available(Exclusion::Nodes, &nodes), nodes[1..]);
+        assert_eq!(locks.available(kind("kill"), &nodes), nodes[1..]);
     }
 
     #[test]
     fn a_scenario_never_changes_the_clock_of_a_paused_store() {
-        let kinds = crate::Nemeses::builtin();
-        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
         for pair in
             [["pause", "clock"], ["clock", "suspend"], ["suspend", "pause"], ["pause", "suspend"]]
         {

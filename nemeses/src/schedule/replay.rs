@@ -19,7 +19,7 @@ const TOLERANCE: Duration = Duration::from_secs(1);
 /// Repeats a lane's part of a schedule and records every deviation from it.
 pub(super) async fn replay(lane: &mut Injector<'_>, schedule: &[ScheduledInjection]) -> Result<()> {
     for recorded in schedule {
-        if recorded.fault != lane.driver.fault.spec {
+        if recorded.fault.to_string() != lane.driver.fault.spec.to_string() {
             continue;
         }
         match plan(lane, recorded).await {
@@ -68,8 +68,8 @@ fn choose_again(
     recorded: &ScheduledInjection,
 ) -> Result<Choice> {
     let fault = &lane.driver.fault;
-    let names_nodes = !fault.named_nodes.is_empty();
-    if lane.is_series() || names_nodes && fault.names_primaries {
+    let names_nodes = !fault.spec.named_nodes().is_empty();
+    if lane.is_series() || names_nodes && fault.spec.names_primaries() {
         return lane.driver.fault.nemesis.choose(view, &mut lane.driver.rng);
     }
     if names_nodes {
@@ -121,7 +121,7 @@ mod tests {
         let recorded = ScheduledInjection {
             at_ms: 0,
             duration_ms: 1,
-            fault: "partition".into(),
+            fault: deposed_core::FaultSpec::new("partition"),
             choice: Choice { nodes: vec!["n1".into()], parameters },
             primaries: vec!["n1".into()],
         };

@@ -69,22 +69,22 @@ impl<'a> Injector<'a> {
 
     /// Looks at the cluster: which nodes lead, and which are free for this fault.
     pub(super) async fn view(&mut self) -> ClusterView {
-        let (run, exclusion) = (self.driver.run, self.driver.fault.kind.exclusion);
+        let (run, footprint) = (self.driver.run, self.driver.fault.footprint());
         self.primaries = run.primaries().await;
         let in_use = self.driver.events.activity().last_primary();
         let turn = self.driver.index as usize + self.injections;
         let primaries = names(targeted(&self.primaries, in_use.as_deref(), turn));
         let (nodes, removed) = (run.cx.node_names(), run.removed.nodes());
-        let mut available = run.locks.available(exclusion, &nodes);
+        let mut available = run.locks.available(footprint, &nodes);
         // A node that has failed to join is no longer locked.
-        available.retain(|node| exclusion.is_on_links() || !removed.contains(node));
+        available.retain(|node| footprint.is_on_links() || !removed.contains(node));
         ClusterView { nodes, available, primaries, removed, ..ClusterView::default() }
     }
 
     /// Locks the targets of `choice` for an injection that begins `at` that time.
     pub(super) fn lock(&self, choice: Choice, at: Duration) -> Result<Planned> {
         let Driver { run, fault, index, .. } = &self.driver;
-        if !run.locks.try_lock(*index, fault.kind.exclusion, &choice.nodes) {
+        if !run.locks.try_lock(*index, fault.footprint(), &choice.nodes) {
             let nodes = choice.nodes.join(" ");
             return Err(FaultError::NoTarget(format!("another fault holds {nodes}")));
         }

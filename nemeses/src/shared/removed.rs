@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::target::minority;
+use deposed_core::minority;
 
 /// The nodes of a run that are leaving the cluster, out of it, or not yet ready after their return.
 #[derive(Clone, Default)]

@@ -82,7 +82,7 @@ fn replay(injections: &[(&str, u64, u64)]) -> FaultPlan {
     let injection = |&(fault, at_ms, duration_ms): &(&str, u64, u64)| ScheduledInjection {
         at_ms,
         duration_ms,
-        fault: fault.into(),
+        fault: fault.parse().unwrap(),
         choice: deposed_core::Choice {
             nodes: vec!["n1".into()],
             parameters: json!({ "fail": ["write"], "fsync_ms": 0 }),
@@ -100,8 +100,10 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
     let leader = store.leader.clone();
     let cx = store.deploy(&net).await;
     // The seed of these runs gives the partition the first turn.
-    let plan =
-        FaultPlan { faults: vec!["kill".into(), "partition".into()], ..FaultPlan::default() };
+    let plan = FaultPlan {
+        faults: ["kill", "partition"].map(deposed_core::FaultSpec::new).into(),
+        ..FaultPlan::default()
+    };
     let mut run = Run::start(&cx, plan, usize::MAX).await;
     run.until_applied(1).await;
     // Longer than any default duration.
@@ -139,7 +141,10 @@ async fn the_seed_orders_the_faults_unless_they_name_nodes() {
     let (_net, cx) = cluster(1).await;
     let dir = tempfile::tempdir().unwrap();
     for (specs, orders) in [(["kill", "pause"], 2), (["kill:n1", "pause"], 1)] {
-        let plan = FaultPlan { faults: specs.map(String::from).into(), ..FaultPlan::default() };
+        let plan = FaultPlan {
+            faults: specs.map(|spec| spec.parse().unwrap()).into(),
+            ..FaultPlan::default()
+        };
         let (nemeses, mut first) = (Nemeses::builtin(), BTreeSet::new());
         for seed in 0..6 {
             let lanes = nemeses.lanes(&plan, &cx, seed, Duration::from_secs(60), dir.path()).await;
@@ -158,7 +163,7 @@ async fn an_injection_that_fails_is_still_recorded_for_replay() {
     run.until_applied(1).await;
     assert_eq!(run.finish().await.unwrap()[0].effect(), Effect::Indeterminate);
     let text = std::fs::read_to_string(run.dir.path().join(SCHEDULE_FILE)).unwrap();
-    assert_eq!(ScheduledInjection::parse_lines(&text).unwrap()[0].fault, "flag");
+    assert_eq!(ScheduledInjection::parse_lines(&text).unwrap()[0].fault.kind, "flag");
 }
 
 #[tokio::test]
@@ -166,7 +171,7 @@ async fn a_fault_keeps_its_turn_during_an_election() {
     let (net, store) = (Namespaces::new(1), Store::new(1));
     let leader = store.leader.clone();
     let cx = store.deploy(&net).await;
-    let faults = ["flag:n1", "pause:primaries", "kill:n1"].map(String::from).into();
+    let faults = ["flag:n1", "pause:primaries", "kill:n1"].map(|spec| spec.parse().unwrap()).into();
     let mut run = Run::start(&cx, FaultPlan { faults, ..FaultPlan::default() }, usize::MAX).await;
     run.until_applied(1).await;
     *leader.lock().unwrap() = usize::MAX;

@@ -56,7 +56,7 @@ impl Fault {
         shared: &SharedState,
     ) -> Result<Self, FaultError> {
         static NEXT_ID: AtomicU32 = AtomicU32::new(1);
-        let mut nemesis = Nemeses::builtin().prepare(spec, cx, shared).await?;
+        let mut nemesis = Nemeses::builtin().prepare(&spec.parse().unwrap(), cx, shared).await?;
         nemesis.baseline(cx).await?;
         let view = ClusterView {
             nodes: cx.node_names(),

@@ -13,7 +13,8 @@ fn validate_with(registry: &Nemeses, store: &Store, faults: &str) -> Result<Vec<
     let nodes = Vec::from_iter(
         (1..=store.peers as u8).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())),
     );
-    let plan = FaultPlan { faults: vec![faults.into()], ..FaultPlan::default() };
+    let faults = faults.split(',').map(|spec| spec.parse().unwrap()).collect();
+    let plan = FaultPlan { faults, ..FaultPlan::default() };
     registry
         .validate(&plan, &nodes, store, Duration::from_secs(60))
         .map_err(|error| error.messages().join("\n"))
@@ -31,7 +32,7 @@ fn every_keyword_is_accepted() {
     let needs_more = |kind: &NemesisKind| matches!(&*kind.name, "upgrade" | "remove-member");
     for kind in Nemeses::builtin().kinds().iter().filter(|kind| !needs_more(kind)) {
         assert_eq!(validate(&kind.name, 5).unwrap(), [&*kind.name]);
-        for word in kind.arguments.iter().map(|argument| argument.0).chain(["n1", "n1+n3"]) {
+        for word in kind.keywords().map(|argument| argument.0).chain(["n1", "n1+n3"]) {
             validate(&format!("{}:{word}", kind.name), 5).unwrap();
         }
     }
@@ -87,7 +88,7 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("pause after sync *", "only `kill` or `hold` or `disk-power-loss` or"),
         ("torn-write after sync *", "only a write can be torn"),
         ("failed-call:short before rename *", "`rename` cannot be made to fail"),
-        ("kill:one after fsync *", "expected a call, found `fsync`"),
+        ("kill:now:one", "kill has no options"),
     ];
     for (faults, expected) in cases {
         assert_fails(validate(faults, 3), expected);
@@ -115,10 +116,14 @@ fn destructive_faults_on_an_attached_store_need_consent() {
 #[test]
 fn a_registered_kind_receives_its_arguments() {
     let mut registry = Nemeses::builtin();
-    registry.register(NemesisKind::new("own", "", |args| {
-        Err(format!("{:?}", args.argument.zip(args.qualifier)).into())
-    }));
-    assert_fails(validate_with(&registry, &Store::new(1), "own:a:b@c"), r#"("a:b", "c")"#);
+    let own = NemesisKind::new("own", "", |args| {
+        Err(format!("{:?} {:?} {:?}", args.option(), args.spec.target, args.spec.services).into())
+    });
+    registry.register(own.with_options(&[("a", "")]));
+    assert_fails(
+        validate_with(&registry, &Store::new(1), "own:a:one@c"),
+        r#"Some("a") Some(One) ["c"]"#,
+    );
 }
 
 #[test]

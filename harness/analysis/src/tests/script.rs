@@ -137,7 +137,7 @@ pub(crate) fn history(script: &str) -> History {
 pub(crate) fn plan() -> Plan {
     let mut plan = Plan::default();
     plan.cluster.client_nodes = vec!["n1".into(), "n2".into()];
-    plan.faults.faults = vec!["kill".into()];
+    plan.faults.faults = vec![deposed_core::FaultSpec::new("kill")];
     plan.limits.time = Duration::from_secs(15);
     plan
 }

@@ -11,6 +11,7 @@ mod step;
 
 use serde::{Deserialize, Serialize};
 
+use crate::FaultSpec;
 pub use condition::Condition;
 pub use load::Load;
 pub use role::{Role, Roles, Victim};
@@ -44,9 +45,9 @@ pub struct Scenario {
 
 impl Scenario {
     /// Returns the fault specification of each [`Step::Inject`], in order.
-    pub fn faults(&self) -> impl Iterator<Item = &str> {
+    pub fn faults(&self) -> impl Iterator<Item = &FaultSpec> {
         self.steps.iter().filter_map(|step| match step {
-            Step::Inject { fault, .. } => Some(fault.as_str()),
+            Step::Inject { fault, .. } => Some(fault),
             _ => None,
         })
     }

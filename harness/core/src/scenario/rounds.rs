@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use deposed_history::UPGRADE_FAULT;
-
-use super::step::without_trigger;
-use super::{Condition, Load, Role, Scenario, Step};
+use super::{Condition, Load, Scenario, Step};
 
 /// The time that the store gets to serve again after a round.
 const RECOVERY: Duration = Duration::from_secs(30);
@@ -14,11 +11,7 @@ impl Scenario {
     /// Returns this scenario `rounds` times in a row. Each round ends by healing its faults and waiting
     /// for the store. Returns `None` if a fault cannot be had twice, as an upgrade or a first start.
     pub fn repeated(&self, rounds: usize) -> Option<Self> {
-        let is_unique = |spec: &str| {
-            let mut words = without_trigger(spec).split([':', '@']);
-            words.any(|word| word == UPGRADE_FAULT || word == Role::FirstStart.keyword())
-        };
-        if self.faults().any(is_unique) {
+        if self.faults().any(|fault| fault.is_upgrade() || fault.is_at_first_start()) {
             return None;
         }
         let mut active = Vec::new();
@@ -64,7 +57,8 @@ mod tests {
         let once = scenario(json!([{ "inject": "clock:victim" }, { "inject": "pause:victim" }]));
         let often = once.repeated(5).unwrap();
         assert_eq!((once.round().1, often.round().1, often.errors().len()), (1, 5, 0));
-        let without_clock = |it: &super::Scenario| it.faults().eq(["pause:victim"; 5]);
+        let without_clock =
+            |it: &super::Scenario| it.faults().map(ToString::to_string).eq(["pause:victim"; 5]);
         assert!(often.simpler().iter().any(without_clock));
         assert_eq!(scenario(json!([{ "inject": "upgrade" }])).repeated(5), None);
     }

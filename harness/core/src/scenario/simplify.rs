@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use super::step::without_trigger;
-use super::{Condition, Role, Scenario, Step};
+use super::{Condition, Scenario, Step};
 
 /// Shorter waits and smaller counts than these are not worth a trial.
 const MIN_TIME: Duration = Duration::from_millis(500);
@@ -59,11 +58,9 @@ impl Scenario {
 fn untriggered(step: &Step) -> Option<Step> {
     let Step::Inject { fault, name } = step else { return None };
     // These exist only at a crash point.
-    let needs_trigger = without_trigger(fault).split([':', '@']).any(|word| {
-        ["hold", "torn-write", "failed-call", Role::FirstStart.keyword()].contains(&word)
-    });
-    let fault = without_trigger(fault).to_owned();
-    (!needs_trigger).then(|| Step::Inject { fault, name: name.clone() })
+    let needs_trigger =
+        ["hold", "torn-write", "failed-call"].contains(&&*fault.kind) || fault.is_at_first_start();
+    (!needs_trigger).then(|| Step::Inject { fault: fault.without_trigger(), name: name.clone() })
 }
 
 fn shortest(step: &Step) -> Step {
@@ -105,7 +102,10 @@ mod tests {
         let expected =
             json!([{ "inject": "kill:victim" }, { "heal": "kill:victim" }, { "wait": "writes:5" }]);
         assert_eq!(json!(simpler[1].steps), expected);
-        assert_eq!(Vec::from_iter(simpler[2].faults()), ["kill:victim"; 2]);
+        assert_eq!(
+            Vec::from_iter(simpler[2].faults().map(ToString::to_string)),
+            ["kill:victim"; 2]
+        );
     }
 
     #[test]
@@ -121,7 +121,7 @@ mod tests {
         ]))];
         while let Some(scenario) = pending.pop() {
             assert_eq!(scenario.errors(), [""; 0], "{scenario:?}");
-            assert!(scenario.faults().all(|fault| fault != "hold:victim"));
+            assert!(scenario.faults().all(|fault| fault.to_string() != "hold:victim"));
             pending.extend(scenario.simpler());
         }
     }

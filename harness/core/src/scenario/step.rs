@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, Load, Role, Victim};
-use crate::InputError;
+use crate::{FaultSpec, InputError};
 
 /// One step of a [`Scenario`](super::Scenario). A step begins when the one before it is complete.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub enum Step {
     /// armed, and an administrative operation is only started.
     Inject {
         /// The specification, as for `--faults`. Its target may be a [`Role`].
-        fault: String,
+        fault: FaultSpec,
         /// The name by which later steps refer to the injection, until another takes that name.
         name: String,
     },
@@ -48,9 +48,8 @@ pub enum Step {
 
 impl Step {
     /// Injects `fault` under its default name: the specification without its trigger.
-    pub fn inject(fault: impl Into<String>) -> Self {
-        let fault = fault.into();
-        Self::Inject { name: without_trigger(&fault).to_owned(), fault }
+    pub fn inject(fault: FaultSpec) -> Self {
+        Self::Inject { name: fault.without_trigger().to_string(), fault }
     }
 
     /// Heals the injection called `name`.
@@ -62,11 +61,6 @@ impl Step {
     pub fn wait(condition: Condition) -> Self {
         Self::Wait { any: vec![condition], within: None }
     }
-}
-
-/// Returns the part of a fault specification that precedes its trigger.
-pub(super) fn without_trigger(fault: &str) -> &str {
-    fault.split_whitespace().next().unwrap_or_default()
 }
 
 impl fmt::Display for Step {
@@ -90,7 +84,7 @@ impl fmt::Display for Step {
 #[serde(default, deny_unknown_fields)]
 struct Written {
     #[serde(skip_serializing_if = "Option::is_none")]
-    inject: Option<String>,
+    inject: Option<FaultSpec>,
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -160,7 +154,7 @@ impl From<Step> for Written {
         let empty = Self::default();
         match step {
             Step::Inject { fault, name } => {
-                let name = (name != without_trigger(&fault)).then_some(name);
+                let name = (name != fault.without_trigger().to_string()).then_some(name);
                 Self { inject: Some(fault), name, ..empty }
             }
             Step::Heal { name } => Self { heal: Some(name), ..empty },

@@ -257,7 +257,7 @@ pub(super) fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> Strin
         None => format!("No fault was active within {} of a witness.", duration(NEARBY)),
         Some(only) if all == 1 => format!(
             "The only injection: {} on {} at {}.",
-            only.lane.strip_suffix(&format!(":{}", fault::nodes(only))).unwrap_or(&only.lane),
+            fault::spec_without_nodes(only),
             fault::nodes(only),
             duration(only.begin.time)
         ),

@@ -92,7 +92,7 @@ pub struct ScorecardFinding {
     /// The size of the cluster on which it shows.
     pub nodes: usize,
     /// The faults or the scenario that it needs. Empty if it occurs without faults.
-    pub faults: Vec<String>,
+    pub faults: Vec<deposed_core::FaultSpec>,
     /// The number of times that `command` plays those faults in a row.
     pub rounds: usize,
     /// The headings of the columns to which those faults belong.

@@ -2,8 +2,8 @@
 
 use deposed_analysis::Signature;
 use deposed_checkers::{AnomalyKind, Guarantee};
-use deposed_core::scenario::{Scenario, Step, Victim};
-use deposed_core::{FaultFamily, FaultPlan};
+use deposed_core::scenario::{Role, Scenario, Step, Victim};
+use deposed_core::{FaultFamily, FaultSpec, Target};
 
 use super::ScorecardFinding;
 use crate::text::{counted, list};
@@ -25,7 +25,7 @@ impl ScorecardFinding {
             match step {
                 Step::Victim(next) => rule = *next,
                 Step::Inject { fault: spec, .. } => {
-                    let Some(family) = family(FaultPlan::name_in(spec)) else { continue };
+                    let Some(family) = family(&spec.kind) else { continue };
                     clauses.push(clause(spec, family, rule));
                     families.push(family);
                 }
@@ -89,30 +89,27 @@ pub(super) fn failure(signature: &Signature) -> String {
 }
 
 /// Says what one injection does: `the leader is killed after rename snapshot`.
-fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
-    let (fault, trigger) = spec.split_at(spec.find(' ').unwrap_or(spec.len()));
-    let (name, target) = (FaultPlan::name_in(fault), fault.rsplit(':').next().unwrap_or_default());
-    let (subject, is_plural) = match (target, rule) {
-        ("all", _) => ("all nodes", true),
-        ("others", Victim::Leader) => ("all followers", true),
-        ("others", _) => ("all nodes but one", true),
-        ("spares", _) => ("a minority", false),
-        ("victim", Victim::Leader) | ("leader" | "successor", _) => ("the leader", false),
-        ("partners", _) => ("the rest of a majority", false),
-        ("victim/partners", _) => ("some links", true),
-        ("former-leader", _) => ("the former leader", false),
-        ("victim" | "furthest-behind" | "returned", _) => ("a node", false),
-        ("first-start", _) => ("a node in its first start", false),
-        _ => return format!("{fault} strikes{trigger}"),
+fn clause(spec: &FaultSpec, family: FaultFamily, rule: Victim) -> String {
+    let name = spec.kind.as_str();
+    let trigger = spec.trigger.as_ref().map_or(String::new(), |trigger| match name {
+        // These replace the call, so they strike neither before nor after it.
+        "torn-write" | "failed-call" => {
+            format!(" at {} {}", trigger.call.as_str(), trigger.pattern)
+        }
+        _ => format!(" {trigger}"),
+    });
+    let Some((subject, is_plural)) = spec.target.as_ref().and_then(|target| subject(target, rule))
+    else {
+        return format!("{} strikes{trigger}", spec.without_trigger());
     };
     let (is, s) = if is_plural { ("are", "") } else { ("is", "s") };
     let predicate = match (family, name) {
         (FaultFamily::Partition, _) => format!("{is} cut off"),
         (FaultFamily::PowerLoss, "disk-power-loss" | "power-off") => format!("lose{s} power"),
         (_, "wipe") => format!("lose{s} all data"),
-        (_, "corrupt") => match fault.split([':', '=']).collect::<Vec<_>>()[..] {
-            [_, "flip", kind, _] => format!("get{s} a flipped bit in {kind}"),
-            [_, "truncate", kind, _] => format!("lose{s} the end of {kind}"),
+        (_, "corrupt") => match spec.setting() {
+            Some(("flip", kind)) => format!("get{s} a flipped bit in {kind}"),
+            Some(("truncate", kind)) => format!("lose{s} the end of {kind}"),
             _ => format!("get{s} a damaged file"),
         },
         (_, "partial-power-loss") => format!("lose{s} power and some unsynced data"),
@@ -132,24 +129,41 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         (FaultFamily::Operation, _) => format!("run{s} {name}"),
         _ => format!("{is} hit by {name}"),
     };
-    // These replace the call, so they strike neither before nor after it.
-    let trigger = match name {
-        "torn-write" | "failed-call" => trigger.replacen(" before ", " at ", 1),
-        _ => trigger.to_owned(),
-    };
     format!("{subject} {predicate}{trigger}")
+}
+
+/// Names the nodes of a target, if words can, and says whether that name is a plural.
+const fn subject(target: &Target, rule: Victim) -> Option<(&'static str, bool)> {
+    let role = match target {
+        Target::All => return Some(("all nodes", true)),
+        Target::Between(_) => return Some(("some links", true)),
+        Target::Role(role) => role,
+        _ => return None,
+    };
+    Some(match (role, rule) {
+        (Role::Others, Victim::Leader) => ("all followers", true),
+        (Role::Others, _) => ("all nodes but one", true),
+        (Role::Spares, _) => ("a minority", false),
+        (Role::Victim, Victim::Leader) | (Role::Leader | Role::Successor, _) => {
+            ("the leader", false)
+        }
+        (Role::Partners, _) => ("the rest of a majority", false),
+        (Role::FormerLeader, _) => ("the former leader", false),
+        (Role::Victim | Role::FurthestBehind | Role::Returned, _) => ("a node", false),
+        (Role::FirstStart, _) => ("a node in its first start", false),
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use deposed_core::scenario::Role;
 
     use super::*;
 
     #[test]
     fn every_role_is_put_into_words() {
         for role in Role::ALL {
-            let clause = clause(&format!("kill:{role}"), FaultFamily::Crash, Victim::Follower);
+            let clause =
+                clause(&FaultSpec::new("kill").on(role), FaultFamily::Crash, Victim::Follower);
             assert!(clause.ends_with(" killed"), "{role}: {clause}");
         }
     }

@@ -183,8 +183,8 @@ impl CrashPointTable {
 impl ScorecardFinding {
     /// Lists the workload and the faults: `set workload on 3 nodes; kill:victim after rename log.#`.
     pub(crate) fn conditions(&self) -> String {
-        let faults: String =
-            if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
+        let faults = Vec::from_iter(self.faults.iter().map(ToString::to_string));
+        let faults = if faults.is_empty() { "no fault".into() } else { list(&faults) };
         let rounds = match self.rounds {
             0 | 1 => String::new(),
             rounds => format!(", up to {rounds} times in a row"),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_checkers::Guarantees;
-use deposed_core::FaultPlan;
 use deposed_core::plan::Plan;
 
 use crate::text;
@@ -87,10 +86,10 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
 }
 
 fn faults(plan: &Plan) -> String {
-    let mut specs = plan.fault_specs();
+    let mut specs = Vec::from_iter(plan.fault_specs().iter().map(ToString::to_string));
     if plan.faults.is_walk() {
         // A walk has dozens, which differ only in their targets.
-        specs.iter_mut().for_each(|spec| *spec = FaultPlan::name_in(spec));
+        specs = plan.fault_specs().iter().map(|spec| spec.kind.clone()).collect();
         specs.sort_unstable();
         specs.dedup();
     }

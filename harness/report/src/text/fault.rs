@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use deposed_analysis::acts_as;
-use deposed_core::FaultFamily;
+use deposed_core::{FaultFamily, FaultSpec, Target};
 use deposed_history::{Build, Evidence, Injection};
 
 use super::{cut, list};
@@ -26,6 +26,13 @@ pub(crate) fn nodes(injection: &Injection) -> String {
 pub(crate) fn name(injection: &Injection) -> String {
     let fault = if is_rollback(injection) { "rollback" } else { &injection.fault };
     cut(format!("{fault} {}", nodes(injection)).trim(), 80)
+}
+
+/// Returns the specification of an injection, without a target that merely names its nodes.
+pub(crate) fn spec_without_nodes(injection: &Injection) -> FaultSpec {
+    let mut spec = injection.lane.parse().unwrap_or_else(|_| FaultSpec::new(&injection.fault));
+    spec.target.take_if(|target| *target == Target::Nodes(injection.nodes.clone()));
+    spec
 }
 
 fn is_rollback(injection: &Injection) -> bool {

@@ -120,7 +120,7 @@ impl Script {
             "fenced-register" => Guarantee::Fencing,
             _ => Guarantee::Linearizability,
         });
-        plan.faults.faults = vec!["partition:primaries".into()];
+        plan.faults.faults = vec!["partition:primaries".parse().unwrap()];
         plan.cluster.nodes =
             (1..=3).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())).collect();
         plan.load.concurrency = 3;

@@ -41,7 +41,7 @@ fn loss() -> ScorecardFinding {
         reduced: true,
         families: vec![POWER_LOSS.title().into()],
         workload: "set".into(),
-        faults: vec!["disk-power-loss:all".into()],
+        faults: vec!["disk-power-loss:all".parse().unwrap()],
         settings: [("batch".into(), "1".into())].into(),
         repeats: HitRate { hits: 3, runs: 5 },
         with_defaults: HitRate { hits: 0, runs: 5 },

@@ -120,7 +120,7 @@ impl TargetArgs {
             begun.map(|plan| plan.system.other_images.clone()).unwrap_or_default();
         let second = begun.and_then(|plan| plan.system.upgrade.clone());
         base.system.upgrade = second.or(base.system.upgrade);
-        base.faults.faults = vec!["none".into()];
+        base.faults.faults = deposed_core::FaultPlan::none().faults;
 
         if let Some(hosts) = hosts {
             base.cluster = hosts.plan.clone();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_core::{FaultContext, MEMBERSHIP_FAULT};
+use deposed_core::{FaultSpec, Target};
 use deposed_history::UPGRADE_FAULT;
 use deposed_nemeses::{Nemeses, SharedState};
 use futures_util::future::join_all;
@@ -20,7 +21,10 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis
     // These two need a real store, and of a node only what `stop` does.
     let left_out = [UPGRADE_FAULT, MEMBERSHIP_FAULT];
     for kind in nemeses.kinds().iter().filter(|kind| !left_out.contains(&&*kind.name)) {
-        faults.push((&*kind.name, nemeses.prepare(&kind.name, cx, &shared).await.is_ok()));
+        faults.push((
+            &*kind.name,
+            nemeses.prepare(&FaultSpec::new(&kind.name), cx, &shared).await.is_ok(),
+        ));
     }
     let mut diagnoses = Vec::new();
     for (node, agent) in cx.cluster.nodes().zip(agents) {
@@ -35,7 +39,14 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis
         for &(name, works_everywhere) in &faults {
             let error = match works_everywhere {
                 true => None,
-                false => nemeses.prepare(&format!("{name}:{}", node.name), cx, &shared).await.err(),
+                false => nemeses
+                    .prepare(
+                        &FaultSpec::new(name).on(Target::Nodes(vec![node.name.to_string()])),
+                        cx,
+                        &shared,
+                    )
+                    .await
+                    .err(),
             };
             by_reason.entry(error.map(|error| error.to_string())).or_default().push(name);
         }

@@ -162,7 +162,8 @@ async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Resu
     let Deployment { cluster, system } = deployment;
     let mut targets = Vec::from_iter(cluster.remotes());
     targets.retain(|remote| operation.scripts.contains_key(&*remote.node().name));
-    if let (Some("primaries"), Some(discovery)) = (operation.target.as_deref(), system.primaries())
+    if let (Some(deposed_core::Target::Primaries), Some(discovery)) =
+        (&operation.target, system.primaries())
     {
         // An earlier operation may have moved the leadership.
         let found = await_election(discovery, cluster, election_limit(&**system)).await;

@@ -163,7 +163,8 @@ async fn inject_and_heal(
     spec: &str,
     cx: &FaultContext,
 ) -> Result<(Evidence, Evidence), FaultError> {
-    let mut fault = Nemeses::builtin().prepare(spec, cx, &SharedState::default()).await?;
+    let spec = spec.parse().expect("a fault without a trigger always parses");
+    let mut fault = Nemeses::builtin().prepare(&spec, cx, &SharedState::default()).await?;
     fault.baseline(cx).await?;
     let (nodes, name) = (cx.node_names(), "doctor");
     let view = ClusterView { available: nodes.clone(), nodes, ..ClusterView::default() };

@@ -9,7 +9,6 @@ use std::time::Duration;
 use deposed_analysis::validation::{CellResult, Column};
 use deposed_checkers::Guarantee;
 use deposed_core::{ChaCha8Rng, FaultFamily};
-use deposed_nemeses::Usage;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
@@ -65,8 +64,8 @@ impl<'a> Search<'a> {
 
         let kept = if tests_quorums { Vec::from_iter(cluster.columns()) } else { aims.clone() };
         let mut faults = self.faults(cluster, &kept, avoided, rng);
-        faults.retain(|fault| fault.usage != Usage::Series || upgrades);
-        let upgrades = faults.iter().any(|fault| fault.usage == Usage::Series);
+        faults.retain(|fault| !fault.is_upgrade() || upgrades);
+        let upgrades = faults.iter().any(|fault| fault.is_upgrade());
         // An unfinished upgrade is inconclusive, so that walk ends with its steps and not with its time.
         let (injections, time_limit) = if upgrades {
             (
@@ -203,7 +202,7 @@ impl<'a> Search<'a> {
                 && !avoided.at_crash_points.contains(&fault.name);
             fault.skews.retain(|skew| skew.is_small() || !stays_in_bound);
         }
-        faults.retain(|it| it.usage != Usage::Series || !avoided.families.contains(&it.family));
+        faults.retain(|it| !it.is_upgrade() || !avoided.families.contains(&it.family));
         faults
     }
 

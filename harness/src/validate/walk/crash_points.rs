@@ -3,6 +3,7 @@
 
 use deposed_core::FaultFamily::{Crash, Disk, Pause};
 use deposed_core::scenario::{Condition, Load, Role};
+use deposed_core::{CrashPoint, PointCall, Trigger, When};
 use rand::seq::IndexedRandom;
 
 use super::ending;
@@ -12,13 +13,12 @@ use crate::validate::cluster::{TargetRule, UsableFault};
 use crate::validate::crash_points::{self, Row, Site};
 use crate::validate::trial::{Entry, Topic};
 
-/// A trigger that never fires, since nothing can be renamed to the root. Its tracer lists the points.
-const NEVER: &str = " before rename /";
-
 /// Lists the points of a site.
 pub(super) fn survey<'a>(p: &mut Planner<'a>, site: Site<'a>) {
     let Some(kill) = p.cluster.plain(Crash) else { return };
-    let tracer = arm(p, site, kill, NEVER, false);
+    // This never fires, since nothing can be renamed to the root. Its tracer lists the points.
+    let never = CrashPoint { call: PointCall::Rename, subject: "/".into() };
+    let tracer = arm(p, site, kill, never.trigger(When::Before, 1), false);
     p.entries.push((tracer.step, Entry::Survey { site: site.name() }));
     p.recover();
 }
@@ -42,7 +42,7 @@ pub(super) fn strike_at_work(p: &mut Planner<'_>) -> bool {
     let is_at_work =
         |row: &Row<'_>| matches!(row.site.phase, Phase::Serving) && row.action.outage.is_none();
     let Some(row) = draw_row(p, is_at_work) else { return false };
-    let armed = p.inject_with(row.action.fault, TargetRule::FOLLOWER, None, &trigger(&row));
+    let armed = p.inject_with(row.action.fault, TargetRule::FOLLOWER, None, Some(trigger(&row)));
     let count = p.count(100, 1000);
     p.wait_unless_fired(&armed, Condition::Writes(count), p.failovers(3));
     p.sleep_briefly();
@@ -64,7 +64,7 @@ fn play<'a>(p: &mut Planner<'a>, row: &Row<'a>) -> usize {
     let Row { site, action, .. } = *row;
     // A node that stands still loses nothing, and the others must be able to replace it.
     let may_lose_data = action.fault.family != Pause;
-    let struck = arm(p, site, action.fault, &trigger(row), may_lose_data);
+    let struck = arm(p, site, action.fault, trigger(row), may_lose_data);
     if site.is_first_start() {
         // The setup chose that node, and no role names it.
         p.recover();
@@ -97,20 +97,21 @@ fn arm<'a>(
     p: &mut Planner<'a>,
     site: Site<'a>,
     fault: &'a UsableFault,
-    trigger: &str,
+    trigger: Trigger,
     needs_victim: bool,
 ) -> PlannedFault<'a> {
     p.entries.push((p.steps.len(), Entry::Choice { topic: Topic::Situation, name: site.name() }));
     if site.is_first_start() {
-        let armed = p.inject_with(fault, TargetRule::Role(Role::FirstStart), None, trigger);
+        let armed = p.inject_with(fault, TargetRule::Role(Role::FirstStart), None, Some(trigger));
         // The setup heals it too.
         p.active.clear();
         return armed;
     }
-    let strike = |p: &mut Planner<'a>| p.inject_with(fault, TargetRule::FOLLOWER, None, trigger);
+    let strike =
+        |p: &mut Planner<'a>| p.inject_with(fault, TargetRule::FOLLOWER, None, Some(trigger));
     site.phase.bring_about(p, site.role, needs_victim, strike)
 }
 
-fn trigger(row: &Row<'_>) -> String {
-    format!(" {}", row.point.trigger(row.side, 1))
+fn trigger(row: &Row<'_>) -> Trigger {
+    row.point.trigger(row.side, 1)
 }

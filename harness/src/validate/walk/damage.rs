@@ -6,7 +6,7 @@
 
 use deposed_core::FaultFamily::{Crash, Damage};
 use deposed_core::scenario::{Condition, Load, Role};
-use deposed_nemeses::{DamageLog, Usage};
+use deposed_nemeses::{DamageLog, WIPE_AT_ONCE};
 
 use super::ending;
 use super::planner::{PlannedFault, Planner};
@@ -23,7 +23,7 @@ fn play<'a>(p: &mut Planner<'a>, fault: &'a UsableFault) {
     let Some(target) = p.pick(Topic::Move, fault.targets.clone(), describe) else { return };
     let (mut choice, kill) = (std::mem::take(&mut p.pending), p.cluster.plain(Crash));
     // A store refuses most corruptions within seconds, and each tries only one place in one file.
-    let rounds = if fault.usage == Usage::Damage { p.count(2, 10) } else { 1 };
+    let rounds = if fault.erases_data() { 1 } else { p.count(2, 10) };
     for _ in 0..rounds {
         p.aim_at(target);
         let damage = damage(p, fault, target, kill);
@@ -50,16 +50,16 @@ fn damage<'a>(
     // A store that survives amnesia waits for the partners even if the spares lack what the victim had.
     let may_forget = p.cluster.survives_amnesia && target == TargetRule::FOLLOWER;
     let (mut lag, mut option) = (None, None);
-    if let (Usage::Erasure(at_once), Some(kill), true) = (fault.usage, kill, may_forget) {
+    if let Some(kill) = kill.filter(|_| may_forget && fault.erases_data()) {
         (lag, option) =
-            (Some(p.inject(kill, TargetRule::Role(Role::Spares))), Some(at_once.into()));
+            (Some(p.inject(kill, TargetRule::Role(Role::Spares))), Some(WIPE_AT_ONCE.into()));
         p.write(Load::Normal, 3, 100);
     }
     let kill = kill.filter(|_| lag.is_some() || p.sometimes());
     let absence = kill.map(|kill| p.inject(kill, target));
     // The others write little, lest a snapshot replace the damage unseen.
     p.set_load(Load::Idle);
-    let damage = p.inject_with(fault, target, option, "");
+    let damage = p.inject_with(fault, target, option, None);
     if lag.is_none() {
         let count = DamageLog::WRITES_WITHOUT_NODE + p.count(1, 30);
         p.set_load(Load::Writes(count));

@@ -32,7 +32,6 @@ use std::time::Duration;
 use deposed_analysis::validation::Column;
 use deposed_core::scenario::{Condition, Load, Role, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan};
-use deposed_nemeses::Usage;
 
 use self::moves::Relation;
 pub(super) use self::phase::Phase;
@@ -126,7 +125,7 @@ pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8R
         }
     };
     // The steps of an upgrade are spread over the first half, so that the walk gets to all of them.
-    if let Some(upgrade) = faults.iter().find(|fault| fault.usage == Usage::Series) {
+    if let Some(upgrade) = faults.iter().find(|fault| fault.is_upgrade()) {
         for done in 1..=cluster.replicas {
             p.aim_at(TargetRule::Default);
             p.inject(upgrade, TargetRule::Default);

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use deposed_core::FaultFamily;
 use deposed_core::scenario::{Condition, Load, Role};
-use deposed_nemeses::Usage;
 use rand::seq::IndexedRandom;
 
 use super::planner::{PlannedFault, Planner};
@@ -171,19 +170,19 @@ fn is_possible(
     let Some(last) = p.last.as_ref().filter(|_| relation != Relation::AfterRecovery) else {
         return relation == Relation::AfterRecovery && !needs_earlier;
     };
-    if [fault.usage, last.fault.usage].contains(&Usage::Alone) {
+    if fault.abilities.needs_healthy_cluster || last.fault.abilities.needs_healthy_cluster {
         return false;
     }
     let has_place = match target {
         // A process that is stopped, or whose disk is replaced, cannot take a second fault.
         TargetRule::SameNode => {
-            matches!(last.fault.usage, Usage::Links(_) | Usage::AtCrashPoints)
+            (last.fault.abilities.hits_links || last.fault.abilities.needs_crash_point)
                 && matches!(last.target, TargetRule::Node(_))
                 && last.fault.family != fault.family
                 && relation == Relation::Overlap
         }
         TargetRule::Followers | TargetRule::Majority | TargetRule::All => {
-            p.has_majority() && p.active.iter().all(|it| it.fault.usage != Usage::OneNode)
+            p.has_majority() && p.active.iter().all(|it| !it.fault.needs_own_node())
         }
         _ => p.has_majority(),
     };

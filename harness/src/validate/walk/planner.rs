@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_core::scenario::{Condition, Load, Role, Scenario, Step};
-use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan, Operation};
+use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan, FaultSpec, Operation, Trigger};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
@@ -132,24 +132,24 @@ impl<'a> Planner<'a> {
     ) -> PlannedFault<'a> {
         let describe = |skew: &Skew| (format!("{}: {skew:?}", fault.move_name(target)), 1.0);
         let skew = self.pick(Topic::Parameter, fault.skews.clone(), describe);
-        self.inject_with(fault, target, skew.and_then(|skew| self.timers.option(skew)), "")
+        self.inject_with(fault, target, skew.and_then(|skew| self.timers.option(skew)), None)
     }
 
-    /// Injects a fault with an option. `trigger` is empty or begins with a space.
+    /// Injects a fault with an option or a trigger.
     pub(super) fn inject_with(
         &mut self,
         fault: &'a UsableFault,
         target: TargetRule,
         option: Option<String>,
-        trigger: &str,
+        trigger: Option<Trigger>,
     ) -> PlannedFault<'a> {
         let step = self.steps.len();
         let name = format!("{}-{}", fault.name, step + 1);
-        let kind = option.map_or(fault.name.clone(), |option| format!("{}:{option}", fault.name));
-        self.steps.push(Step::Inject { fault: target.spec(&kind) + trigger, name: name.clone() });
+        let has_trigger = trigger.is_some();
+        let spec = FaultSpec { option, trigger, ..target.spec(&fault.name) };
+        self.steps.push(Step::Inject { fault: spec, name: name.clone() });
         self.credit(step);
-        let injection =
-            PlannedFault { fault, target, name, step, has_trigger: !trigger.is_empty() };
+        let injection = PlannedFault { fault, target, name, step, has_trigger };
         if fault.is_event {
             self.running.push(injection.name.clone());
         } else {

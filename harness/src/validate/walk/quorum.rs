@@ -5,6 +5,7 @@
 
 use deposed_core::FaultFamily::{Crash, Disk, Partition, Pause, PowerLoss};
 use deposed_core::scenario::{Condition, Load, Role};
+use deposed_core::{CrashPoint, PointCall, When};
 use rand::seq::IndexedRandom;
 
 use super::crash_points;
@@ -132,7 +133,9 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     } else if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
         if power_loss.at_crash_points && !p.sometimes() {
             p.write(Load::Full, 3, 50);
-            let cut = p.inject_with(power_loss, TargetRule::FOLLOWER, None, " before sync *");
+            let any_sync = CrashPoint { call: PointCall::Sync, subject: "*".into() };
+            let trigger = any_sync.trigger(When::Before, 1);
+            let cut = p.inject_with(power_loss, TargetRule::FOLLOWER, None, Some(trigger));
             p.wait([Condition::Fired(cut.name)], p.failovers(2));
         } else {
             p.inject(power_loss, TargetRule::FOLLOWER);

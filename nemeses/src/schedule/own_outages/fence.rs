@@ -97,7 +97,7 @@ impl OwnOutages {
         }
         let fault = self.fault(machine::fence())?;
         let outage = self.begin(node, &requester.node().name, context);
-        self.run.locks.seize_machine(outage.index, node);
+        self.run.locks.seize_machine(outage.index, fault.footprint(), node);
         let (sender, is_off) = oneshot::channel();
         context.tasks.lock().await.spawn(outage.power_cycle(fault, sender));
         is_off.await.unwrap_or_else(|_| Err(FaultError::NoTarget("the run is over".into())))

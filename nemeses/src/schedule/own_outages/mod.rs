@@ -102,19 +102,12 @@ impl OwnOutages {
     fn fault(&self, kind: NemesisKind) -> Result<Fault> {
         let cx = &self.run.cx;
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
-        let args = FaultArgs {
-            argument: None,
-            qualifier: None,
-            trigger: None,
-            nodes: &nodes,
-            system: &*cx.system,
-            shared: &self.shared,
-        };
+        let spec = deposed_core::FaultSpec::new(&kind.name);
+        let args =
+            FaultArgs { spec: &spec, nodes: &nodes, system: &*cx.system, shared: &self.shared };
         let nemesis = (kind.build)(&args)
             .map_err(|error| deposed_core::FaultError::Unsupported(error.to_string()))?;
-        let (named_nodes, roles, names_primaries, is_partial) = Default::default();
-        let spec = kind.name.clone();
-        Ok(Fault { spec, kind, nemesis, named_nodes, names_primaries, is_partial, roles })
+        Ok(Fault { spec, kind, nemesis, is_partial: false })
     }
 
     /// Counts an outage as begun, until the returned value is dropped.

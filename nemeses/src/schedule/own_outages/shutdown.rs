@@ -13,7 +13,8 @@ use tokio::time::sleep;
 use super::{Context, Outage, OwnOutages, POLL_INTERVAL, RESTART_DELAY};
 use crate::Result;
 use crate::evidence::observed;
-use crate::kind::{Exclusion, NemesisKind};
+use crate::footprint::Footprint;
+use crate::kind::NemesisKind;
 use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 use crate::schedule::fault::Fault;
 
@@ -21,15 +22,17 @@ impl OwnOutages {
     /// Deals with the announced exits on one node, for ever.
     pub(super) async fn restart_after_exits(self: &Arc<Self>, node: &str, context: &Context<'_>) {
         let (mut exits, nodes) = (self.exits.0.subscribe(), [node.to_owned()]);
+        let stop =
+            Footprint { effect: Processes::Stopped.into(), traces: false, has_trigger: false };
         while exits.wait_for(|nodes| nodes.contains(node)).await.is_ok() {
             // A fault that holds the node may be the cause, and starts its services itself.
-            while self.run.locks.available(Exclusion::Nodes, &nodes).is_empty() {
+            while self.run.locks.available(stop, &nodes).is_empty() {
                 sleep(POLL_INTERVAL).await;
             }
             // If the node is unreachable, the check at the end of the run says so.
             if let Ok(Some((fault, summary))) = self.shutdown_on(node).await {
                 let outage = self.begin(node, node, context);
-                if !self.run.locks.try_lock(outage.index, Exclusion::Nodes, &nodes) {
+                if !self.run.locks.try_lock(outage.index, stop, &nodes) {
                     continue;
                 }
                 context.tasks.lock().await.spawn(outage.restart(fault, summary));
@@ -55,7 +58,7 @@ impl OwnOutages {
         if down.is_empty() {
             return Ok(None);
         }
-        let build = |args: &crate::FaultArgs<'_>| adapt(Shutdown, args, None);
+        let build = |args: &crate::FaultArgs<'_>| adapt(Shutdown, args);
         let kind = NemesisKind::new("shutdown", "the store exits on purpose", build);
         let fault = self.fault(kind.causing(Processes::Stopped))?;
         let summary = format!("{} exited on purpose", down.join(" and "));

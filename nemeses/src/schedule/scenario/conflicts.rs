@@ -24,10 +24,11 @@ pub(super) fn errors(scenario: &Scenario, faults: &[Fault]) -> Vec<String> {
         match step {
             Step::Inject { .. } => {
                 let fault = faults[&position];
-                let lasting_roles = fault.roles.iter().filter(|role| !role.follows_events());
-                let mut nodes = fault.named_nodes.clone();
+                let lasting_roles =
+                    fault.spec.roles().into_iter().filter(|role| !role.follows_events());
+                let mut nodes = fault.spec.named_nodes();
                 nodes.extend(lasting_roles.map(|role| format!("{role} {victims}")));
-                if !locks.try_nest(position as u32, &fault.kind, &nodes) {
+                if !locks.try_nest(position as u32, fault.footprint(), &nodes) {
                     errors.push(format!(
                         "step {} ({step}): it conflicts with an active fault; heal that one first",
                         position + 1

@@ -28,7 +28,7 @@ const INDEX: u32 = u32::MAX;
 
 impl Fault {
     pub(super) fn is_at_first_start(&self) -> bool {
-        self.roles.contains(&Role::FirstStart)
+        self.spec.is_at_first_start()
     }
 }
 
@@ -37,7 +37,7 @@ pub(super) fn errors(faults: &[Fault], nodes: &[Node], system: &dyn System) -> V
     let (mut errors, role) = (Vec::new(), Role::FirstStart);
     for (index, fault) in faults.iter().enumerate().filter(|it| it.1.is_at_first_start()) {
         let spec = &fault.spec;
-        if index > 0 || !spec.contains(' ') {
+        if index > 0 || spec.trigger.is_none() {
             errors.push(format!("`{spec}`: `{role}` needs a trigger, and must be the first fault"));
         }
         let replicas = nodes.iter().filter(|node| system.is_replica(node));

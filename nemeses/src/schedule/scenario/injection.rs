@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::Result;
-use crate::kind::Exclusion;
+use crate::footprint::Footprint;
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use crate::schedule::fault::Fault;
@@ -65,7 +65,7 @@ pub(super) struct Handle {
     /// Whether the fault is a single event, which ends by itself.
     pub(super) is_operation: bool,
     family: FaultFamily,
-    exclusion: Exclusion,
+    footprint: Footprint,
     pub(super) orders: watch::Sender<Orders>,
     pub(super) progress: watch::Receiver<Progress>,
 }
@@ -80,11 +80,11 @@ impl Handle {
     pub(super) fn new(fault: &Fault) -> (Self, Link) {
         let (orders, progress) = (watch::Sender::default(), watch::Sender::default());
         let handle = Self {
-            roles: fault.roles.clone(),
-            names_primaries: fault.names_primaries,
+            roles: fault.spec.roles(),
+            names_primaries: fault.spec.names_primaries(),
             is_operation: fault.kind.instantaneous,
             family: fault.kind.family(),
-            exclusion: fault.kind.exclusion,
+            footprint: fault.footprint(),
             progress: progress.subscribe(),
             orders,
         };
@@ -112,7 +112,7 @@ impl Handle {
 
     /// Returns the nodes that the fault can hit. Only a fault of the network hits `removed` ones.
     pub(super) fn available(&self, nodes: &[String], removed: &[String]) -> Vec<String> {
-        let is_on_links = self.exclusion.is_on_links();
+        let is_on_links = self.footprint.is_on_links();
         nodes.iter().filter(|node| is_on_links || !removed.contains(node)).cloned().collect()
     }
 
@@ -124,8 +124,7 @@ impl Handle {
 
     /// Returns whether the fault has a cluster-wide resource that `other` needs.
     pub(super) fn blocks(&self, other: &Self) -> bool {
-        matches!(self.exclusion, Exclusion::Cluster(_))
-            && self.exclusion == other.exclusion
+        self.footprint.shares_network_with(other.footprint)
             && self.progress.borrow().stage == Stage::Active
     }
 
@@ -236,7 +235,7 @@ impl Task<'_> {
 
 pub(super) fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Planned> {
     let choice = driver.fault.nemesis.choose(view, &mut driver.rng)?;
-    if !driver.run.locks.try_nest(driver.index, &driver.fault.kind, &choice.nodes) {
+    if !driver.run.locks.try_nest(driver.index, driver.fault.footprint(), &choice.nodes) {
         let nodes = choice.nodes.join(" ");
         return Err(FaultError::NoTarget(format!("it conflicts with an active fault on {nodes}")));
     }
@@ -357,6 +356,7 @@ impl AnnouncedInjection<'_> {
     /// Waits for the fault's trigger, if it has one, and returns the first evidence.
     async fn await_effect(&mut self) -> Evidence {
         let Self { driver, link, planned: Planned { choice, .. }, name, .. } = self;
+        let footprint = driver.fault.footprint();
         let (run, nemesis) = (driver.run, &mut driver.fault.nemesis);
         let fired = loop {
             // After an error, the verification below says what is wrong.
@@ -369,10 +369,9 @@ impl AnnouncedInjection<'_> {
                 () = link.ended() => break false,
             }
         };
-        let kind = &driver.fault.kind;
         // A store may well run on after a call that failed.
-        let may_run_on = kind.takes_trigger && kind.disturbance.excuses_crashes();
-        if fired && kind.restarts_services() && !may_run_on {
+        let may_run_on = footprint.has_trigger && footprint.effect.excuses_crashes();
+        if fired && footprint.restarts_services() && !may_run_on {
             run.locks.count_stop(&choice.nodes);
         }
         conclude(nemesis.verify(&run.cx, choice, name).await)

@@ -27,21 +27,26 @@ use super::coordinator::Coordinator;
 use super::driver::stream;
 use super::fault::Fault;
 use crate::Result;
-use crate::kind::Exclusion;
 use crate::memo::memoized;
+use deposed_core::FaultSpec;
 
 /// The fault with which a `lead` step removes a leader. It needs no restart and no firewall.
-const LEAD_FAULT: &str = "pause:successor";
+const LEAD_FAULT: &str = "pause";
 /// The elections that a `lead` step may cause. Among three nodes, it then fails one time in eight.
 const LEAD_ROUNDS: usize = 3;
 
 /// Returns the specification of every injection that a scenario may make, with its step's position.
-pub(crate) fn injections(scenario: &Scenario) -> Vec<(usize, &str)> {
+pub(crate) fn injections(scenario: &Scenario) -> Vec<(usize, FaultSpec)> {
     let mut all = Vec::new();
     for (position, step) in scenario.steps.iter().enumerate() {
         match step {
-            Step::Inject { fault, .. } => all.push((position, fault.as_str())),
-            Step::Lead { .. } => all.extend([(position, LEAD_FAULT); LEAD_ROUNDS]),
+            Step::Inject { fault, .. } => all.push((position, fault.clone())),
+            Step::Lead { .. } => {
+                all.extend(vec![
+                    (position, FaultSpec::new(LEAD_FAULT).on(Role::Successor));
+                    LEAD_ROUNDS
+                ])
+            }
             _ => {}
         }
     }
@@ -79,7 +84,7 @@ impl ScenarioLane {
     ) -> Result<Self> {
         let (mut faults, mut places) = (Vec::<Fault>::new(), Vec::new());
         for fault in all {
-            let is_exclusive = matches!(fault.kind.exclusion, Exclusion::Cluster(_));
+            let is_exclusive = fault.footprint().is_on_links();
             let shared = faults.iter().position(|other| is_exclusive && other.spec == fault.spec);
             places.push(shared.unwrap_or(faults.len()));
             if shared.is_none() {
@@ -190,7 +195,7 @@ pub(crate) fn errors(
     nodes: &[Node],
     system: &dyn System,
 ) -> Vec<String> {
-    let mut roles = Vec::from_iter(faults.iter().flat_map(|fault| fault.roles.clone()));
+    let mut roles = Vec::from_iter(faults.iter().flat_map(|fault| fault.spec.roles()));
     let is_about_leader = |rule| matches!(rule, Victim::Leader | Victim::FormerLeader);
     let mut needs_leader = is_about_leader(scenario.victim);
     let mut needs_positions = false;

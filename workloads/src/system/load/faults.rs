@@ -19,7 +19,7 @@ pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
     let faults = faults.map(|(name, section)| CustomFault {
         name: name.clone(),
         about: section.about.clone(),
-        target: section.target.clone(),
+        target: section.target.as_deref().map(deposed_core::Target::parse),
         operation: section.operation,
         effect: section.effect,
         disruptive: section.disruptive,
