@@ -71,7 +71,10 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
         start_time: Duration::ZERO,
         time_limit,
         heal_limit: RunSpec::HEAL_LIMIT,
-        resume_limit: Duration::ZERO,
+        control: Default::default(),
+        parts: Vec::new(),
+        recovery_time: Duration::from_secs(60),
+        convergence_time: Duration::from_secs(60),
         cut_short: Default::default(),
         final_limit: RunSpec::FINAL_LIMIT,
         seed: 1,
@@ -85,7 +88,7 @@ fn perform(
 ) -> WorkloadSummary {
     let dir = tempfile::tempdir_in(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
     let recorder = Recorder::create(dir.path(), Header::default()).unwrap();
-    runtime.block_on(run(spec, Vec::new(), recorder, Box::new(sink), Interrupt::new()))
+    runtime.block_on(run(spec, None, recorder, Box::new(sink), Interrupt::new()))
 }
 
 fn main() {

@@ -1,6 +1,6 @@
 //! The flag through which a signal handler stops a run early.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// The degree to which a run has been interrupted.
@@ -22,6 +22,7 @@ pub struct Interrupt(Arc<State>);
 struct State {
     level: AtomicU8,
     by: OnceLock<String>,
+    is_wound_up: AtomicBool,
 }
 
 impl Interrupt {
@@ -39,6 +40,16 @@ impl Interrupt {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| Some((n + 1).min(2)))
             .ok();
         self.level()
+    }
+
+    /// Ends the run as its time limit would. It still has its checkpoint, its final reads and a verdict.
+    pub fn wind_up(&self) {
+        self.0.is_wound_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::wind_up`] has been called.
+    pub fn is_wound_up(&self) -> bool {
+        self.0.is_wound_up.load(Ordering::Relaxed)
     }
 
     /// Runs a future until it completes, or returns `None` once the interrupt reaches `level`.

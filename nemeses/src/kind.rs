@@ -61,6 +61,8 @@ pub struct Abilities {
     pub needs_crash_point: bool,
     /// Whether it takes the options `jump=OFFSET` and `drift=RATE`.
     pub skews_clocks: bool,
+    /// Whether it takes the option `grace=TIME`, after which it no longer waits for the store.
+    pub takes_grace: bool,
     /// Whether it traces the store even without a trigger. A thread has only one tracer.
     pub traces: bool,
     /// Whether it only observes the store, and so is no fault.

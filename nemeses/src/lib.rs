@@ -1,7 +1,7 @@
 //! Fault injection: the built-in nemeses, their scheduling, their evidence and recovery.
 //!
-//! [`Nemeses`] turns a [`FaultPlan`](deposed_core::FaultPlan) into one lane per fault, or into one
-//! for a whole scenario. A lane asks
+//! [`Nemeses`] turns a [`FaultPlan`](deposed_core::FaultPlan) into experiments, and into the [`Executor`]
+//! that plays them. For each injection, that asks
 //! its [`Nemesis`](deposed_core::Nemesis) to inject, verify and heal, and records each step in the
 //! history. The built-in faults are applied by an agent on each node, which journals the undo first
 //! and runs it when the controller stops renewing its lease. Evidence is also collected over plain
@@ -42,7 +42,8 @@ pub use kind::{AT_CRASH_POINTS, Abilities, Built, FaultArgs, NemesisKind};
 pub use membership::MemberList;
 pub use node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt};
 pub use recovery::{heal_all, heal_faults, release_nodes};
-pub use registry::{Lanes, Nemeses};
+pub use registry::Nemeses;
+pub use schedule::executor::{Executor, FirstStart};
 pub use schedule::own_outages::{AnnouncedExits, OwnOutages};
 pub use shared::{DamageLog, Removed, SharedState};
 pub use syntax::Keyword;

@@ -1,24 +1,20 @@
-//! The registry of fault kinds, which validates a fault plan and builds its lanes.
+//! The registry of fault kinds, which validates a fault plan and builds its executor.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use deposed_core::plan::Plan;
 use deposed_core::scenario::{Scenario, Step, Victim};
 use deposed_core::{
-    FaultContext, FaultError, FaultPlan, FaultSpec, InputError, Lane, NemesisHooks, Node,
-    SCHEDULE_FILE, System,
+    FaultContext, FaultError, FaultPlan, FaultSpec, InputError, NemesisHooks, Node, System,
 };
-use rand::SeedableRng;
-use rand::seq::SliceRandom;
-use rand_chacha::ChaCha8Rng;
 
 use crate::kind::{FaultArgs, NemesisKind};
 use crate::schedule::coordinator::Coordinator;
+use crate::schedule::draw::draw;
+use crate::schedule::executor::{self, Executor, Pool};
 use crate::schedule::fault::Fault;
-use crate::schedule::lane::FaultLane;
-use crate::schedule::own_outages::OwnOutages;
-use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
 use crate::shared::SharedState;
 use crate::syntax::unknown;
@@ -28,14 +24,6 @@ use crate::{Result, clock, command, disk, machine, membership, network, process}
 #[derive(Clone)]
 pub struct Nemeses {
     kinds: Vec<NemesisKind>,
-}
-
-/// The sources of a run's faults and outages.
-pub struct Lanes {
-    /// The lanes of the faults in the plan.
-    pub faults: Vec<Box<dyn Lane>>,
-    /// The outages that the store brings about itself. They go on after those lanes have stopped.
-    pub own_outages: Arc<OwnOutages>,
 }
 
 impl Default for Nemeses {
@@ -81,19 +69,52 @@ impl Nemeses {
         Vec::from_iter(kinds.map(|kind| format!("`{}`", kind.name))).join(" or ")
     }
 
-    /// Checks a plan without touching any node, and returns the names of its faults.
+    /// Checks the faults of a plan without touching any node, and [draws](FaultPlan::drawn) its experiments
+    /// unless it has a scenario.
     ///
     /// # Errors
-    /// If the plan's specifications, timing or schedule have mistakes, with a message for each.
-    pub fn validate(
-        &self,
-        plan: &FaultPlan,
-        nodes: &[Node],
-        system: &dyn System,
-        time_limit: Duration,
-    ) -> Result<Vec<String>, InputError> {
-        let (faults, _) = self.resolve(plan, nodes, system, time_limit, &SharedState::default())?;
-        Ok(faults.into_iter().map(|fault| fault.kind.name).collect())
+    /// If the plan's specifications, timing or scenario have mistakes, with a message for each.
+    pub fn resolve(&self, plan: &mut Plan, system: &dyn System) -> Result<(), InputError> {
+        let nodes = &plan.cluster.nodes;
+        plan.faults.drawn = None;
+        if !plan.faults.is_empty() {
+            Self::check_consent(system)?;
+        }
+        if let Some(scenario) = &plan.faults.scenario {
+            return self.check_scenario(scenario, nodes, system);
+        }
+        if plan.faults.is_empty() {
+            return Ok(());
+        }
+        let (faults, mut errors) = self.build_list(&plan.faults, nodes, system);
+        let timing = timing(&plan.faults, &faults, plan.limits.time, system);
+        if !faults.is_empty() {
+            errors.extend(timing.validate().err());
+        }
+        InputError::check(errors)?;
+        let mut drawn = draw(&faults, &timing, nodes.len(), plan.seed)?;
+        // A built fault has its specification bound to its kind. The plan has each as it was written.
+        let written =
+            BTreeMap::from_iter(faults.iter().map(|fault| &fault.spec).zip(&plan.faults.faults));
+        for step in drawn.experiments.iter_mut().flat_map(|experiment| &mut experiment.strike) {
+            if let Step::Inject { fault, .. } = step {
+                *fault = written[&*fault].clone();
+            }
+        }
+        plan.faults.drawn = Some(drawn);
+        Ok(())
+    }
+
+    /// Checks that the user allows what may follow any fault.
+    ///
+    /// # Errors
+    /// If an attached store declares `[recover]`, and the user has not allowed a loss of data.
+    pub fn check_consent(system: &dyn System) -> Result<(), InputError> {
+        let info = system.info();
+        if system.recovery_procedure().is_some() && info.attached && !info.allow_data_loss {
+            return Err("[recover] can destroy the data of the attached store; pass --allow-data-loss to consent".into());
+        }
+        Ok(())
     }
 
     /// Checks that a scenario could inject one fault, on a victim that the rule `victim` selects.
@@ -108,60 +129,35 @@ impl Nemeses {
         system: &dyn System,
     ) -> Result<(), InputError> {
         let fault = self.build(spec, nodes, system, &SharedState::default())?;
-        let steps = vec![Step::inject(spec.clone())];
-        let scenario = Scenario { steps, victim, ..Scenario::default() };
-        InputError::check(scenario::errors(&scenario, &[fault], nodes, system))
+        let scenario = Scenario { victim, ..Scenario::of_steps(vec![Step::inject(spec.clone())]) };
+        InputError::check(executor::errors(
+            &scenario,
+            &[(spec.clone(), fault)].into(),
+            nodes,
+            system,
+        ))
     }
 
-    /// Builds and prepares the lanes of a run, which record their schedule in `run_dir`. Call this
+    /// Builds the executor of a [resolved](Self::resolve) plan, and lets its faults check the nodes. Call this
     /// after [`heal_all`](crate::heal_all) and before the system is set up.
     ///
     /// # Errors
     /// If a node is unreachable, or [`FaultError::Unsupported`] if a fault cannot work here.
-    pub async fn lanes(
-        &self,
-        plan: &FaultPlan,
-        cx: &FaultContext,
-        seed: u64,
-        time_limit: Duration,
-        run_dir: &Path,
-    ) -> Result<Lanes> {
-        let damage = crate::DamageLog::new(plan.corruptions.clone());
-        let is_walk = plan.scenario.as_ref().is_some_and(|scenario| scenario.walk);
-        let shared = SharedState { damage, is_walk, ..SharedState::default() };
+    pub async fn executor(&self, plan: &Plan, cx: &FaultContext) -> Result<Executor> {
+        let damage = crate::DamageLog::new(plan.faults.corruptions.clone());
+        let shared = SharedState { damage, ..SharedState::default() };
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
-        let (mut faults, timing) = self
-            .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
-            .map_err(|error| FaultError::Unsupported(error.to_string()))?;
-        if plan.schedule.is_none() && plan.scenario.is_none() && timing.takes_turns() {
-            shuffle_turns(&mut faults, seed);
+        let mut pool = Pool::default();
+        if let Some(scenario) = plan.faults.experiments() {
+            pool = Pool::new(scenario, |spec| self.build(spec, &nodes, &*cx.system, &shared))
+                .map_err(|error| FaultError::Unsupported(error.to_string()))?;
         }
-        if plan.scenario.is_none() {
-            // An upgrade begins first, so that the other faults meet a mixed cluster.
-            faults.sort_by_key(|fault| fault.nemesis.series().is_none());
-        }
-        let path = run_dir.join(SCHEDULE_FILE);
-        let file = std::fs::File::create(&path).map_err(|error| {
-            FaultError::Unsupported(format!("cannot create {}: {error}", path.display()))
-        })?;
-        let replay = plan.schedule.clone();
-        let coordinator =
-            Arc::new(Coordinator::new(cx.clone(), shared.clone(), timing, replay, file));
-        let own_outages = Arc::new(OwnOutages::new(coordinator.clone(), shared).await?);
-        let cx = &crate::memo::memoized(cx);
-        let mut lanes: Vec<Box<dyn Lane>> = Vec::new();
-        if let Some(scenario) = plan.scenario.clone() {
-            lanes.push(Box::new(ScenarioLane::new(scenario, faults, coordinator, seed).await?));
-        } else {
-            for (index, mut fault) in (0..).zip(faults) {
-                fault.prepare(cx).await?;
-                lanes.push(Box::new(FaultLane::new(fault, coordinator.clone(), index, seed)));
-            }
-        }
-        Ok(Lanes { faults: lanes, own_outages })
+        let (listed, _) = self.build_list(&plan.faults, &nodes, &*cx.system);
+        let timing = timing(&plan.faults, &listed, plan.limits.time, &*cx.system);
+        Executor::new(plan, pool, Arc::new(Coordinator::new(cx.clone(), shared, timing))).await
     }
 
-    /// Builds and prepares the nemesis for one specification, for use without a lane.
+    /// Builds and prepares the nemesis for one specification, for use without an executor.
     ///
     /// # Errors
     /// The reason why the fault is not available on this cluster and system.
@@ -179,37 +175,27 @@ impl Nemeses {
         Ok(fault.nemesis)
     }
 
-    fn resolve(
+    /// Builds the faults of `--faults`. Returns those that are well-formed, and a message for each mistake.
+    fn build_list(
         &self,
         plan: &FaultPlan,
         nodes: &[Node],
         system: &dyn System,
-        time_limit: Duration,
-        shared: &SharedState,
-    ) -> Result<(Vec<Fault>, Timing), InputError> {
-        if let Some(scenario) = &plan.scenario {
-            let timing = Timing::new(plan, 1, time_limit, system.info().failover_time);
-            return Ok((self.resolve_scenario(scenario, nodes, system, shared)?, timing));
-        }
-        let specs: Vec<&FaultSpec> = match &plan.schedule {
-            _ if plan.is_empty() => Vec::new(),
-            Some(schedule) => schedule.iter().map(|injection| &injection.fault).collect(),
-            None => plan.faults.iter().collect(),
-        };
+    ) -> (Vec<Fault>, Vec<String>) {
+        let specs = if plan.scenario.is_some() { &[][..] } else { &plan.faults };
         let upgrades = Vec::from_iter(specs.iter().filter(|spec| spec.is_upgrade()));
         let (mut faults, mut errors) = (Vec::new(), Vec::new());
         if let [first, second, ..] = upgrades[..]
-            && plan.schedule.is_none()
             && first != second
         {
             errors.push(format!("a run has one upgrade; choose `{first}` or `{second}`"));
         }
         for (index, spec) in specs.iter().enumerate() {
             if specs[..index].contains(spec) {
-                errors.extend(plan.schedule.is_none().then(|| format!("`{spec}` is listed twice")));
+                errors.push(format!("`{spec}` is listed twice"));
                 continue;
             }
-            match self.build(spec, nodes, system, shared) {
+            match self.build(spec, nodes, system, &SharedState::default()) {
                 Ok(fault) if !fault.spec.roles().is_empty() => errors.push(format!(
                     "`{spec}`: `{}` is a role, which only a --scenario can use; the leader of the \
                      moment is `primaries`",
@@ -219,36 +205,27 @@ impl Nemeses {
                 Err(error) => errors.push(format!("`{spec}`: {error}")),
             }
         }
-        let mut scheduled = plan.schedule.iter().flatten().flat_map(|entry| &entry.choice.nodes);
-        if let Some(name) = scheduled.find(|name| nodes.iter().all(|node| *node.name != **name)) {
-            errors.push(format!("the schedule names {name}, which is not a node of this cluster"));
-        }
-        let turns = |fault: &Fault| fault.nemesis.series().map_or(1, |series| series.length as u32);
-        let turns = faults.iter().map(turns).sum();
-        let timing = Timing::new(plan, turns, time_limit, system.info().failover_time);
-        if plan.schedule.is_none() && !faults.is_empty() {
-            errors.extend(timing.validate().err());
-        }
-        InputError::check(errors).map(|()| (faults, timing))
+        (faults, errors)
     }
 
-    /// Returns the fault of each injection, or all errors in the scenario.
-    fn resolve_scenario(
+    fn check_scenario(
         &self,
         scenario: &Scenario,
         nodes: &[Node],
         system: &dyn System,
-        shared: &SharedState,
-    ) -> Result<Vec<Fault>, InputError> {
-        let (mut faults, mut errors) = (Vec::new(), Vec::new());
-        for (_, spec) in scenario::injections(scenario) {
-            match self.build(&spec, nodes, system, shared) {
-                Ok(fault) => faults.push(fault),
-                Err(error) => errors.push(format!("`{spec}`: {error}")),
+    ) -> Result<(), InputError> {
+        let (mut faults, mut errors) = (BTreeMap::new(), Vec::new());
+        for planned in scenario.experiments.iter().flat_map(executor::injections) {
+            if faults.contains_key(&planned.spec) {
+                continue;
+            }
+            match self.build(&planned.spec, nodes, system, &SharedState::default()) {
+                Ok(fault) => drop(faults.insert(planned.spec, fault)),
+                Err(error) => errors.push(format!("`{}`: {error}", planned.spec)),
             }
         }
-        errors.extend(scenario::errors(scenario, &faults, nodes, system));
-        InputError::check(errors).map(|()| faults)
+        errors.extend(executor::errors(scenario, &faults, nodes, system));
+        InputError::check(errors)
     }
 
     fn build(
@@ -292,10 +269,8 @@ impl Nemeses {
     }
 }
 
-/// Draws the order in which faults take turns. A list that names nodes is a script, and keeps its
-/// order.
-fn shuffle_turns(faults: &mut [Fault], seed: u64) {
-    if faults.iter().all(|fault| fault.spec.named_nodes().is_empty()) {
-        faults.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
-    }
+/// Returns the timing of a run whose `--faults` are `listed`. Each step of a series is a turn of its own.
+fn timing(plan: &FaultPlan, listed: &[Fault], time_limit: Duration, system: &dyn System) -> Timing {
+    let turns = |fault: &Fault| fault.nemesis.series().map_or(1, |series| series.length as u32);
+    Timing::new(plan, listed.iter().map(turns).sum(), time_limit, system.info().failover_time)
 }

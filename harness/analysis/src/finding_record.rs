@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use deposed_core::scenario::Repair;
 use deposed_history::Injection;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,9 @@ pub struct FindingRecord {
     /// acknowledgement of the last write that was lost, which is the nearest to its cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_ms: Option<u64>,
+    /// The time by which it had been observed, in milliseconds, if that is known. No later fault caused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_ms: Option<u64>,
 }
 
 /// The effect of a recorded finding on the verdict.
@@ -50,16 +54,16 @@ impl FindingRecord {
     /// Creates the record of one occurrence, of whose circumstances nothing is known.
     pub fn new(signature: Signature, severity: Severity) -> Self {
         let (impact, faults) = (Impact::of_kind(&signature.anomaly.as_str().into()), Vec::new());
-        let (is_beyond_clock_bound, workload, first_ms) = Default::default();
         Self {
             signature,
             severity,
-            is_beyond_clock_bound,
+            is_beyond_clock_bound: false,
             impact,
             count: 1,
             faults,
-            workload,
-            first_ms,
+            workload: None,
+            first_ms: None,
+            observed_ms: None,
         }
     }
 
@@ -91,9 +95,15 @@ impl Assessment<'_> {
     /// Returns one record for each example of a crash, or else one for the whole finding.
     fn records_of(&self, finding: &Finding<'_>) -> Vec<FindingRecord> {
         // A write is dated by its acknowledgement, and is lost to a later fault.
-        let observed = finding.times.first().filter(|_| !finding.is_loss());
-        let precedes = |fault: &&Injection| observed.is_none_or(|&time| fault.begin.time <= time);
-        let causes = Vec::from_iter(self.faults.iter().filter(precedes));
+        let observed = if finding.is_loss() {
+            finding.spans.iter().map(|span| span.to).min()
+        } else {
+            finding.times.first().copied()
+        };
+        let precedes = |fault: &&Injection| observed.is_none_or(|time| fault.begin.time <= time);
+        let is_repair = |fault: &&Injection| Repair::is_recorded_as(fault);
+        let causes =
+            Vec::from_iter(self.faults.iter().filter(precedes).filter(|fault| !is_repair(fault)));
         let hit = causes.iter().rev().find_map(|fault| fault.hits().pop());
         let dated = if finding.is_loss() { finding.times.last() } else { finding.times.first() };
         let plan = self.run.plan;
@@ -112,6 +122,7 @@ impl Assessment<'_> {
             count: finding.count,
             workload: finding.workload.map(Into::into),
             first_ms: dated.map(|time| time / 1_000_000),
+            observed_ms: observed.map(|time| time / 1_000_000),
             faults: Vec::from_iter(BTreeSet::from_iter(causes.iter().map(|f| f.fault.clone()))),
         };
         if finding.guarantees != [deposed_checkers::Guarantee::NoCrash] {

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Interval;
 
+/// The cause of a run's early end when the online checker has found a violation.
+pub const FAIL_FAST: &str = "a violation";
+
 /// The runner's account of a run, written after the logs are collected.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunRecord {
@@ -22,13 +25,7 @@ pub struct RunRecord {
     /// The ends of the services' processes, whether or not a fault caused them.
     #[serde(default)]
     pub deaths: Vec<Death>,
-    /// The number of the scenario's steps that were begun, if the run has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub steps_taken: Option<usize>,
-    /// The positions of the steps that a walk skipped or gave up, from 0 and in order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub steps_skipped: Vec<usize>,
-    /// The faults that a walk left out because they cannot work on these nodes, with the reasons.
+    /// The optional faults that were left out because they cannot work on these nodes, with the reasons.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unsupported: BTreeMap<String, String>,
     /// One message for each thing that could not be collected, healed or verified.
@@ -106,6 +103,13 @@ pub enum Ending {
 }
 
 impl Ending {
+    /// Returns whether the run completed its plan, or stopped at a violation as it was asked to.
+    pub fn is_as_planned(&self) -> bool {
+        match self {
+            Self::Interrupted { by } => by == FAIL_FAST,
+            _ => *self == Self::Normal,
+        }
+    }
     /// Returns whether the lab, a client or deposed itself failed.
     pub const fn is_failure(&self) -> bool {
         matches!(self, Self::Infrastructure { .. } | Self::Client { .. } | Self::Bug { .. })

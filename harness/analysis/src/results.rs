@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
+use deposed_core::scenario::ExperimentRecord;
 use deposed_history::InjectionCounts;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,7 @@ use crate::record::Ending;
 use crate::recovery::Recovery;
 use crate::signature::short_digest;
 use crate::upgrade::{Upgrade, UpgradeRecord};
+use crate::validation::Injected;
 
 /// The schema version of `results.json` that this build writes.
 pub const RESULTS_SCHEMA: u32 = 4;
@@ -62,6 +64,15 @@ pub struct Results {
     pub counts: Counts,
     /// The injection counts by fault.
     pub faults: BTreeMap<String, InjectionCounts>,
+    /// The experiments that were begun, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub experiments: Vec<ExperimentRecord>,
+    /// The injections of their steps, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub injections: Vec<Injected>,
+    /// The optional faults that were left out because they cannot work on these nodes, with the reasons.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unsupported: BTreeMap<String, String>,
     /// The rolling upgrade, if the plan has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,
@@ -97,6 +108,8 @@ impl Assessment<'_> {
     /// Returns the content of `results.json`, given the report's wording and its log excerpts.
     pub fn to_results(&self, title: String, reason: String, logs: Vec<LogExcerpt>) -> Results {
         let plan = self.run.plan;
+        let mut injections = [&self.faults[..], &self.skipped_faults].concat();
+        injections.sort_by_key(|injection| injection.begin.position);
         Results {
             schema: RESULTS_SCHEMA,
             run: RunName {
@@ -121,6 +134,9 @@ impl Assessment<'_> {
             metrics: self.metrics.clone(),
             counts: self.counts.clone(),
             faults: self.coverage.clone(),
+            experiments: self.experiments.clone(),
+            injections: Injected::all(&injections, &self.guarantees),
+            unsupported: self.run.record.unsupported.clone(),
             upgrade: plan.upgrade_version().map(|to| UpgradeRecord {
                 to,
                 complete: self.upgrade.as_ref().is_some_and(Upgrade::is_complete),

@@ -1,4 +1,4 @@
-//! The progress of the clients, for lanes that hold a fault until the store has taken writes.
+//! The progress of the clients, for steps that hold a fault until the store has taken writes.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
@@ -49,7 +49,7 @@ struct Shared {
     pauses: Arc<()>,
 }
 
-/// A lane's request to keep the clients working beyond the time limit. Dropping it withdraws it.
+/// A request to keep the clients working beyond the time limit. Dropping it withdraws it.
 #[derive(Debug)]
 #[must_use]
 pub struct Prolongation {

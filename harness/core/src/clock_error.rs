@@ -51,7 +51,7 @@ mod tests {
         let injection = |clock: Clock, healing| Injection {
             fault: "clock".into(),
             id: 1,
-            lane: "clock".into(),
+            spec: "clock".into(),
             disturbances: [("n4".into(), clock.into())].into(),
             choice: Value::Nil,
             nodes: vec!["n4".into()],

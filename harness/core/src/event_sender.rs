@@ -3,32 +3,28 @@
 use std::fmt;
 use std::sync::Arc;
 
-use deposed_history::{OpType, Value};
+use deposed_history::{Op, OpType, Process, Value};
 use tokio::sync::oneshot;
 
 use crate::Activity;
 
-/// An event of a lane on its way into the history.
+/// An event of the executor or of the monitor on its way into the history.
 #[derive(Debug)]
 pub struct NemesisEvent {
-    /// The operation name, such as `partition`.
-    pub f: Arc<str>,
-    /// `Invoke` before, `Ok`, `Fail` or `Info` after.
-    pub kind: OpType,
-    /// The payload: targets, parameters and evidence.
-    pub value: Value,
+    /// The event, without its index and its time.
+    pub op: Op,
     done: oneshot::Sender<Result<(), NotRecorded>>,
 }
 
 impl NemesisEvent {
     /// Acknowledges that the event was recorded, or reports why it was not.
     pub fn answer(self, result: Result<(), NotRecorded>) {
-        // A stopped lane no longer waits for the answer.
+        // A task that was aborted no longer waits for the answer.
         let _ = self.done.send(result);
     }
 }
 
-/// The error returned when the history accepts no more events. The lane then heals and ends.
+/// The error returned when the history accepts no more events. The executor then heals and ends.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the history takes no more events: {reason}")]
 pub struct NotRecorded {
@@ -36,7 +32,7 @@ pub struct NotRecorded {
     pub reason: String,
 }
 
-/// The sending end of the channel from lanes to the history.
+/// The sending end of the channel to the history.
 #[derive(Clone)]
 pub struct EventSender {
     deliver: Arc<dyn Fn(NemesisEvent) + Send + Sync>,
@@ -50,7 +46,7 @@ impl EventSender {
         Self { deliver: Arc::new(deliver), activity: Activity::default() }
     }
 
-    /// Lets the lanes that hold this sender observe the clients.
+    /// Lets the tasks that hold this sender observe the clients.
     #[must_use]
     pub fn with_activity(self, activity: Activity) -> Self {
         Self { activity, ..self }
@@ -72,8 +68,16 @@ impl EventSender {
         kind: OpType,
         value: Value,
     ) -> Result<(), NotRecorded> {
+        self.record(Op::new(kind, Process::Nemesis, f, value)).await
+    }
+
+    /// Like [`Self::record_nemesis`], for an event of any process but a client.
+    ///
+    /// # Errors
+    /// If the history cannot be written, or the run is over.
+    pub async fn record(&self, op: Op) -> Result<(), NotRecorded> {
         let (done, answer) = oneshot::channel();
-        (self.deliver)(NemesisEvent { f: f.into(), kind, value, done });
+        (self.deliver)(NemesisEvent { op, done });
         answer.await.unwrap_or_else(|_| Err(NotRecorded { reason: "the run is over".into() }))
     }
 }
@@ -95,7 +99,7 @@ mod tests {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&seen);
         let events = EventSender::new(move |event| {
-            sink.lock().unwrap().push((event.f.to_string(), event.kind));
+            sink.lock().unwrap().push((event.op.f.to_string(), event.op.kind));
             event.answer(Ok(()));
         });
         let recorded = events.record_nemesis("start-kill", OpType::Invoke, Value::Nil).await;

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use deposed_history::{Trigger, UPGRADE_FAULT};
 use serde::{Deserialize, Serialize};
 
-use crate::scenario::Role;
+use crate::role::Role;
 use crate::{InputError, Target};
 
 /// The specification of a fault, such as `clock:jump=5s:primaries` or `kill:one after sync *`. It is

@@ -11,11 +11,11 @@ mod endpoint;
 mod event_sender;
 mod excerpt;
 mod fault_family;
+mod fault_plan;
 mod fault_spec;
 mod function;
 pub mod generator;
 mod input_error;
-mod lane;
 mod leadership;
 mod limits;
 mod load_control;
@@ -29,12 +29,13 @@ mod records;
 pub mod recovery;
 mod remote;
 mod remote_clock;
+mod role;
 pub mod scenario;
-mod schedule;
 mod service;
 mod shell;
 mod spelling;
 mod state;
+mod stop;
 mod store_build;
 mod system;
 mod target;
@@ -56,20 +57,19 @@ pub use endpoint::{
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
 pub use fault_family::FaultFamily;
+pub use fault_plan::FaultPlan;
 pub use fault_spec::FaultSpec;
 pub use function::{
     Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, UNPARSED, WITHHELD,
 };
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
-pub use lane::{FirstStart, Lane, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
-pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
+pub use load_control::{LoadControl, LoadOrder, ProbeReport, ServiceProbe};
 pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
-    TargetBias,
+    Choice, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
 };
 pub use node::Node;
 pub use observed::{Batch, CollectedLog, Death, Span};
@@ -77,7 +77,6 @@ pub use rand_chacha::ChaCha8Rng;
 pub use records::{NodeClock, Records, RecordsError, WrongTime};
 pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
 pub use remote_clock::ClockReading;
-pub use schedule::{FaultPlan, SCHEDULE_FILE, ScheduledInjection};
 pub use service::{
     Exit, ExitStatus, NodeState, Package, Process, Readiness, Service, ServicePort, ServiceStatus,
     SystemError, Termination, preflight_services, run_step,
@@ -86,11 +85,12 @@ pub use service::{ImageMount, ServiceImage, data_disk, timekeeper};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};
+pub use stop::{Stop, StopSender};
 pub use store_build::{BuildChoice, StoreBuild};
 pub use system::{
-    CustomFault, DeclaredEffect, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo,
-    SystemSource,
+    CustomFault, DeclaredEffect, FaultScripts, OpSet, Operation, RecoveryProcedure, RunDefaults,
+    System, SystemInfo, SystemSource,
 };
-pub use target::{PartitionShape, Target, majority, minority};
+pub use target::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
 pub use upgrade::{Upgradable, UpgradePlan};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -1,38 +1,53 @@
-//! The link between a scenario and the interpreter, through which the scenario sets the client load
-//! and says how far it got.
+//! The link between the executor and the interpreter, through which experiments direct the clients.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::scenario::Load;
+use crate::scenario::{Load, Shortfall};
 
-/// The state of the client load, shared by the interpreter and the one lane that directs a run.
+/// The state of the client load, shared by the interpreter and the executor.
 #[derive(Debug, Clone, Default)]
 pub struct LoadControl(watch::Sender<State>);
 
-/// A load as the interpreter needs it, with its role resolved.
+/// What the clients are to do.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadOrder {
-    /// The number of earlier orders, which tells an order from an equal one before it.
+    /// The number of earlier loads and probes, which tells one from an equal one before it.
     pub number: u64,
     /// The load.
     pub load: Load,
     /// The nodes whose clients may invoke operations. `None` means all.
     pub nodes: Option<Vec<String>>,
+    /// The workloads whose clients may invoke operations. Empty means all.
+    pub workloads: Vec<String>,
+    /// Whether a fault has struck since the last checkpoint.
+    pub is_disturbed: bool,
+    /// The probe that a checkpoint waits for.
+    pub probe: Option<ServiceProbe>,
+    /// Whether the time for that probe is up.
+    pub is_probe_due: bool,
 }
 
-/// A scenario's account of itself.
+/// The part of a checkpoint that takes clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServiceProbe {
+    /// Reads of old keys through each node, and then writes and requests for expired locks.
+    Service {
+        /// The time by which the store may free a lock later than its lease says.
+        lock_grace: Duration,
+    },
+    /// The same reads through each node while writes pause, until the answers agree.
+    Agreement,
+}
+
+/// The result of a [`ServiceProbe`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ScenarioProgress {
-    /// The number of steps that were begun.
-    pub steps_taken: usize,
-    /// The positions of the steps that a walk skipped or gave up, from 0 and in order.
-    pub steps_skipped: Vec<usize>,
-    /// The reason why it ended before its last step, unless it is a walk whose time was up.
-    pub unfinished: Option<String>,
-    /// The faults that a walk left out because they cannot work on these nodes, with the reasons.
-    pub unsupported: BTreeMap<String, String>,
+pub struct ProbeReport {
+    /// The duties that the store did not meet, or not within the recovery time.
+    pub shortfalls: Vec<Shortfall>,
+    /// Whether the store gave any answer that shows what the probe is for.
+    pub has_evidence: bool,
 }
 
 #[derive(Debug, Default)]
@@ -40,28 +55,60 @@ struct State {
     order: LoadOrder,
     /// Whether the interpreter has carried out all of the order.
     drained: bool,
-    progress: ScenarioProgress,
+    report: Option<ProbeReport>,
+    have_clients_stopped: bool,
 }
 
 impl LoadControl {
-    /// For the lane: replaces the load.
+    /// For the executor: replaces the load, and ends any probe.
     pub fn set(&self, load: Load, nodes: Option<Vec<String>>) {
+        self.replace(load, nodes, None);
+    }
+
+    fn replace(&self, load: Load, nodes: Option<Vec<String>>, probe: Option<ServiceProbe>) {
         self.0.send_modify(|state| {
-            state.order = LoadOrder { number: state.order.number + 1, load, nodes };
+            let number = state.order.number + 1;
+            let earlier = std::mem::take(&mut state.order);
+            state.order = LoadOrder { number, load, nodes, probe, is_probe_due: false, ..earlier };
             state.drained = false;
+            state.report = None;
         });
     }
 
-    /// For the lane: waits until an idle load has no operation in flight, or until all writes of a
+    /// For the executor: lets only the clients of some workloads work, or all if the list is empty.
+    pub fn focus_on(&self, workloads: &[String]) {
+        self.0.send_modify(|state| state.order.workloads = workloads.to_vec());
+    }
+
+    /// For the executor: says whether a fault has struck since the last checkpoint.
+    pub fn set_disturbed(&self, is_disturbed: bool) {
+        self.0.send_modify(|state| state.order.is_disturbed = is_disturbed);
+    }
+
+    /// For the executor: waits until an idle load has no operation in flight, or until all writes of a
     /// [`Load::Writes`] have been acknowledged.
     pub async fn drained(&self) {
         // This cannot fail while `self` keeps the channel open.
         let _ = self.0.subscribe().wait_for(|state| state.drained).await;
     }
 
-    /// For the lane: updates its account.
-    pub fn report(&self, change: impl FnOnce(&mut ScenarioProgress)) {
-        self.0.send_modify(|state| change(&mut state.progress));
+    /// For the executor: has the clients make a probe for at most `limit`, and then go on with the normal
+    /// load. Returns `None` if they have stopped.
+    pub async fn probe(&self, probe: ServiceProbe, limit: Duration) -> Option<ProbeReport> {
+        self.replace(Load::Normal, None, Some(probe));
+        let mut changes = self.0.subscribe();
+        let is_over = |state: &State| state.report.is_some() || state.have_clients_stopped;
+        if tokio::time::timeout(limit, changes.wait_for(is_over)).await.is_err() {
+            self.0.send_modify(|state| state.order.is_probe_due = true);
+        }
+        let report = changes.wait_for(is_over).await.ok()?.report.clone();
+        self.set(Load::Normal, None);
+        report
+    }
+
+    /// For the executor: waits until the clients have stopped for good.
+    pub async fn clients_stopped(&self) {
+        let _ = self.0.subscribe().wait_for(|state| state.have_clients_stopped).await;
     }
 
     /// Returns the latest order.
@@ -76,8 +123,17 @@ impl LoadControl {
         });
     }
 
-    /// Returns the lane's account.
-    pub fn progress(&self) -> ScenarioProgress {
-        self.0.borrow().progress.clone()
+    /// For the interpreter: delivers the result of the probe in the order with this number.
+    pub fn report(&self, number: u64, report: ProbeReport) {
+        self.0.send_modify(|state| {
+            if state.order.number == number {
+                state.report = Some(report);
+            }
+        });
+    }
+
+    /// For the interpreter: says that the clients invoke nothing more.
+    pub fn stop_clients(&self) {
+        self.0.send_if_modified(|state| !std::mem::replace(&mut state.have_clients_stopped, true));
     }
 }

@@ -9,20 +9,19 @@ pub use deposed_history::Effect;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::scenario::Roles;
-use crate::{Cluster, MachineError, Remote, RemoteError, System, SystemError};
+use crate::{Cluster, ClusterView, MachineError, Remote, RemoteError, System, SystemError};
 
-/// A fault injector. Its lane calls these methods in this order, `verify` twice, for one injection at a
+/// A fault injector. The executor calls these methods in this order, `verify` twice, for one injection at a
 /// time. After `inject`, successful or not, `heal` is always called.
 ///
 /// The `name` of an injection, such as `partition-3`, is unique in the run and safe as a file name.
 /// `examples/own_store.rs` of the `deposed` crate has a complete fault.
 #[async_trait]
 pub trait Nemesis: Send + Sync {
-    /// Chooses the nodes and parameters of the next injection. A replay skips this step.
+    /// Chooses the nodes and parameters of the next injection.
     ///
     /// # Errors
-    /// [`FaultError::NoTarget`] makes the lane wait and try again.
+    /// [`FaultError::NoTarget`] skips the injection.
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice, FaultError>;
 
     /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script
@@ -86,8 +85,7 @@ pub trait NemesisHooks: Nemesis {
     }
 
     /// Returns the progress of a fault that is a fixed series of injections, such as a rolling upgrade.
-    /// Its lane spreads them over the run, and gives up after one that is not proven. A replay
-    /// chooses each of them anew.
+    /// They are spread over the run, and given up after one that is not proven.
     fn series(&self) -> Option<Series> {
         None
     }
@@ -99,7 +97,7 @@ pub trait NemesisHooks: Nemesis {
     }
 
     /// Returns the nodes that `choice` leaves without a connection to a majority. If they include the
-    /// leader, the default schedule holds the fault until there is a new one.
+    /// leader, `--faults` holds the fault until there is a new one.
     fn nodes_without_quorum(&self, _view: &ClusterView, _choice: &Choice) -> Vec<String> {
         Vec::new()
     }
@@ -177,45 +175,12 @@ impl FaultContext {
     }
 }
 
-/// The state of the cluster at the moment when targets are chosen.
-#[derive(Debug, Clone, Default)]
-pub struct ClusterView {
-    /// All nodes.
-    pub nodes: Vec<String>,
-    /// The nodes that no conflicting fault holds.
-    pub available: Vec<String>,
-    /// The nodes that a change of membership has taken out of the cluster.
-    pub removed: Vec<String>,
-    /// The nodes that claim to be leader, highest epoch first. In a store with several groups,
-    /// those of the one group that this injection should target.
-    pub primaries: Vec<String>,
-    /// The preference to apply if the user named no target.
-    pub bias: TargetBias,
-    /// The nodes of the roles in a scenario.
-    pub roles: Roles,
-}
-
-/// A preference among targets, for faults that were specified without one.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum TargetBias {
-    /// The leader, if there is one.
-    #[default]
-    Leader,
-    /// A minority without the leader. For a partition, any shape that is not aimed at the leader.
-    Followers,
-    /// A majority, or sometimes every node.
-    Majority,
-    /// Any target, including the whole cluster.
-    Any,
-}
-
 /// The nodes and parameters of one injection, recorded before anything is changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Choice {
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// A fault-specific JSON object. It must not hold anything that is valid for one run only, such
-    /// as pids. A replay by role rewrites the node names in it.
+    /// A fault-specific JSON object.
     pub parameters: serde_json::Value,
 }
 

@@ -17,7 +17,7 @@ pub use crate::limits::Limits;
 use crate::{FaultPlan, FaultSpec, Node, StoreBuild, SystemSource, UpgradePlan, Workload};
 
 /// The schema version of `plan.json` that this build writes.
-pub const PLAN_SCHEMA: u32 = 2;
+pub const PLAN_SCHEMA: u32 = 3;
 
 /// The complete configuration of one run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -321,12 +321,11 @@ impl Plan {
         overrides.iter().filter_map(refusal).collect()
     }
 
-    /// The distinct fault specifications, also of a scenario or a schedule. Empty for `none`.
+    /// The distinct fault specifications, also of a scenario. Empty for `none`.
     pub fn fault_specs(&self) -> Vec<&FaultSpec> {
-        let mut specs: Vec<&FaultSpec> = match (&self.faults.scenario, &self.faults.schedule) {
-            (Some(scenario), _) => scenario.faults().collect(),
-            (None, Some(schedule)) => schedule.iter().map(|injection| &injection.fault).collect(),
-            (None, None) => self.faults.faults.iter().collect(),
+        let mut specs: Vec<&FaultSpec> = match &self.faults.scenario {
+            Some(scenario) => scenario.faults().collect(),
+            None => self.faults.faults.iter().collect(),
         };
         let mut seen = std::collections::BTreeSet::new();
         specs.retain(|spec| !spec.is_none() && seen.insert(*spec));

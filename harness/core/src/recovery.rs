@@ -17,10 +17,6 @@ pub const BASELINE_WRITES_MIN: usize = 10;
 /// The time without a failed write that shows such a store to have recovered, in nanoseconds.
 pub const STEADY_WRITES_NS: u64 = 1_000_000_000;
 
-/// The time for which the load outlasts the recovery time if writes keep failing, so that the history
-/// shows them failing after the store has had its time.
-pub const FAILING_WRITES_TIME: Duration = Duration::from_secs(5);
-
 /// The time over which the logs of an idle store are measured.
 pub const QUIET_TIME: Duration = Duration::from_secs(2);
 

@@ -241,6 +241,11 @@ pub trait System: Send + Sync {
         None
     }
 
+    /// What an operator does when the store does not recover by itself, if its manual calls for one.
+    fn recovery_procedure(&self) -> Option<&RecoveryProcedure> {
+        None
+    }
+
     /// Faults specific to this system.
     fn custom_faults(&self) -> &[CustomFault] {
         &[]
@@ -445,4 +450,13 @@ pub struct FaultScripts {
     pub heal: Option<String>,
     /// Succeeds if the fault is healed.
     pub verify_healed: Option<String>,
+}
+
+/// The procedure that a store's manual prescribes when the store does not recover by itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RecoveryProcedure {
+    /// The shell script for each replica, by name. They run one after another.
+    pub scripts: BTreeMap<String, String>,
+    /// The time limit of each script.
+    pub timeout: Duration,
 }

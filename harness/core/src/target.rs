@@ -4,10 +4,43 @@ use std::fmt;
 
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr};
 
-use crate::scenario::Role;
-use crate::{ClusterView, TargetBias};
+use crate::role::{Role, Roles};
+
+/// The state of the cluster at the moment when targets are chosen.
+#[derive(Debug, Clone, Default)]
+pub struct ClusterView {
+    /// All nodes.
+    pub nodes: Vec<String>,
+    /// The nodes that no conflicting fault holds.
+    pub available: Vec<String>,
+    /// The nodes that a change of membership has taken out of the cluster.
+    pub removed: Vec<String>,
+    /// The nodes that claim to be leader, highest epoch first. In a store with several groups,
+    /// those of the one group that this injection should target.
+    pub primaries: Vec<String>,
+    /// The preference to apply if the user named no target.
+    pub bias: TargetBias,
+    /// The nodes of the roles in a scenario.
+    pub roles: Roles,
+}
+
+/// A preference among targets, for faults that were specified without one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TargetBias {
+    /// The leader, if there is one.
+    #[default]
+    Leader,
+    /// A minority without the leader. For a partition, any shape that is not aimed at the leader.
+    Followers,
+    /// A majority, or sometimes every node.
+    Majority,
+    /// Any target, including the whole cluster.
+    Any,
+}
 
 /// A rule for selecting the nodes or the links of an injection.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

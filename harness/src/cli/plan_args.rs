@@ -127,18 +127,17 @@ impl PlanArgs {
         limits.check_time = self.check_time.unwrap_or(limits.check_time);
 
         if !self.faults.is_empty() {
-            (faults.faults, faults.schedule, faults.scenario) = (self.faults, None, None);
+            (faults.faults, faults.scenario) = (self.faults, None);
         }
-        let is_fixed = faults.schedule.is_some() || faults.scenario.is_some();
-        if is_fixed && self.fault_interval.or(self.fault_duration).is_some() {
+        if faults.scenario.is_some() && self.fault_interval.or(self.fault_duration).is_some() {
             return Err(Failure::usage(anyhow::anyhow!(
-                "the plan's schedule or scenario fixes the timing; pass --faults to replace it"
+                "the plan's scenario fixes the timing; pass --faults to replace it"
             )));
         }
         faults.interval = self.fault_interval.or(faults.interval);
         faults.duration = self.fault_duration.or(faults.duration);
         if let Some(source) = &self.scenario {
-            *faults = FaultPlan { scenario: Some(read_scenario(source)?), ..FaultPlan::default() };
+            *faults = FaultPlan::of(read_scenario(source)?);
         }
         // The overtime of a stored plan belongs to its own time.
         if self.time.is_some() {
@@ -148,10 +147,9 @@ impl PlanArgs {
         required.failovers = self.min_failovers.or(required.failovers);
         plan.fail_fast |= self.fail_fast;
         plan.seed = self.seed.unwrap_or(plan.seed);
-        let is_fixed = plan.faults.schedule.is_some() || plan.faults.scenario.is_some();
-        if names_upgrade && is_fixed && !plan.has_upgrade() {
+        if names_upgrade && plan.faults.scenario.is_some() && !plan.has_upgrade() {
             return Err(Failure::usage(anyhow::anyhow!(
-                "--upgrade-to: the schedule or scenario never injects `upgrade`; add that fault \
+                "--upgrade-to: the scenario never injects `upgrade`; add that fault \
                  once for each node, or pass --faults instead"
             )));
         }

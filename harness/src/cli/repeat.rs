@@ -6,8 +6,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use chrono::Utc;
-use deposed_analysis::nightly::RunSummary;
-use deposed_analysis::{FindingRecord, HitRate, Severity, Signature};
+use deposed_analysis::{FindingRecord, HitRate, Recurrence, RunSummary, Signature};
 
 use super::{note, out, signals, sudo};
 use crate::child::{self, ChildExit};
@@ -25,6 +24,8 @@ pub(super) struct Series<'a> {
     pub(super) plan: &'a Plan,
     /// The finding to look for. Without one, any violation counts.
     pub(super) finding: Option<Signature>,
+    /// The summary of the run that had it.
+    pub(super) origin: RunSummary,
     pub(super) count: NonZeroU16,
 }
 
@@ -80,14 +81,11 @@ pub(super) fn run(series: &Series<'_>, results: &Path) -> Result<u8, Failure> {
 impl Series<'_> {
     /// Returns whether a run shows the finding, unless it was too inconclusive to tell.
     fn has_recurred(&self, run: &RunSummary) -> Option<bool> {
-        let is_wanted = |found: &FindingRecord| match &self.finding {
-            Some(wanted) => {
-                found.signature.has_symptom_of(wanted) && found.severity != Severity::Permitted
-            }
-            None => found.is_violation(),
-        };
-        let recurred = run.findings.iter().any(is_wanted);
-        (recurred || run.complete && run.gap.is_none()).then_some(recurred)
+        if let Some(wanted) = &self.finding {
+            return Recurrence::of(wanted, &self.origin).in_run(run);
+        }
+        let has_violation = run.findings.iter().any(FindingRecord::is_violation);
+        (has_violation || run.is_conclusive(None)).then_some(has_violation)
     }
 }
 

@@ -123,20 +123,21 @@ impl Args {
     fn repeat(&self, count: NonZeroU16, registry: &Registry) -> Result<u8, Failure> {
         let (plan, hosts) = self.prepare(self.stored_plan()?.as_ref(), registry)?;
         let (results, name) = (&self.results.results, self.plan.as_deref().unwrap_or_default());
-        let (source, finding) = match find_run(results, name) {
-            Ok((run, named)) => {
-                let first =
-                    || run.results().ok()?.findings.into_iter().find(|it| it.is_violation());
-                let finding = named.or_else(|| Some(first()?.signature));
-                (run.path().to_owned(), finding)
-            }
-            Err(_) => (name.into(), None),
-        };
+        let mut source = std::path::PathBuf::from(name);
+        let mut origin = deposed_analysis::RunSummary::default();
+        let mut finding = None;
+        if let Ok((run, named)) = find_run(results, name) {
+            source = run.path().to_owned();
+            origin =
+                run.results().as_ref().map(deposed_analysis::RunSummary::of).unwrap_or_default();
+            let first = origin.findings.iter().find(|found| found.is_violation());
+            finding = named.or_else(|| Some(first?.signature.clone()));
+        }
         // The id of a finding would lead to the latest repetition, whose flags may differ.
         let mut words = without_flags(std::env::args_os().skip(1), &["--repeat", "--plan"]);
         words.extend(["--plan".into(), source.into()]);
         words.extend(hosts.and_then(|hosts| self.cluster_flag(&hosts)).map(Into::into));
-        repeat::run(&Series { words, plan: &plan, finding, count }, results)
+        repeat::run(&Series { words, plan: &plan, finding, origin, count }, results)
     }
 
     /// Applies the flags to a stored or a new plan, chooses its hosts, and checks that the user has

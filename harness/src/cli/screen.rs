@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
+use deposed_core::scenario::ExperimentEvent;
 use deposed_history::{
     Effect, FaultAction, FaultEvent, Header, History, Leader, Leadership, Op, Position,
 };
@@ -16,7 +17,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::output::{out, spinner};
 use crate::Failure;
 use crate::event::{Event, Events};
-use crate::interpreter::{LaneEnd, LaneOutcome, LiveCounts, Phase, Progress, RunEvent};
+use crate::interpreter::{LiveCounts, Phase, Progress, RunEvent};
 use crate::runner::RunResult;
 
 /// Interval between progress lines when there is no bar.
@@ -167,14 +168,6 @@ impl State {
             }
             RunEvent::Progress(progress) => self.show_progress(progress),
             RunEvent::Fault { op } => self.show_nemesis(op),
-            RunEvent::LaneEnded(LaneOutcome { lane, end: LaneEnd::Failed { reason } }) => {
-                self.print(
-                    "warning",
-                    &format!("fault {lane} failed: {reason}"),
-                    Some(Verdict::Unknown),
-                );
-            }
-            RunEvent::LaneEnded(_) => {}
             RunEvent::Ended(outcome) => {
                 let (total, seconds) = (outcome.totals.total(), outcome.time as f64 / 1e9);
                 let text =
@@ -201,6 +194,15 @@ impl State {
 
     /// Shows a new set of leaders, or the evidence for an injection or a heal.
     fn show_nemesis(&mut self, op: &Op) {
+        if let Some(ExperimentEvent::Checked { attempt, .. }) = ExperimentEvent::parse(op) {
+            let failures = Vec::from_iter(attempt.shortfalls.iter().map(|it| it.duty.to_string()));
+            if !failures.is_empty() {
+                let text = format!("checkpoint failed: {}", failures.join("; "));
+                self.print(&clock(op.time), &text, Some(Verdict::Unknown));
+            } else if attempt.has_served {
+                self.print(&clock(op.time), "checkpoint passed", None);
+            }
+        }
         let history = History::from_ops(Header::default(), [op]);
         if let Some(Leadership { leaders, .. }) = Leadership::parse(history.op(Position::FIRST)) {
             let of_group = |claims: &[Leader]| {
@@ -258,7 +260,8 @@ fn describe(plan: &Plan) -> String {
     } else {
         Vec::from_iter(plan.fault_specs().iter().map(ToString::to_string)).join(",")
     };
-    let faults = if plan.faults.is_walk() { "a walk" } else { &faults };
+    let faults =
+        if plan.faults.faults_are_optional() { "those of its experiments" } else { &faults };
     let nodes = counted(plan.cluster.nodes.len() as u64, "node");
     let bound = if plan.faults.scenario.is_some() { "at most " } else { "" };
     let (clients, seconds) =

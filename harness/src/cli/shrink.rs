@@ -95,8 +95,12 @@ fn shrink_and_report(
 }
 
 fn print_trial(ShrinkTrial { dir, config, proven, recurred, .. }: &ShrinkTrial) {
-    let Some(recurred) = recurred else { return };
-    let result = if *recurred { "recurred" } else { "did not recur" };
+    let result = match recurred {
+        Some(true) => "recurred",
+        Some(false) => "did not recur",
+        None if dir.is_empty() => return,
+        None => "could not tell",
+    };
     let (faults, nodes) = (config.injections(), config.nodes);
     note(&format!("{dir}  faults: {faults} ({proven} proven)  nodes: {nodes}  {result}"));
 }

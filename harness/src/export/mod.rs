@@ -15,7 +15,7 @@ use std::{env, fs};
 
 use anyhow::anyhow;
 use deposed_core::plan::Plan;
-use deposed_core::{Node, SCHEDULE_FILE, System, Upload, quote};
+use deposed_core::{Node, System, Upload, quote};
 use deposed_report::Issue;
 
 use self::archive::{Archive, Scrubber};
@@ -67,7 +67,7 @@ pub(crate) fn export(
     let mut archive = Archive::new(Scrubber::new(redactor(&analyzed, &test, secrets), paths));
 
     add_system(&mut archive, &analyzed, &kept.dir, events);
-    add_replay(&mut archive, &plan, run)?;
+    add_replay(&mut archive, &plan)?;
     for node in &plan.cluster.nodes {
         add_setup(&mut archive, &*test.system, node);
     }
@@ -244,10 +244,7 @@ fn add_system(archive: &mut Archive, analyzed: &Analyzed, dir: &str, events: &Ev
 }
 
 /// Adds the plan that repeats the faults of the run.
-fn add_replay(archive: &mut Archive, plan: &Plan, run: &RunDir) -> Result<(), Failure> {
-    // A run that ended during setup has no schedule.
-    let faults = run.faults_for_replay().unwrap_or_else(|_| plan.faults.clone());
-    let plan = Plan { faults, ..plan.clone() };
+fn add_replay(archive: &mut Archive, plan: &Plan) -> Result<(), Failure> {
     archive.add_text("plan.json", format!("{:#}\n", serde_json::json!(plan)));
     if let Some(scenario) = &plan.faults.scenario {
         archive.add_text("scenario.toml", toml::to_string(scenario).map_err(Failure::bug)?);
@@ -280,7 +277,7 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
     for file in analyzed.report().files() {
         archive.add_text(&format!("run/{}", file.name), file.text);
     }
-    for file in ["evidence", SCHEDULE_FILE].into_iter().flat_map(|name| files_in(run, name)) {
+    for file in files_in(run, "evidence") {
         archive.add_file(&format!("run/{}", file.name), file.contents, false);
     }
     Ok(())

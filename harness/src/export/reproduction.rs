@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use anyhow::anyhow;
-use deposed_analysis::{HitRate, Signature};
+use deposed_analysis::{HitRate, Recurrence, RunSummary, Signature};
 use deposed_report::scorecard::ScorecardFinding;
 
 use crate::Failure;
 use crate::lookup::{find_run, trial_of};
-use crate::replay::{select_finding, signatures};
+use crate::replay::select_finding;
 use crate::run_dir::{RunDir, read_json};
 use crate::shrink::Shrunk;
 use crate::validate::dir::find_finding;
@@ -84,7 +84,10 @@ impl Reproduction {
 
 /// Returns the finding of a run that has the symptom of `wanted`, under the same name if there is one.
 fn shown_in(run: &RunDir, wanted: &Signature) -> Result<Signature, Failure> {
-    let found = signatures(&run.results()?).into_iter().filter(|it| it.has_symptom_of(wanted));
+    let summary = RunSummary::of(&run.results()?);
+    let recurrence = Recurrence::of(wanted, &summary);
+    let same = summary.findings.iter().filter(|found| recurrence.is_same(found, &summary));
+    let found = same.map(|found| found.signature.clone().without_crash_point());
     found.min_by_key(|it| it.anomaly != wanted.anomaly).ok_or_else(|| {
         let run = run.path().display();
         Failure::nothing_selected(anyhow!("{run} no longer shows {}", wanted.anomaly))

@@ -2,7 +2,7 @@
 
 use deposed_history::Op;
 
-use super::{LaneOutcome, Progress, WorkloadSummary};
+use super::{Progress, WorkloadSummary};
 
 /// A phase of the interpreter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,13 +27,11 @@ pub enum RunEvent {
     },
     /// Operation statistics, twice a second.
     Progress(Progress),
-    /// A nemesis event was recorded: a fault, or a change in leadership or liveness.
+    /// An event other than a client's was recorded: a fault, a step, or a change in leadership or liveness.
     Fault {
         /// The event as recorded in the history.
         op: Op,
     },
-    /// A lane ended.
-    LaneEnded(LaneOutcome),
     /// The run is over.
     Ended(WorkloadSummary),
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use deposed_core::generator::{Threads, nanos};
 use deposed_core::scenario::Load;
 use deposed_core::{
-    AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, NemesisEvent, Next,
-    Node, NotRecorded, Thread,
+    AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, LoadControl,
+    NemesisEvent, Next, Node, NotRecorded, Thread,
 };
 use deposed_history::{
     FaultAction, FaultEvent, HarnessStall, Header, History, Leadership, LogEvent, Op, OpType,
@@ -18,12 +18,12 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::inbox::{Completion, Message, Reply};
-use super::lanes::Lanes;
 use super::load::{Steered, writes};
 use super::patience::Patience;
-use super::resumption::Resumption;
+use super::probe::{Prober, Seat};
 use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
+use super::tasks::Tasks;
 use super::worker::{Worker, WorkerContext};
 use super::{
     Clock, Ended, EventSink, Finals, Interrupt, InterruptLevel, Phase, Recorder, Recovered,
@@ -49,8 +49,10 @@ const STUCK_NS: u64 = 4_000_000_000;
 /// The state of one logical client thread.
 struct Slot {
     node: Node,
+    seat: Seat,
     worker: Worker,
     has_client: bool,
+    has_asked_for_lock: bool,
     in_flight: Option<InFlight>,
     /// How its reads and its writes have fared.
     service: [Service; 2],
@@ -115,14 +117,16 @@ pub(super) struct Interpreter {
     clock: Clock,
     context: WorkerContext,
     inbox: mpsc::Receiver<Message>,
-    lanes: Lanes,
+    tasks: Tasks,
+    control: LoadControl,
     recorder: Recorder,
     sink: EventSink,
     interrupt: Interrupt,
     stats: Stats,
     next_progress: u64,
     takeovers: Takeovers,
-    resumption: Resumption,
+    /// The workloads whose clients were last allowed to work.
+    focus: Vec<String>,
 
     generator: Box<dyn Generator>,
     /// A failure of the generator or a client, after which nothing more is invoked.
@@ -150,11 +154,11 @@ pub(super) struct Interpreter {
     next_deadline: u64,
     /// Invocations that are dispatched once the recorder has flushed them.
     recorded: Vec<(Thread, Invocation)>,
-    /// Lane events that are acknowledged once the recorder has flushed them.
+    /// Events of the tasks that are acknowledged once the recorder has flushed them.
     unacknowledged: Vec<NemesisEvent>,
     time_limit: u64,
     heal_limit: u64,
-    resume_limit: u64,
+    recovery_time: u64,
     final_limit: u64,
 }
 
@@ -163,7 +167,7 @@ impl Interpreter {
         spec: RunSpec,
         context: WorkerContext,
         inbox: mpsc::Receiver<Message>,
-        lanes: Lanes,
+        tasks: Tasks,
         recorder: Recorder,
         sink: EventSink,
         interrupt: Interrupt,
@@ -172,24 +176,27 @@ impl Interpreter {
         assert!(!spec.nodes.is_empty(), "a run needs a node");
         let clock = recorder.clock();
         let now = clock.now();
-        let slots = (0..spec.concurrency).map(|thread| {
+        let seats = Seat::all(&spec);
+        let slots = seats.iter().cloned().enumerate().map(|(thread, seat)| {
             let node = spec.nodes[thread % spec.nodes.len()].clone();
             Slot {
                 worker: Worker::start(&context, thread, node.clone()),
                 node,
+                seat,
                 has_client: false,
+                has_asked_for_lock: false,
                 in_flight: None,
                 service: Default::default(),
             }
         });
         let slots: Vec<Slot> = slots.collect();
-        let nodes = slots.iter().map(|slot| Arc::clone(&slot.node.name)).collect();
-        let load = lanes.load.clone().unwrap_or_default();
+        let prober = Prober::new(seats.clone(), spec.recovery_time, spec.convergence_time);
         Self {
             slots,
             patience: Patience::new(spec.patience, spec.op_timeout, spec.timed_threads.clone()),
-            generator: Steered::new(spec.generator, spec.rate, spec.timed_threads, load, nodes)
+            generator: Steered::new(spec.generator, spec.rate, seats, prober, spec.control.clone())
                 .boxed(),
+            control: spec.control,
             cut_short: spec.cut_short,
             failure: None,
             final_generator: spec.final_generator,
@@ -209,16 +216,16 @@ impl Interpreter {
             unacknowledged: Vec::new(),
             time_limit: nanos(spec.time_limit),
             heal_limit: nanos(spec.heal_limit),
-            resume_limit: nanos(spec.resume_limit),
+            recovery_time: nanos(spec.recovery_time),
             final_limit: nanos(spec.final_limit),
             stats: Stats::new(now),
             takeovers: Takeovers::default(),
-            resumption: Resumption::default(),
+            focus: Vec::new(),
             next_progress: now + PROGRESS_NS,
             clock,
             context,
             inbox,
-            lanes,
+            tasks,
             recorder,
             sink,
             interrupt,
@@ -243,7 +250,7 @@ impl Interpreter {
             ended: self.failure.unwrap_or(ended),
             recovered: self.recovered,
             finals,
-            lanes: self.lanes.outcomes(),
+            executor: self.tasks.executor_end(),
             record_error: self.recorder.finish().err().map(|error| error.to_string()),
             interrupts: self.interrupt.level() as u8,
             events: self.recorder.events(),
@@ -264,13 +271,17 @@ impl Interpreter {
         let planned_end = self.clock.now().saturating_add(limit);
         loop {
             let is_prolonged =
-                phase == Phase::Main && self.lanes.activity.is_prolonged(Instant::now());
-            let end = if is_prolonged { u64::MAX } else { planned_end };
+                phase == Phase::Main && self.tasks.activity.is_prolonged(Instant::now());
+            let mut end = if is_prolonged { u64::MAX } else { planned_end };
+            if phase == Phase::Main && self.interrupt.is_wound_up() {
+                end = 0;
+            }
             self.take_messages();
             self.expire();
             self.free_clients_of_former_leaders();
             self.keep_up_burst();
-            let scenario_ended = phase == Phase::Main && self.lanes.scenario_ended();
+            self.dismiss_clients_out_of_focus();
+            let scenario_ended = phase == Phase::Main && self.tasks.has_executor_ended();
             let ended = self.reason_to_end(end).or(scenario_ended.then_some(Ended::Scenario));
             let is_cut_short = phase == Phase::Main && self.cut_short.load(Ordering::Relaxed);
             let ended = ended.or(is_cut_short.then_some(Ended::CutShort));
@@ -299,15 +310,13 @@ impl Interpreter {
         (self.clock.now() >= end).then_some(Ended::TimeLimit)
     }
 
-    /// Waits for the lanes to heal, and abandons those that exceed the limit.
+    /// Waits for the executor to heal and to make its last checkpoint, and abandons it after the limit.
     fn heal(&mut self) {
-        self.lanes.stop();
-        if !self.await_condition(self.heal_limit, |this| this.lanes.ended()) {
-            for lane in self.lanes.abandon() {
-                (self.sink)(RunEvent::LaneEnded(lane));
-            }
+        self.tasks.stop();
+        if !self.await_condition(self.heal_limit, |this| this.tasks.are_faults_over()) {
+            self.tasks.abandon();
         }
-        self.load_end = self.load_end.min(self.clock.now().saturating_add(self.resume_limit));
+        self.load_end = self.load_end.min(self.clock.now().saturating_add(self.recovery_time));
     }
 
     /// Waits until the system is ready again.
@@ -327,12 +336,8 @@ impl Interpreter {
         asking.abort();
     }
 
-    /// Ends the load once writes have resumed, and takes away the clients of nodes that are down.
+    /// Ends the load, and takes away the clients of nodes that are down.
     fn end_load(&mut self) {
-        // Writes through a node that is down are known to fail.
-        if self.down.is_empty() {
-            self.await_condition(u64::MAX, |this| !this.has_load() || this.writes_resumed());
-        }
         self.load_end = 0;
         self.await_condition(u64::MAX, |this| this.threads.idle());
         let is_down = |slot: &Slot| self.down.iter().any(|name| **name == *slot.node.name);
@@ -342,12 +347,6 @@ impl Interpreter {
     /// Whether the load of the main phase is still going on.
     fn has_load(&self) -> bool {
         self.reason_to_end(self.load_end).is_none()
-    }
-
-    fn writes_resumed(&self) -> bool {
-        let in_flight = self.slots.iter().filter_map(|slot| slot.in_flight.as_ref());
-        let writes = in_flight.filter(|flight| writes(&flight.op.f, &flight.op.value));
-        self.resumption.is_shown(writes.map(|flight| flight.invoked_at).min())
     }
 
     /// Records events, and keeps up the load if there is any, until `holds` is true. Returns false if
@@ -370,6 +369,7 @@ impl Interpreter {
     /// Invokes the operations that are due, and returns the time of the next one if it is known.
     fn continue_load(&mut self) -> Option<u64> {
         if !self.has_load() {
+            self.control.stop_clients();
             return None;
         }
         self.free_clients_of_former_leaders();
@@ -409,7 +409,7 @@ impl Interpreter {
         while self.interrupt.level() == InterruptLevel::None
             && self.failure.is_none()
             && self.clock.now() < end
-            && self.lanes.stop_monitor()
+            && self.tasks.stop_monitor()
         {
             self.wait(end);
             self.drain_step();
@@ -501,7 +501,7 @@ impl Interpreter {
         match message {
             Message::Completed(completion) => self.completed(completion),
             Message::ClientStarted { thread, ticket } => self.client_started(thread, ticket),
-            Message::Nemesis(event) => self.record_lane_event(event),
+            Message::Nemesis(event) => self.record_task_event(event),
             // The phase may have been given up already.
             Message::Recovered(_) if self.recovered != Recovered::Unknown => {}
             Message::Recovered(result) => {
@@ -513,22 +513,15 @@ impl Interpreter {
                     Err(reason) => Recovered::No { reason },
                 };
             }
-            Message::MonitorEnded => self.lanes.monitor_ended(),
-            Message::LaneEnded { lane, result } => {
-                let lane = self.lanes.end(lane, result);
-                (self.sink)(RunEvent::LaneEnded(lane));
-            }
+            Message::MonitorEnded => self.tasks.monitor_ended(),
+            Message::ExecutorEnded(end) => self.tasks.executor_ended(end),
         }
     }
 
-    /// Records a lane event. It is acknowledged after the next flush.
-    fn record_lane_event(&mut self, event: NemesisEvent) {
+    /// Records an event of a task. It is acknowledged after the next flush.
+    fn record_task_event(&mut self, event: NemesisEvent) {
         let Stamp { time, wall } = self.clock.stamp();
-        let mut op = Op {
-            time,
-            wall: Some(wall),
-            ..Op::new(event.kind, Process::Nemesis, &event.f, event.value.clone())
-        };
+        let mut op = Op { time, wall: Some(wall), ..event.op.clone() };
         self.recorder.append(&mut op);
         let history = History::from_ops(Header::default(), [&op]);
         if let Some(poll) = Leadership::parse(history.op(Position::FIRST)) {
@@ -536,7 +529,6 @@ impl Interpreter {
         } else if let Some(fault) = FaultEvent::parse(history.op(Position::FIRST))
             && fault.action != FaultAction::Plan
         {
-            self.resumption.observe_fault(time);
             self.patience.observe(&fault, time);
         }
         (self.sink)(RunEvent::Fault { op });
@@ -603,7 +595,7 @@ impl Interpreter {
 
     /// Gives up on the operations of a burst that are not answered at once, so that more can follow.
     fn keep_up_burst(&mut self) {
-        let Some(order) = self.lanes.load.as_ref().map(|load| load.order()) else { return };
+        let order = self.control.order();
         let (Load::Burst(_), Some(nodes)) = (order.load, order.nodes) else { return };
         let (now, timeout) = (self.clock.now(), nanos(self.op_timeout));
         let is_late = |slot: &Slot, flight: &InFlight| {
@@ -612,6 +604,26 @@ impl Interpreter {
                 && flight.deadline.saturating_sub(timeout).saturating_add(BURST_PATIENCE_NS) <= now
         };
         self.abandon_where(is_late, ["soon enough for a burst"; 2]);
+    }
+
+    /// Closes the idle clients of the workloads that have had their turn. With many clients for each, they
+    /// would otherwise add up to more than the controller and the store can hold.
+    fn dismiss_clients_out_of_focus(&mut self) {
+        let focus = self.control.order().workloads;
+        if focus == self.focus {
+            return;
+        }
+        self.focus = focus;
+        for (thread, slot) in self.slots.iter_mut().enumerate() {
+            // Closing a client that holds a lock might release it.
+            let may_close = slot.has_client && slot.in_flight.is_none() && !slot.has_asked_for_lock;
+            if may_close && !slot.seat.is_among(&self.focus) {
+                slot.replace_client(Worker::start(&self.context, thread, slot.node.clone()));
+                // A new client is a new process, as after an indeterminate result.
+                self.threads.begin(thread);
+                self.threads.end(thread, OpType::Info);
+            }
+        }
     }
 
     /// Abandons the operations selected by `over` and replaces their workers. `limits` word the
@@ -669,11 +681,9 @@ impl Interpreter {
             server,
         };
         let (answer, is_write) = (Answer::of_completion(&op), writes(&op.f, &op.value));
-        if is_write {
-            self.resumption.observe_write(&slot.node.name, flight.invoked_at, op.time, answer);
-        }
+        slot.has_asked_for_lock |= Function::named(&op.f) == Some(Function::Acquire);
         if Function::named(&op.f) == Some(Function::Read) && answer != Answer::Unserved {
-            self.lanes.activity.read_served();
+            self.tasks.activity.read_served();
         }
         if is_write && answer == Answer::Progress {
             let age = Duration::from_nanos(self.clock.now().saturating_sub(flight.invoked_at));
@@ -684,7 +694,7 @@ impl Interpreter {
                 primary: primary.map(|server| server.node.into()),
             };
             self.takeovers.acknowledge(&write);
-            self.lanes.activity.acknowledge(write);
+            self.tasks.activity.acknowledge(write);
         }
         // The store is not to blame for a client that clings to a dead connection or an old leader.
         // But closing a client that holds a lock might release it.
@@ -718,7 +728,7 @@ impl Interpreter {
         let at = self.clock.stamp();
         loop {
             let cx = self.threads.context(at.time);
-            if cx.free.is_empty() || self.failure.is_some() || self.lanes.activity.is_paused() {
+            if cx.free.is_empty() || self.failure.is_some() || self.tasks.activity.is_paused() {
                 return Idle::Wait(None);
             }
             match catch_panic(|| self.generator.next(&cx, &mut self.rng)) {
@@ -756,7 +766,7 @@ impl Interpreter {
         self.recorder.append(&mut op);
         self.update_generator(thread, &op);
         if Function::named(&op.f) == Some(Function::Read) {
-            self.lanes.activity.read_invoked();
+            self.tasks.activity.read_invoked();
         }
         let limit = if self.slots[thread].has_client { self.op_timeout } else { self.start_limit };
         let deadline = at.time.saturating_add(nanos(limit));
@@ -775,11 +785,10 @@ impl Interpreter {
         let neighbours = others.filter(|(_, slot)| slot.node.name == *node);
         let limit = self.patience.grant(thread, neighbours.map(|(_, slot)| slot.is_patient()))?;
         // Under this load, all clients wait for the one write that is in flight.
-        let load = self.lanes.load.as_ref().map(|control| control.order().load);
-        (!matches!(load, Some(Load::Writes(_)))).then_some(limit)
+        (!matches!(self.control.order().load, Load::Writes(_))).then_some(limit)
     }
 
-    /// Flushes the recorder, and only then dispatches operations and acknowledges lane events.
+    /// Flushes the recorder, and only then dispatches operations and acknowledges the tasks' events.
     fn commit(&mut self) -> Result<(), NotRecorded> {
         let written =
             self.recorder.flush().map_err(|error| NotRecorded { reason: error.to_string() });

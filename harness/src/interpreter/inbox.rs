@@ -1,26 +1,26 @@
-//! Messages from workers and lanes to the interpreter thread.
+//! Messages from workers and the executor to the interpreter thread.
 
-use deposed_core::{ClientError, FaultError, NemesisEvent, Thread};
+use deposed_core::{ClientError, NemesisEvent, Thread};
 use deposed_history::Value;
 
-use super::Stamp;
+use super::{ExecutorEnd, Stamp};
 
 /// A message to the interpreter. The queue needs no bound: each worker has at most one operation in
-/// flight, and a lane waits for each of its events to be acknowledged.
+/// flight, and the executor waits for each of its events to be acknowledged.
 #[derive(Debug)]
 pub(super) enum Message {
     /// A worker's operation ended.
     Completed(Completion),
     /// A worker has started a client for the request with this ticket.
     ClientStarted { thread: Thread, ticket: u64 },
-    /// A lane wants an event recorded.
+    /// The executor or the monitor wants an event recorded.
     Nemesis(NemesisEvent),
     /// The recovery step finished. The outer error is a panic.
     Recovered(Result<Vec<String>, String>),
     /// The monitor has made its last observations.
     MonitorEnded,
-    /// A lane ended. The outer error is a panic.
-    LaneEnded { lane: usize, result: Result<Result<(), FaultError>, String> },
+    /// The executor has ended.
+    ExecutorEnded(ExecutorEnd),
 }
 
 /// The result of dispatching an operation.

@@ -1,7 +1,6 @@
-//! The generator of the main phase, at the plan's rate and under the load that a scenario has set.
+//! The generator of the main phase, at the plan's rate and under the load that an experiment has set.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use deposed_core::generator::Stagger;
 use deposed_core::scenario::Load;
@@ -13,6 +12,8 @@ use deposed_core::{
 use deposed_history::{Op, OpType, Process, Value};
 use rand::RngExt;
 
+use super::probe::{Allowed, Prober, Seat};
+
 /// The operations that one poll may withhold before it gives the generator a rest.
 const WITHHELD_MAX: usize = 8;
 /// The length of that rest, in nanoseconds.
@@ -23,17 +24,17 @@ const LARGE_SIZE_BITS: Range<f64> = 10.0..19.0;
 /// The bytes of padding after which a [`Load::Large`] goes on with small values.
 const PADDING_MAX: usize = 16 << 20;
 
-/// Passes on the operations of a workload that the current [`Load`] allows, and paces them.
+/// Passes on the operations of a workload that the current [`Load`] allows, and paces them. During a checkpoint
+/// it also makes those of the probe, which the workload does not see.
 pub(super) struct Steered {
     paced: Stagger<Filtered>,
-    timed_threads: Vec<Thread>,
+    prober: Prober,
 }
 
 struct Filtered {
     workload: Box<dyn Generator>,
     control: LoadControl,
-    /// The node of each thread.
-    nodes: Vec<Arc<str>>,
+    seats: Vec<Seat>,
     order: LoadOrder,
     /// For [`Load::Writes`]: the thread of the write in flight, and the writes acknowledged so far.
     writer: Option<Thread>,
@@ -47,29 +48,47 @@ impl Steered {
     pub(super) fn new(
         workload: Box<dyn Generator>,
         rate: Option<f64>,
-        timed_threads: Vec<Thread>,
+        seats: Vec<Seat>,
+        prober: Prober,
         control: LoadControl,
-        nodes: Vec<Arc<str>>,
     ) -> Self {
         let (order, writer, written, padded) = Default::default();
-        let filtered = Filtered { workload, control, nodes, order, writer, written, padded };
-        Self { paced: filtered.stagger(rate.unwrap_or(f64::INFINITY)), timed_threads }
+        let filtered = Filtered { workload, control, seats, order, writer, written, padded };
+        Self { paced: filtered.stagger(rate.unwrap_or(f64::INFINITY)), prober }
     }
 
     /// Returns an operation of a timed thread as soon as it is due, and otherwise one at the rate.
     fn next_of_normal_load(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        let mut free = cx.free.to_vec();
-        free.retain(|thread| self.timed_threads.contains(thread));
-        let timer = match self.paced.unpaced().next(&Context { free: &free, ..*cx }, rng) {
-            Next::Pending { until } => until,
-            other => return other,
-        };
-        match self.paced.next(cx, rng) {
-            Next::Pending { until } => {
-                Next::Pending { until: until.into_iter().chain(timer).min() }
-            }
+        match self.next_of_timed_threads(cx, rng) {
+            Next::Pending { until } => no_later_than(self.paced.next(cx, rng), until),
             other => other,
         }
+    }
+
+    fn next_of_timed_threads(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let filtered = self.paced.unpaced();
+        let mut free = cx.free.to_vec();
+        free.retain(|&thread| filtered.seats[thread].is_timed);
+        filtered.next(&Context { free: &free, ..*cx }, rng)
+    }
+
+    fn next_of_workload(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let filtered = self.paced.unpaced();
+        match (self.prober.allowed(cx.time), filtered.order.load) {
+            (Allowed::Nothing, _) => Next::Pending { until: None },
+            (Allowed::TimedThreads, _) => self.next_of_timed_threads(cx, rng),
+            (_, Load::Full | Load::Large | Load::Burst(_) | Load::Idle) => filtered.next(cx, rng),
+            (_, Load::Reads | Load::Writes(_)) => self.paced.next(cx, rng),
+            (_, Load::Normal) => self.next_of_normal_load(cx, rng),
+        }
+    }
+}
+
+/// Shortens the wait of a generator that has no operation.
+fn no_later_than(next: Next, time: Option<u64>) -> Next {
+    match next {
+        Next::Pending { until } => Next::Pending { until: until.into_iter().chain(time).min() },
+        other => other,
     }
 }
 
@@ -78,18 +97,28 @@ impl Generator for Steered {
         let filtered = self.paced.unpaced();
         let order = filtered.control.order();
         if order.number != filtered.order.number {
-            (filtered.order, filtered.writer, filtered.written) = (order, None, 0);
-            filtered.padded = 0;
+            (filtered.writer, filtered.written, filtered.padded) = (None, 0, 0);
         }
-        match filtered.order.load {
-            Load::Full | Load::Large | Load::Burst(_) | Load::Idle => filtered.next(cx, rng),
-            Load::Reads | Load::Writes(_) => self.paced.next(cx, rng),
-            Load::Normal => self.next_of_normal_load(cx, rng),
+        if let Some(report) = self.prober.follow(&order, cx.time) {
+            filtered.control.report(order.number, report);
         }
+        filtered.order = order;
+        if let Some((thread, op)) = self.prober.next(cx) {
+            return Next::Op { op, thread };
+        }
+        let next = self.next_of_workload(cx, rng);
+        if let Next::Op { op, thread } = &next {
+            self.prober.workload_invokes(*thread, op);
+        }
+        no_later_than(next, self.prober.is_probing().then_some(cx.time + REST_NS))
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        self.paced.update(cx, thread, event);
+        let is_of_probe = self.prober.owns(thread);
+        self.prober.observe(thread, event);
+        if !is_of_probe {
+            self.paced.update(cx, thread, event);
+        }
     }
 }
 
@@ -132,7 +161,10 @@ impl Generator for Filtered {
         }
         let mut free = cx.free.to_vec();
         if let Some(nodes) = &self.order.nodes {
-            free.retain(|&thread| nodes.iter().any(|node| **node == *self.nodes[thread]));
+            free.retain(|&thread| nodes.iter().any(|node| **node == *self.seats[thread].node));
+        }
+        if !self.order.workloads.is_empty() {
+            free.retain(|&thread| self.seats[thread].is_among(&self.order.workloads));
         }
         if is_waiting || is_drained || free.is_empty() {
             return Next::Pending { until: None };
@@ -175,6 +207,20 @@ mod tests {
     use super::*;
     use crate::simulator::{Reply, Simulation, simulate};
 
+    fn steered(
+        workload: Box<dyn Generator>,
+        rate: Option<f64>,
+        seats: Vec<Seat>,
+        control: LoadControl,
+    ) -> Steered {
+        let prober = Prober::new(seats.clone(), Duration::MAX, Duration::MAX);
+        Steered::new(workload, rate, seats, prober, control)
+    }
+
+    fn seat(thread: Thread, is_timed: bool) -> Seat {
+        Seat { node: format!("n{}", thread % 2).into(), workload: None, is_timed }
+    }
+
     /// Returns the function and the node of each operation in one second of a load on two nodes.
     fn invoked(load: Load, nodes: Option<&str>) -> Vec<(String, u32)> {
         invoked_with(load, nodes, Vec::new())
@@ -186,8 +232,8 @@ mod tests {
         let workload = from_fn(|_, rng| {
             Some(Invocation::new(if rng.random() { "read" } else { "write" }, Value::Nil))
         });
-        let nodes = ["n0", "n1", "n0", "n1"].map(Into::into).into();
-        let steered = Steered::new(workload.boxed(), Some(20.0), timed, control, nodes);
+        let seats = (0..4).map(|thread| seat(thread, timed.contains(&thread))).collect();
+        let steered = steered(workload.boxed(), Some(20.0), seats, control);
         let simulation = Simulation { threads: 4, seed: 1, ops_max: 1000 };
         let ops =
             simulate(&mut steered.time_limit(Duration::from_secs(1)), simulation, |op, _, _| {
@@ -207,8 +253,7 @@ mod tests {
             let (control, mut paddings) = (LoadControl::default(), Vec::new());
             control.set(load, None);
             let workload = from_fn(|_, _| Some(Invocation::new(WRITE_TEXT, Value::Nil)));
-            let mut steered =
-                Steered::new(workload.boxed(), None, vec![], control, vec!["n0".into()]);
+            let mut steered = steered(workload.boxed(), None, vec![seat(0, false)], control);
             let simulation = Simulation { threads: 1, seed: 1, ops_max: 1000 };
             simulate(&mut steered, simulation, |op, _, _| {
                 paddings.push(op.padding);

@@ -1,5 +1,5 @@
-//! The interpreter: takes operations from a generator, dispatches them to clients, runs fault lanes
-//! beside them, and records the history.
+//! The interpreter: takes operations from a generator, dispatches them to clients, runs the executor
+//! of faults beside them, and records the history.
 //!
 //! # Ordering
 //!
@@ -17,24 +17,25 @@
 //! # Healing
 //!
 //! The time limit stops the faults, but not the load. Clients go on while the faults heal and the
-//! store recovers, because a former leader is most dangerous when it returns.
+//! store recovers, because a former leader is most dangerous when it returns. They also make the
+//! `probe` of each checkpoint.
 //!
 //! # Termination
 //!
-//! Every phase is bounded by a limit in [`RunSpec`]. A panic in a client, lane or generator ends
-//! that operation, lane or phase; faults are still healed.
+//! Every phase is bounded by a limit in [`RunSpec`]. A panic in a client, task or generator ends
+//! that operation, task or phase; faults are still healed.
 
 mod clock;
 mod event;
 mod event_loop;
 mod inbox;
-mod lanes;
 mod load;
 mod patience;
+mod probe;
 mod recorder;
-mod resumption;
 mod stats;
 mod takeover;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod worker;
@@ -44,21 +45,22 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use deposed_core::{ClientFactory, Generator, Lane, Node};
+use deposed_core::{ClientFactory, Generator, LoadControl, Node};
+use deposed_history::Part;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::interrupt::{Interrupt, InterruptLevel};
 use event_loop::Interpreter;
-use lanes::Lanes;
+use tasks::Tasks;
 use worker::{CLOSE_LIMIT, WorkerContext};
 
 pub use clock::{Clock, Stamp};
 pub use event::{EventSink, Phase, RunEvent};
-pub use lanes::{LaneEnd, LaneOutcome};
 pub use recorder::{RecordError, Recorder};
 pub use stats::{LiveCounts, Progress};
+pub use tasks::{ExecutorEnd, ExecutorResult, Task};
 
 /// A future that waits until the system is ready again, and returns the names of the nodes that are
 /// not. The final operations do not wait for those once more.
@@ -72,9 +74,13 @@ pub struct RunSpec {
     pub recovery: Option<RecoveryWait>,
     /// Operations after everything was healed: final reads.
     pub final_generator: Option<Box<dyn Generator>>,
-    /// A lane that only observes. It is stopped after the final operations, and may then take as
+    /// The link through which the executor directs the clients.
+    pub control: LoadControl,
+    /// The threads of each workload in order, if there are several.
+    pub parts: Vec<Part>,
+    /// A task that only observes. It is stopped after the final operations, and may then take as
     /// long as `final_limit` for its last observations.
-    pub monitor: Option<Box<dyn Lane>>,
+    pub monitor: Option<Task<()>>,
     /// Creates a client for each process.
     pub clients: Arc<dyn ClientFactory>,
     /// The nodes. Thread `t` connects to node `t % nodes.len()`. Must not be empty.
@@ -95,10 +101,12 @@ pub struct RunSpec {
     pub start_time: Duration,
     /// Duration of the main phase.
     pub time_limit: Duration,
-    /// Time limit for the lanes to heal, and again for the system to recover.
+    /// Time limit for the executor to end, and again for the system to recover.
     pub heal_limit: Duration,
-    /// Time for which the load may go on once the lanes have healed, until writes have resumed.
-    pub resume_limit: Duration,
+    /// Time that the healed store gets to serve again.
+    pub recovery_time: Duration,
+    /// Time for which replicas at rest may disagree.
+    pub convergence_time: Duration,
     /// Time limit for the final operations.
     pub final_limit: Duration,
     /// Ends the main phase early once it is set. The other phases follow as usual.
@@ -121,7 +129,7 @@ impl RunSpec {
 pub enum Ended {
     /// The generator had nothing more to do.
     Exhausted,
-    /// The time limit was reached.
+    /// The time limit was reached, or the run was [wound up](Interrupt::wind_up).
     TimeLimit,
     /// The run's scenario came to its end.
     Scenario,
@@ -182,8 +190,8 @@ pub struct WorkloadSummary {
     pub recovered: Recovered,
     /// The status of the final operations.
     pub finals: Finals,
-    /// The result of each lane.
-    pub lanes: Vec<LaneOutcome>,
+    /// The way in which the executor ended.
+    pub executor: ExecutorEnd,
     /// The recording error, if any. The history is then a valid prefix of the run.
     pub record_error: Option<String>,
     /// Number of interrupts, from 0 to 2.
@@ -197,20 +205,20 @@ pub struct WorkloadSummary {
 }
 
 /// Runs the interpreter on the current tokio runtime and syncs the history to disk. If the future
-/// is dropped, operations are abandoned and the lanes heal.
+/// is dropped, operations are abandoned and the executor heals.
 ///
 /// # Panics
 /// If `spec` has no node or no thread.
 pub async fn run(
     mut spec: RunSpec,
-    lanes: Vec<Box<dyn Lane>>,
+    executor: Option<Task<ExecutorResult>>,
     recorder: Recorder,
     sink: EventSink,
     interrupt: Interrupt,
 ) -> WorkloadSummary {
     let runtime = Handle::current();
     let (sender, inbox) = mpsc::channel();
-    let lanes = Lanes::start(&runtime, lanes, spec.monitor.take(), &sender);
+    let tasks = Tasks::start(&runtime, executor, spec.monitor.take(), &sender);
     let context = WorkerContext {
         runtime,
         clients: Arc::clone(&spec.clients),
@@ -220,7 +228,7 @@ pub async fn run(
     let guard = AbortOnDrop(Some(interrupt.clone()));
     let (sender, result) = oneshot::channel();
     let looping = std::thread::Builder::new().name("run-loop".into()).spawn(move || {
-        let interpreter = Interpreter::new(spec, context, inbox, lanes, recorder, sink, interrupt);
+        let interpreter = Interpreter::new(spec, context, inbox, tasks, recorder, sink, interrupt);
         // Sending fails only if the caller's future was dropped.
         let _ = sender.send(interpreter.run());
     });

@@ -89,7 +89,7 @@ mod tests {
         let event = |action, evidence| FaultEvent {
             fault: "pause".into(),
             id: 1,
-            lane: "pause".into(),
+            spec: "pause".into(),
             action,
             choice: Value::Nil,
             nodes: Vec::new(),

@@ -12,10 +12,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use deposed_core::generator::{from_fn, from_iter, once};
 use deposed_core::{
-    Client, ClientError, ClientFactory, EventSender, FaultError, Generator, Invocation, Lane, Node,
-    Stop,
+    Client, ClientError, ClientFactory, EventSender, Generator, Invocation, Node, Stop,
 };
-use deposed_history::{FaultAction, FaultEvent, Header, Leader, Leadership, OpType, Value};
+use deposed_history::{Header, Leader, Leadership, OpType, Value};
 use tokio::sync::{Notify, Semaphore};
 
 use super::*;
@@ -50,8 +49,6 @@ impl Client for Scripted {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         match &*op.f {
             "ok" => Ok(op.value.clone()),
-            "write" if op.value.is_nil() => Ok(Value::Nil),
-            "write" => Err(ClientError::Definite("read-only".into())),
             "nap" => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 Ok(op.value.clone())
@@ -202,7 +199,10 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         start_time: Duration::ZERO,
         time_limit: LONG,
         heal_limit: LONG,
-        resume_limit: LONG,
+        control: Default::default(),
+        parts: Vec::new(),
+        recovery_time: Duration::from_secs(60),
+        convergence_time: Duration::from_secs(60),
         cut_short: Default::default(),
         final_limit: LONG,
         seed: 1,
@@ -218,14 +218,18 @@ struct Run {
     took: Duration,
 }
 
-async fn perform(spec: RunSpec, lanes: Vec<Box<dyn Lane>>, interrupt: Interrupt) -> Run {
-    observed(spec, lanes, interrupt, |_| {}).await
+async fn perform(
+    spec: RunSpec,
+    executor: Option<Task<ExecutorResult>>,
+    interrupt: Interrupt,
+) -> Run {
+    observed(spec, executor, interrupt, |_| {}).await
 }
 
 /// Performs a run, and calls `observe` with each event on the interpreter's thread.
 async fn observed(
     spec: RunSpec,
-    lanes: Vec<Box<dyn Lane>>,
+    executor: Option<Task<ExecutorResult>>,
     interrupt: Interrupt,
     observe: impl Fn(&RunEvent) + Send + 'static,
 ) -> Run {
@@ -238,7 +242,7 @@ async fn observed(
         seen.lock().unwrap().push(event);
     };
     let start = Instant::now();
-    let outcome = run(spec, lanes, recorder, Box::new(sink), interrupt).await;
+    let outcome = run(spec, executor, recorder, Box::new(sink), interrupt).await;
     let events = events.lock().unwrap().clone();
     Run { dir, outcome, events, took: start.elapsed() }
 }
@@ -255,7 +259,7 @@ impl Run {
 }
 
 async fn plain(spec: RunSpec) -> Run {
-    perform(spec, Vec::new(), Interrupt::new()).await
+    perform(spec, None, Interrupt::new()).await
 }
 
 fn completion(process: &str, kind: &str, error: &str) -> (String, String, String) {
@@ -316,7 +320,7 @@ async fn an_invocation_is_in_the_file_before_it_is_dispatched() {
     });
     let factory = Arc::new(HistoryReader(dir.path().to_owned()));
     let spec = RunSpec { concurrency: 5, ..spec(generator.limit(200).boxed(), factory) };
-    let outcome = run(spec, Vec::new(), recorder, Box::new(drop), Interrupt::new()).await;
+    let outcome = run(spec, None, recorder, Box::new(drop), Interrupt::new()).await;
     assert_eq!(outcome.totals, LiveCounts { ok: 200, fail: 0, info: 0 });
 }
 
@@ -388,7 +392,7 @@ async fn a_client_that_blocks_the_runtime_does_not_keep_the_run_from_ending() {
     let unblock = move |event: &RunEvent| {
         factory.handshakes.unblocked.store(matches!(event, RunEvent::Ended(_)), Ordering::Relaxed);
     };
-    let run = observed(spec, Vec::new(), Interrupt::new(), unblock).await;
+    let run = observed(spec, None, Interrupt::new(), unblock).await;
     assert_eq!(run.outcome.ended, Ended::TimeLimit);
     assert!(run.took < LONG, "{:?}", run.took);
 }
@@ -504,59 +508,55 @@ async fn a_generator_that_panics_ends_the_phase_and_nothing_else() {
         Some(op("ok"))
     });
     let healed = Arc::new(AtomicUsize::new(0));
-    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed))];
+    let executor = one_fault(&healed);
     let run =
-        perform(spec(generator.boxed(), Factory::new(Connect::Works)), lanes, Interrupt::new())
+        perform(spec(generator.boxed(), Factory::new(Connect::Works)), executor, Interrupt::new())
             .await;
     let reason = "panicked: out of ideas".to_owned();
     assert_eq!(run.outcome.ended, Ended::GeneratorFailed { reason });
     assert_eq!(healed.load(Ordering::Relaxed), 1);
 }
 
-/// A lane with one fault that is active until the lane is stopped.
-struct OneFault {
-    healed: Arc<AtomicUsize>,
+/// Makes an executor that has healed everything once `work` has ended.
+fn executor<F>(
+    work: impl FnOnce(EventSender, Stop) -> F + Send + 'static,
+) -> Option<Task<ExecutorResult>>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    Some(Box::new(move |events, stop| {
+        Box::pin(async move {
+            work(events, stop).await;
+            Ok(Vec::new())
+        })
+    }))
 }
 
-impl OneFault {
-    fn new(healed: &Arc<AtomicUsize>) -> Self {
-        Self { healed: Arc::clone(healed) }
-    }
-}
-
-#[async_trait]
-impl Lane for OneFault {
-    fn name(&self) -> String {
-        "fault".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
+/// An executor with one fault that is active until it is stopped.
+fn one_fault(healed: &Arc<AtomicUsize>) -> Option<Task<ExecutorResult>> {
+    let healed = Arc::clone(healed);
+    executor(|events, mut stop| async move {
         let _ = events.record_nemesis("fault", OpType::Invoke, Value::Nil).await;
         stop.wait().await;
-        self.healed.fetch_add(1, Ordering::Relaxed);
+        healed.fetch_add(1, Ordering::Relaxed);
         let _ = events.record_nemesis("fault", OpType::Info, "healed".into()).await;
-        Ok(())
-    }
+    })
 }
 
 /// A monitor that sees n2 take over from n1, once two operations hang.
-struct Takeover(Arc<Handshakes>);
-
-#[async_trait]
-impl Lane for Takeover {
-    fn name(&self) -> String {
-        "monitor".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
-        self.0.until_hanging(2).await;
-        for node in ["n1", "n2"] {
-            let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
-            let op = Leadership { leaders, ..Leadership::default() }.to_op();
-            events.record_nemesis(&op.f, op.kind, op.value).await.unwrap();
-        }
-        Ok(())
-    }
+fn takeover(handshakes: Arc<Handshakes>) -> Task<()> {
+    Box::new(|events, _| {
+        Box::pin(async move {
+            handshakes.until_hanging(2).await;
+            for node in ["n1", "n2"] {
+                let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
+                events
+                    .record(Leadership { leaders, ..Leadership::default() }.to_op())
+                    .await
+                    .unwrap();
+            }
+        })
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -572,10 +572,10 @@ async fn a_takeover_frees_the_waiting_clients_except_those_of_the_old_leader() {
     });
     let spec = RunSpec {
         concurrency: 2,
-        monitor: Some(Box::new(Takeover(Arc::clone(&factory.handshakes)))),
+        monitor: Some(takeover(Arc::clone(&factory.handshakes))),
         ..spec(generator.boxed(), factory)
     };
-    let run = perform(spec, Vec::new(), interrupt).await;
+    let run = perform(spec, None, interrupt).await;
     let ends = lines(run.dir.path()).into_iter().filter(|l| l.f == "hang" && l.kind == "info");
     assert_eq!(
         Vec::from_iter(ends.map(|line| format!("{}: {}", line.node, line.error))),
@@ -612,177 +612,60 @@ async fn a_client_that_keeps_failing_at_what_once_worked_is_replaced() {
     assert_eq!(ends[..3], [completion("0", "ok", ""), failure, completion("1", "ok", "")]);
 }
 
-/// A lane that pauses the clients for a while.
-struct Pauses(mpsc::Sender<()>);
-
-#[async_trait]
-impl Lane for Pauses {
-    fn name(&self) -> String {
-        "pauses".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
-        let _paused = events.activity().pause();
-        self.0.send(()).unwrap();
-        tokio::time::sleep(SHORT).await;
-        Ok(())
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_invoked_while_a_lane_pauses_the_clients() {
+async fn nothing_is_invoked_while_the_executor_pauses_the_clients() {
     let (has_paused, paused) = mpsc::channel();
-    let await_lane = move |event: &RunEvent| {
+    let await_executor = move |event: &RunEvent| {
         if matches!(event, RunEvent::Phase { phase: Phase::Main, .. }) {
             paused.recv().unwrap();
         }
     };
+    let pauses = executor(|events, mut stop| async move {
+        let pause = events.activity().pause();
+        has_paused.send(()).unwrap();
+        tokio::time::sleep(SHORT).await;
+        drop(pause);
+        stop.wait().await;
+    });
     let spec = spec(ops(&["ok"]), Factory::new(Connect::Works));
-    let run =
-        observed(spec, vec![Box::new(Pauses(has_paused))], Interrupt::new(), await_lane).await;
+    let run = observed(spec, pauses, Interrupt::new(), await_executor).await;
     assert!(Duration::from_nanos(lines(run.dir.path())[0].time) >= SHORT);
 }
 
-/// A lane that prolongs the run until it is released.
-struct Prolongs {
-    has_begun: mpsc::Sender<()>,
-    release: Arc<Notify>,
-}
-
-#[async_trait]
-impl Lane for Prolongs {
-    fn name(&self) -> String {
-        "prolongs".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
-        let _held = events.activity().prolong(Instant::now() + LONG);
-        self.has_begun.send(()).unwrap();
-        self.release.notified().await;
-        Ok(())
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lane_keeps_the_clients_working_beyond_the_time_limit() {
+async fn the_executor_keeps_the_clients_working_beyond_the_time_limit() {
     let ((has_begun, begun), release) = (mpsc::channel(), Arc::new(Notify::new()));
-    let lane = Prolongs { has_begun, release: Arc::clone(&release) };
+    let released = Arc::clone(&release);
+    let prolongs = executor(|events, mut stop| async move {
+        let prolongation = events.activity().prolong(Instant::now() + LONG);
+        has_begun.send(()).unwrap();
+        released.notified().await;
+        drop(prolongation);
+        stop.wait().await;
+    });
     let generator = endless("nap").inspect(move |event| {
         if event.kind == OpType::Invoke && Duration::from_nanos(event.time) >= 2 * SHORT {
             release.notify_one();
         }
     });
-    let await_lane = move |event: &RunEvent| {
+    let await_executor = move |event: &RunEvent| {
         if matches!(event, RunEvent::Phase { phase: Phase::Main, .. }) {
             begun.recv().unwrap();
         }
     };
     let spec =
         RunSpec { time_limit: SHORT, ..spec(generator.boxed(), Factory::new(Connect::Works)) };
-    let run = observed(spec, vec![Box::new(lane)], Interrupt::new(), await_lane).await;
+    let run = observed(spec, prolongs, Interrupt::new(), await_executor).await;
     assert_eq!(run.outcome.ended, Ended::TimeLimit);
     assert!((2 * SHORT..LONG).contains(&run.start_of(Phase::Heal)), "{:?}", run.events);
 }
 
-/// A lane with one fault, which begins and heals once the lane is stopped and a write is refused.
-#[derive(Clone, Default)]
-struct LateFault {
-    refused: Arc<Notify>,
-    healed: Arc<AtomicBool>,
-}
-
-#[async_trait]
-impl Lane for LateFault {
-    fn name(&self) -> String {
-        "late".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
-        stop.wait().await;
-        self.refused.notified().await;
-        for action in [FaultAction::Inject, FaultAction::Heal] {
-            let event = FaultEvent {
-                fault: "kill".into(),
-                id: 1,
-                lane: "kill".into(),
-                action,
-                choice: Value::Nil,
-                nodes: Vec::new(),
-                disturbances: Default::default(),
-                evidence: None,
-            };
-            let op = event.to_op();
-            events.record_nemesis(&op.f, op.kind, op.value).await.unwrap();
-        }
-        self.healed.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn the_load_goes_on_after_the_time_limit_until_writes_have_resumed() {
-    for (refusals, resume_limit, last) in [(20, LONG, "ok"), (u64::MAX, SHORT, "fail")] {
-        let lane = LateFault::default();
-        let (fault, mut count, mut since_healing) = (lane.clone(), 0, 0);
-        // The first write is served, and the next only some time after the fault has healed.
-        let writes = from_fn(move |_, _| {
-            count += 1;
-            since_healing += u64::from(fault.healed.load(Ordering::Relaxed));
-            if count == 1 || since_healing > refusals {
-                return Some(Invocation::new("write", Value::Nil));
-            }
-            fault.refused.notify_one();
-            Some(Invocation::new("write", Value::Int(1)))
-        });
-        let spec = RunSpec {
-            rate: Some(200.0),
-            time_limit: Duration::ZERO,
-            resume_limit,
-            ..spec(writes.boxed(), Factory::new(Connect::Works))
-        };
-        let run = perform(spec, vec![Box::new(lane)], Interrupt::new()).await;
-        let end = lines(run.dir.path()).into_iter().rfind(|line| line.f == "write").unwrap();
-        assert_eq!(end.kind, last);
-        assert!(run.took < LONG && (last == "ok" || run.took >= resume_limit), "{:?}", run.took);
-    }
-}
-
-/// A lane that does not stop.
-struct NeverStops;
-
-#[async_trait]
-impl Lane for NeverStops {
-    fn name(&self) -> String {
-        "stubborn".into()
-    }
-
-    async fn drive(self: Box<Self>, _events: EventSender, _stop: Stop) -> Result<(), FaultError> {
-        std::future::pending().await
-    }
-}
-
-/// A lane that panics.
-struct Broken;
-
-#[async_trait]
-impl Lane for Broken {
-    fn name(&self) -> String {
-        "broken".into()
-    }
-
-    async fn drive(self: Box<Self>, _events: EventSender, _stop: Stop) -> Result<(), FaultError> {
-        panic!("lost")
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn lanes_report_into_the_history_and_heal_before_the_run_ends() {
+async fn the_executor_reports_into_the_history_and_heals_before_the_run_ends() {
     let healed = Arc::new(AtomicUsize::new(0));
-    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed)), Box::new(Broken)];
     let spec = RunSpec { time_limit: SHORT, ..spec(endless("nap"), Factory::new(Connect::Works)) };
-    let run = perform(spec, lanes, Interrupt::new()).await;
-    let ends: Vec<LaneEnd> = run.outcome.lanes.into_iter().map(|lane| lane.end).collect();
-    assert_eq!(ends, [LaneEnd::Healed, LaneEnd::Failed { reason: "panicked: lost".into() }]);
+    let run = perform(spec, one_fault(&healed), Interrupt::new()).await;
+    assert_eq!(run.outcome.executor, ExecutorEnd::Healed { unfinished: Vec::new() });
     assert_eq!(healed.load(Ordering::Relaxed), 1);
     let lines = lines(run.dir.path());
     let faults: Vec<&Line> = lines.iter().filter(|line| line.process == "\"nemesis\"").collect();
@@ -793,22 +676,30 @@ async fn lanes_report_into_the_history_and_heal_before_the_run_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_lanes_that_do_not_stop_are_abandoned() {
-    let spec = RunSpec { heal_limit: SHORT, ..spec(endless("nap"), Factory::new(Connect::Works)) };
-    let cut_short = Arc::clone(&spec.cut_short);
-    let stop_after_a_lane = move |event: &RunEvent| {
-        cut_short.fetch_or(matches!(event, RunEvent::LaneEnded { .. }), Ordering::Relaxed);
+async fn an_executor_that_panics_or_does_not_stop_has_not_healed() {
+    let limited =
+        || RunSpec { time_limit: SHORT, ..spec(endless("nap"), Factory::new(Connect::Works)) };
+    let broken = executor(|_, _| async { panic!("lost") });
+    let run = perform(limited(), broken, Interrupt::new()).await;
+    assert_eq!(run.outcome.executor, ExecutorEnd::Failed { reason: "panicked: lost".into() });
+
+    let stubborn = executor(|_, _| std::future::pending());
+    let spec = RunSpec {
+        heal_limit: SHORT,
+        recovery_time: Duration::ZERO,
+        convergence_time: Duration::ZERO,
+        ..limited()
     };
-    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(Broken), Box::new(NeverStops)];
-    let run = observed(spec, lanes, Interrupt::new(), stop_after_a_lane).await;
-    let ends: Vec<LaneEnd> = run.outcome.lanes.into_iter().map(|lane| lane.end).collect();
-    assert_eq!(ends, [LaneEnd::Failed { reason: "panicked: lost".into() }, LaneEnd::Abandoned]);
+    assert_eq!(
+        perform(spec, stubborn, Interrupt::new()).await.outcome.executor,
+        ExecutorEnd::Abandoned
+    );
 }
 
 /// Interrupts a run while an operation hangs. Also returns the number of faults that were healed.
 async fn interrupted(times: usize, op_timeout: Duration) -> (Run, usize) {
     let healed = Arc::new(AtomicUsize::new(0));
-    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed))];
+    let executor = one_fault(&healed);
     let (factory, interrupt) = (Factory::new(Connect::Works), Interrupt::new());
     let spec = RunSpec {
         op_timeout,
@@ -822,7 +713,7 @@ async fn interrupted(times: usize, op_timeout: Duration) -> (Run, usize) {
             switch.raise("SIGINT");
         }
     });
-    let run = perform(spec, lanes, interrupt).await;
+    let run = perform(spec, executor, interrupt).await;
     (run, healed.load(Ordering::Relaxed))
 }
 
@@ -855,9 +746,9 @@ async fn interrupted_twice_it_only_heals() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_run_heals_and_ends() {
     let healed = Arc::new(AtomicUsize::new(0));
-    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed))];
+    let executor = one_fault(&healed);
     let spec = spec(endless("hang"), Factory::new(Connect::Works));
-    let run = perform(spec, lanes, Interrupt::new());
+    let run = perform(spec, executor, Interrupt::new());
     assert!(tokio::time::timeout(Duration::from_millis(100), run).await.is_err());
     for _ in 0..3000 {
         if healed.load(Ordering::Relaxed) == 1 {
@@ -865,5 +756,5 @@ async fn a_cancelled_run_heals_and_ends() {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the lane was not told to heal within a minute");
+    panic!("the executor was not told to heal within a minute");
 }

@@ -156,11 +156,8 @@ fn describe(
             plan.load.concurrency,
             format_duration(plan.limits.time)
         ));
-        let planned = registry
-            .nemeses
-            .validate(&plan.faults, &plan.cluster.nodes, &**system, plan.limits.time)
-            .unwrap_or_default();
-        faults.retain(|kind| planned.contains(&kind.name));
+        let planned = plan.fault_specs();
+        faults.retain(|kind| planned.iter().any(|spec| spec.kind == kind.name));
     }
     let dir = source.and_then(|source| source.dir.as_deref()).unwrap_or(".".as_ref()).display();
     let clients = plan.cluster.nodes.iter().map(|node| system.configuration(node).client);
@@ -223,23 +220,19 @@ fn describe(
             format!("upload a second build ({}), which the upgrade switches to", upgrade.to)
         }));
         steps.extend(system.dry_run(node));
-        match &plan.faults.schedule {
-            None if search.is_some() => {
-                steps.push("inject any of the faults below that can work on this node".into());
-            }
-            None => steps.extend(
+        if search.is_some() {
+            steps.push("inject any of the faults below that can work on this node".into());
+        } else {
+            steps.extend(
                 specs.iter().map(|spec| format!("inject {spec} whenever it selects this node")),
-            ),
-            Some(schedule) => {
-                let here = schedule
-                    .iter()
-                    .filter(|i| i.choice.nodes.iter().any(|name| **name == *node.name));
-                steps.extend(here.map(|i| {
-                    format!(
-                        "inject {} at {} ms for {} ms, if leadership is as recorded",
-                        i.fault, i.at_ms, i.duration_ms
-                    )
-                }));
+            );
+        }
+        if !faults.is_empty() {
+            steps.push("after a fault, start the store if it is down, and restart it if it is stuck or traced".into());
+            if system.recovery_procedure().is_some_and(|it| it.scripts.contains_key(&*node.name)) {
+                steps.push(
+                    "run the command of [recover] if the store does not recover by itself".into(),
+                );
             }
         }
         if hosts.iter().any(|host| host.node.name == node.name && host.clock == ClockOwner::Own) {

@@ -253,9 +253,12 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
         }
     }
     errors.extend(resolve_workload(&mut plan, &*system, &*workload));
-    errors.extend(fault_errors(&plan, &*system, registry));
+    if let Err(error) = registry.nemeses.resolve(&mut plan, &*system) {
+        errors.extend_from_slice(error.messages());
+    }
+    errors.extend(unknown_workload_error(&plan));
     errors.extend(claim_errors(&plan, registry));
-    plan.required.only_handovers = only_handovers(&plan, &*system, registry);
+    plan.required.only_handovers = only_handovers(&plan);
 
     let redactor = Redactor::new(&system.info().secrets);
     if !errors.is_empty() {
@@ -295,10 +298,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     if plan.workload.name.is_empty() {
         plan.workload.name = defaults.workload.as_deref().unwrap_or(DEFAULT_WORKLOADS[0]).into();
     }
-    if plan.faults.faults.is_empty()
-        && plan.faults.schedule.is_none()
-        && plan.faults.scenario.is_none()
-    {
+    if plan.faults.faults.is_empty() && plan.faults.scenario.is_none() {
         plan.faults.faults = if defaults.faults.is_empty() {
             let clock = (!info.attached).then_some(DEFAULT_CLOCK_FAULT);
             DEFAULT_FAULTS.into_iter().chain(clock).map(built_in).collect()
@@ -306,7 +306,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
             defaults.faults.clone()
         };
     }
-    let is_fixed = plan.faults.schedule.is_some() || plan.faults.scenario.is_some();
+    let is_fixed = plan.faults.scenario.is_some();
     if plan.system.upgrade.is_some() && !is_fixed && !plan.has_upgrade() {
         plan.faults.faults.retain(|spec| !spec.is_none());
         plan.faults.faults.insert(0, FaultSpec::new(UPGRADE_FAULT));
@@ -473,12 +473,23 @@ fn queue_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Opt
     })
 }
 
-/// Refuses a scenario whose `large` load would write nothing large. A walk has to suit any workload.
+/// Refuses a scenario that gives a turn to a workload which the run does not have.
+fn unknown_workload_error(plan: &Plan) -> Option<String> {
+    let is_unknown =
+        |name: &&String| !plan.workload.parts.contains_key(*name) && **name != plan.workload.name;
+    let unknown = plan.faults.scenario.as_ref()?.steps().find_map(|step| match step {
+        Step::Workloads(names) => names.iter().find(is_unknown),
+        _ => None,
+    })?;
+    Some(format!("the scenario names the workload {unknown}; add it to --workload"))
+}
+
+/// Refuses a scenario whose `large` load would write nothing large. An optional experiment has to suit any workload.
 fn large_load_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Option<String> {
-    let scenario = plan.faults.scenario.as_ref().filter(|scenario| !scenario.walk)?;
+    let scenario = plan.faults.scenario.as_ref()?;
     let has_text = workload.writes_text()
         && [WRITE_TEXT, READ_TEXT].iter().all(|name| system.supports().contains(*name));
-    (scenario.steps.contains(&Step::Load(Load::Large)) && !has_text).then(|| {
+    (scenario.demanded_steps().any(|step| *step == Step::Load(Load::Large)) && !has_text).then(|| {
         format!(
             "the load `large` needs the workload overwrite, and a client that supports {WRITE_TEXT} \
              and {READ_TEXT}; add them, or use the load `full`"
@@ -487,16 +498,9 @@ fn large_load_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -
 }
 
 /// Returns whether the plan has faults, and all of them are single actions that the system defines.
-fn only_handovers(plan: &Plan, system: &dyn System, registry: &Registry) -> bool {
-    let is_action = |name: &String| plan.system.actions.contains(name);
-    (registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time))
-        .is_ok_and(|planned| !planned.is_empty() && planned.iter().all(is_action))
-}
-
-fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<String> {
-    let planned =
-        registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time);
-    planned.err().map_or_else(Vec::new, |error| error.messages().to_vec())
+fn only_handovers(plan: &Plan) -> bool {
+    let specs = plan.fault_specs();
+    !specs.is_empty() && specs.iter().all(|spec| plan.system.actions.contains(&spec.kind))
 }
 
 #[cfg(test)]
@@ -612,7 +616,7 @@ mod tests {
             );
             let mut plan = Plan::new("toy", 1);
             let steps = vec![Step::Load(load), Step::inject(built_in("kill:victim"))];
-            plan.faults.scenario = Some(Scenario { steps, ..Scenario::default() });
+            plan.faults.scenario = Some(Scenario::of_steps(steps));
             let registry = Registry::builtin().with_system_toml("toy", &text);
             let test = validate(plan, &registry, Consent::default());
             test.map_or_else(|error| error.to_string(), |test| test.plan.workload.name)

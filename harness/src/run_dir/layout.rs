@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use deposed_analysis::{Results, RunRecord};
 use deposed_core::plan::Plan;
-use deposed_core::{SCHEDULE_FILE, ScheduledInjection};
 use serde::Serialize;
 
 use super::atomic_write::write_atomically;
@@ -231,30 +230,6 @@ impl RunDir {
     /// If the run has not been checked, or the file is malformed.
     pub fn results(&self) -> Result<Results, Failure> {
         read_json(&self.input("results.json")?)
-    }
-
-    /// Reads the injections that the run performed.
-    ///
-    /// # Errors
-    /// If `schedule.jsonl` is missing or has malformed lines.
-    pub fn schedule(&self) -> Result<Vec<ScheduledInjection>, Failure> {
-        super::read::read_schedule(&self.input(SCHEDULE_FILE)?)
-    }
-
-    /// Returns the faults that repeat this run: its scenario, or else the recorded schedule. A
-    /// scenario waits for conditions, which the times in a schedule cannot stand in for.
-    ///
-    /// # Errors
-    /// If the plan cannot be read, or the schedule is needed and cannot be read.
-    pub fn faults_for_replay(&self) -> Result<deposed_core::FaultPlan, Failure> {
-        let planned = self.plan()?.faults;
-        let schedule = match &planned.scenario {
-            Some(_) => None,
-            None if planned.is_empty() => Some(Vec::new()),
-            None => Some(self.schedule()?),
-        };
-        let deposed_core::FaultPlan { scenario, overtime, .. } = planned;
-        Ok(deposed_core::FaultPlan { schedule, scenario, overtime, ..Default::default() })
     }
 
     /// Writes a file atomically.

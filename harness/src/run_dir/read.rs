@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
-use deposed_core::ScheduledInjection;
 use deposed_core::plan::{PLAN_SCHEMA, Plan};
 use deposed_core::scenario::Scenario;
 use serde::de::DeserializeOwned;
@@ -34,15 +33,6 @@ pub fn read_plan(path: &Path) -> Result<Plan, Failure> {
         _ => serde_path_to_error::deserialize(value).map_err(Into::into),
     };
     plan.with_context(|| format!("read {}", path.display())).map_err(Failure::usage)
-}
-
-/// Reads a fault schedule. The error shows the first malformed line.
-pub(super) fn read_schedule(path: &Path) -> Result<Vec<ScheduledInjection>, Failure> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
-    ScheduledInjection::parse_lines(&text.map_err(Failure::usage)?).map_err(|error| {
-        let first = error.messages().first().cloned().unwrap_or_default();
-        Failure::usage(anyhow!("{} is not a schedule: {first}", path.display()))
-    })
 }
 
 /// Reads a scenario from the path of a TOML file, or from a JSON object as in `plan.json`. One

@@ -9,14 +9,12 @@ use std::time::Duration;
 use deposed_analysis::Ending;
 use deposed_checkers::{Anomaly, Verdict};
 use deposed_core::plan::Plan;
-use deposed_core::recovery::FAILING_WRITES_TIME;
 use deposed_core::{
-    ClientFactory, Cluster, FaultContext, FaultError, FirstStart, Lane, MixedWorkload, SystemError,
-    WorkloadOptions,
+    ClientFactory, Cluster, FaultContext, FaultError, MixedWorkload, SystemError, WorkloadOptions,
 };
-use deposed_history::{Header, Process};
+use deposed_history::{Header, LogEvent, Part};
 use deposed_nemeses::watch::Watcher;
-use deposed_nemeses::{Lanes, OwnOutages, heal_all, heal_faults, release_nodes};
+use deposed_nemeses::{Executor, FirstStart, OwnOutages, heal_all, heal_faults, release_nodes};
 use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -26,7 +24,7 @@ use super::deployment::{Deployment, all, connect, on_each};
 use super::follower::{FollowedNodes, Follower, Observed};
 use super::machines::Machines;
 use super::monitor::Monitor;
-use super::result::{FAIL_FAST, RunResult};
+use super::result::RunResult;
 use super::shutdown::{self, CheckedRun};
 use super::{audit_logs, evidence, first_start, node_lock};
 use crate::Failure;
@@ -34,12 +32,14 @@ use crate::analysis::online;
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
 use crate::interpreter::{
-    self, Ended, Finals, LaneEnd, Recorder, Recovered, RunSpec, WorkloadSummary,
+    self, Ended, ExecutorEnd, ExecutorResult, Finals, Recorder, Recovered, RunSpec, Task,
+    WorkloadSummary,
 };
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
 use crate::plan::{Keep, Test, remember_files};
 use crate::run_dir::{RunDir, RunRecord, RunStatus, SystemFiles};
+use deposed_analysis::FAIL_FAST;
 
 /// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.
 pub async fn run(
@@ -161,8 +161,7 @@ struct Runner<'a> {
 
 /// The faults and clients of a run that has passed the preflight.
 struct Prepared {
-    lanes: Vec<Box<dyn Lane>>,
-    own_outages: Arc<OwnOutages>,
+    executor: Executor,
     clients: Arc<dyn ClientFactory>,
     /// The time that a client takes to start, once that has been measured.
     start_time: Duration,
@@ -275,42 +274,39 @@ impl Runner<'_> {
             has_clients_on_nodes: plan.load.on_nodes,
         };
         self.pending.release = true;
-        let lanes = self.test.registry.nemeses.lanes(
-            &plan.faults,
-            &context,
-            plan.seed,
-            plan.limits.time,
-            self.dir.path(),
-        );
-        let lanes = lanes.await;
-        self.unsupported = matches!(lanes, Err(FaultError::Unsupported(_)));
-        let Lanes { faults: lanes, own_outages } = lanes.map_err(infrastructure)?;
+        let executor = self.test.registry.nemeses.executor(plan, &context).await;
+        self.unsupported = matches!(executor, Err(FaultError::Unsupported(_)));
+        let executor = executor.map_err(infrastructure)?;
         let clients: Arc<dyn ClientFactory> = if plan.load.on_nodes {
             system.clients_on_nodes(cluster).await.map_err(infrastructure)?.into()
         } else {
             Arc::new(self.deployment.clone())
         };
         done("");
-        Ok(Prepared { lanes, own_outages, clients, start_time: Duration::ZERO, groups: 0 })
+        Ok(Prepared { executor, clients, start_time: Duration::ZERO, groups: 0 })
     }
 
     /// Starts the system, and verifies that clients work before any fault is injected.
     async fn set_up(&mut self, prepared: &mut Prepared) -> Result<(), Ending> {
         let done = self.events.step("setup");
         (self.pending.collect, self.pending.teardown) = (true, true);
-        match prepared.lanes.iter_mut().find(|lane| lane.interrupts_first_start()) {
-            Some(lane) => self.deploy_under_fault(&mut **lane).await?,
-            None => self.deployment.setup(self.events).await?,
+        if prepared.executor.interrupts_first_start() {
+            self.deploy_under_fault(&mut prepared.executor).await?;
+        } else {
+            self.deployment.setup(self.events).await?;
         }
         let mut environment = self.deployment.environment().await;
         for version in [&mut environment.system_version, &mut environment.upgrade_version] {
             *version = version.take().map(|version| self.test.redactor.text(&version));
         }
-        self.follower.start(prepared.own_outages.exits()).await;
+        self.follower.start(prepared.executor.own_outages().exits()).await;
         let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
-        let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
+        // Where workloads take turns, the clients of each start with its turn.
+        let takes_turns = plan.faults.scenario.as_ref().is_some_and(|it| it.selects_workloads());
+        let threads = if takes_turns { nodes.len() } else { plan.load.concurrency };
+        let clients = StartedClients::start(factory, &nodes, threads).await;
         let clients = clients.map_err(|reason| Ending::Client { reason })?;
         let slow_start = clients.slow_start(&*self.deployment.system, &nodes[0]);
         slow_start.into_iter().for_each(|warning| self.events.warn(warning));
@@ -320,10 +316,11 @@ impl Runner<'_> {
             let groups = primaries.count_groups(&self.deployment.cluster).await;
             prepared.groups = groups.map_err(infrastructure)?;
         }
-        for lane in &mut prepared.lanes {
-            let measured = lane.baseline().await;
-            self.unsupported = matches!(measured, Err(FaultError::Unsupported(_)));
-            measured.map_err(infrastructure)?;
+        let measured = prepared.executor.baseline().await;
+        self.unsupported = matches!(measured, Err(FaultError::Unsupported(_)));
+        measured.map_err(infrastructure)?;
+        for (fault, why) in prepared.executor.unsupported() {
+            self.record.unsupported.insert(fault.clone(), self.test.redactor.text(why));
         }
         let version =
             plan.system_version().map_or_else(String::new, |version| format!(" {version}"));
@@ -335,14 +332,15 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Sets the system up while `lane` injects a fault into its first start.
-    async fn deploy_under_fault(&mut self, lane: &mut dyn Lane) -> Result<(), Ending> {
+    /// Sets the system up while `executor` injects a fault into its first start.
+    async fn deploy_under_fault(&mut self, executor: &mut Executor) -> Result<(), Ending> {
         let Deployment { cluster, system } = self.deployment.clone();
         self.deployment.install(self.events).await?;
         system.prepare_nodes(&cluster).await.map_err(infrastructure)?;
         let recorder = self.recorder()?;
         self.pending.heal = true;
-        let started = first_start::start_recorded(lane, self.early_recorder.insert(recorder)).await;
+        let started =
+            first_start::start_recorded(executor, self.early_recorder.insert(recorder)).await;
         let FirstStart { victim, result } = started.map_err(infrastructure)?;
         if let Err(error @ SystemError::NotReady { node, .. }) = &result
             && victim.as_ref() == Some(node)
@@ -383,7 +381,7 @@ impl Runner<'_> {
     /// Runs clients and faults, waits for recovery and performs the final reads.
     async fn run_workload(
         &mut self,
-        Prepared { lanes, own_outages, clients, start_time, groups }: Prepared,
+        Prepared { executor, clients, start_time, groups }: Prepared,
     ) -> Result<(), Ending> {
         let Test { plan, workload, .. } = self.test;
         let (nodes, concurrency) = (self.deployment.client_nodes(), plan.load.concurrency);
@@ -397,7 +395,7 @@ impl Runner<'_> {
             groups,
         });
         let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
-        let (outages, logs) = (Arc::clone(&own_outages), self.follower.nodes());
+        let (outages, logs) = (executor.own_outages(), self.follower.nodes());
         let recovery = async move {
             let unready = recover(&deployment, &outages, &logs).await;
             let down =
@@ -414,12 +412,16 @@ impl Runner<'_> {
         let ready_time: Duration = services.map(|service| service.ready_timeout).sum();
         let silences = self.follower.silences.take().expect("a run has one workload");
         let (deployment, limits) = (self.deployment.clone(), plan.limits);
-        let monitor = Monitor { deployment, limits, silences, own_outages };
+        let monitor = Monitor { deployment, limits, silences, own_outages: executor.own_outages() };
+        // The last checkpoint may fail, and be made again after each kind of repair.
+        let checkpoint_time = (limits.recovery_time() * 2 + limits.convergence_time()) * 4;
         let spec = RunSpec {
             generator: generators.main,
             recovery: Some(Box::pin(recovery)),
             final_generator: Some(generators.final_phase),
-            monitor: Some(Box::new(monitor)),
+            control: executor.load_control(),
+            parts: self.parts(),
+            monitor: Some(Box::new(|events, stop| Box::pin(monitor.run(events, stop)))),
             clients,
             nodes,
             concurrency,
@@ -430,29 +432,31 @@ impl Runner<'_> {
             start_limit: RunSpec::START_LIMIT,
             start_time,
             time_limit: plan.limits.time,
-            heal_limit: RunSpec::HEAL_LIMIT + boot_time + ready_time,
-            resume_limit: plan.limits.recovery_time() + FAILING_WRITES_TIME,
+            heal_limit: RunSpec::HEAL_LIMIT + boot_time + ready_time + checkpoint_time,
+            recovery_time: limits.recovery_time(),
+            convergence_time: limits.convergence_time(),
             final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
             cut_short: Arc::clone(&self.violated),
             seed: plan.seed,
         };
-        let load = lanes.iter().find_map(|lane| lane.load_control());
-        let lanes = lanes.into_iter().map(|lane| self.follower.watch(lane)).collect();
+        let logs = self.follower.nodes();
+        let executor: Task<ExecutorResult> =
+            Box::new(|events, stop| Box::pin(executor.run(logs.intercept(events), stop)));
         let events = self.events.clone();
         let sink = Box::new(move |run| events.emit(Event::Run { run }));
         self.pending.heal = true;
         let recorder = self.recorder()?;
-        let outcome = interpreter::run(spec, lanes, recorder, sink, self.interrupt.clone()).await;
+        let outcome =
+            interpreter::run(spec, Some(executor), recorder, sink, self.interrupt.clone()).await;
 
         self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
         self.record.events = outcome.events;
-        if let Some(progress) = load.map(|load| load.progress()) {
-            self.record.steps_taken = Some(progress.steps_taken);
-            self.record.steps_skipped = progress.steps_skipped;
-            let redacted = |(fault, why): (_, String)| (fault, self.test.redactor.text(&why));
-            self.record.unsupported = progress.unsupported.into_iter().map(redacted).collect();
-            let unfinished = progress.unfinished.filter(|_| self.record.ending == Ending::Normal);
-            self.record.unfinished.extend(unfinished.map(|why| self.test.redactor.text(&why)));
+        if let (ExecutorEnd::Healed { unfinished }, Ending::Normal) =
+            (&outcome.executor, &self.record.ending)
+        {
+            self.record
+                .unfinished
+                .extend(unfinished.iter().map(|why| self.test.redactor.text(why)));
         }
         for (node, error) in unready.try_recv().unwrap_or_default() {
             match error {
@@ -476,6 +480,16 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// Returns the threads of each workload, if there are several.
+    fn parts(&self) -> Vec<Part> {
+        let Test { plan, workload, .. } = self.test;
+        MixedWorkload::divide(
+            workload.parts(),
+            plan.load.concurrency,
+            plan.cluster.client_nodes.len(),
+        )
+    }
+
     /// Creates the history file, unless the setup has. For `--fail-fast` it also starts the online
     /// checker, which sets `violated` at the first violation.
     fn recorder(&mut self) -> Result<Recorder, Ending> {
@@ -483,14 +497,13 @@ impl Runner<'_> {
             return Ok(recorder);
         }
         let Test { plan, workload, redactor, .. } = self.test.clone();
-        let (concurrency, nodes) = (plan.load.concurrency, plan.cluster.client_nodes.len());
         let header = Header {
             plan: Some(plan.id),
             system: Some(plan.system.name),
             workload: Some(plan.workload.name),
             failover_ms: plan.system.failover_time.map(|time| time.as_millis() as u64),
             keyed: workload.keyed(),
-            parts: MixedWorkload::divide(workload.parts(), concurrency, nodes),
+            parts: self.parts(),
             ..Header::default()
         };
         let mut recorder =
@@ -502,7 +515,10 @@ impl Runner<'_> {
             let violated = Arc::clone(&self.violated);
             spawn_blocking(move || {
                 // From the final phase on there is nothing left to stop.
-                let ops = ops.into_iter().take_while(|op| op.process != Process::Log);
+                let marker = LogEvent::FinalPhase.to_op();
+                let ops = ops
+                    .into_iter()
+                    .take_while(|op| (op.process, &op.f) != (marker.process, &marker.f));
                 let guarantees = &plan.system.guarantees;
                 if let Some(found) = online::first_violation(ops, &header, &workload, guarantees) {
                     let Anomaly { kind, summary, .. } = found;
@@ -524,7 +540,7 @@ impl Runner<'_> {
         )))
     }
 
-    /// Heals every node once more, whatever the lanes reported.
+    /// Heals every node once more, whatever the executor reported.
     async fn heal(&mut self) {
         self.pending.heal = false;
         let done = self.events.step("heal");
@@ -663,12 +679,12 @@ pub fn heal_advice(plan: &Plan) -> String {
 
 /// Classifies the interpreter's outcome.
 fn ending(outcome: &WorkloadSummary, interrupt: &Interrupt) -> Ending {
-    let lane_error = outcome.lanes.iter().find_map(|lane| match &lane.end {
-        LaneEnd::Healed => None,
-        LaneEnd::Failed { reason } => Some(format!("fault {}: {reason}", lane.lane)),
-        LaneEnd::Abandoned => Some(format!("fault {} did not heal in time", lane.lane)),
-    });
-    match (outcome.ended.clone(), outcome.record_error.clone().or(lane_error)) {
+    let fault_error = match &outcome.executor {
+        ExecutorEnd::Healed { .. } => None,
+        ExecutorEnd::Failed { reason } => Some(format!("a fault failed: {reason}")),
+        ExecutorEnd::Abandoned => Some("a fault did not heal in time".into()),
+    };
+    match (outcome.ended.clone(), outcome.record_error.clone().or(fault_error)) {
         (Ended::GeneratorFailed { reason }, _) => Ending::Bug { reason },
         (Ended::NotRecorded { reason }, _) | (_, Some(reason)) => Ending::Infrastructure { reason },
         (Ended::ClientFailed { reason }, _) => Ending::Client { reason },

@@ -24,5 +24,4 @@ pub use deployment::connect;
 pub use heal::{IfInUse, heal};
 pub use lab::start_lab;
 pub use lifecycle::{heal_advice, run};
-pub(crate) use result::FAIL_FAST;
 pub use result::RunResult;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::plan::Limits;
-use deposed_core::{EventSender, FaultError, Lane, Stop};
+use deposed_core::{EventSender, Stop};
 use deposed_history::{HarnessStall, StallCause};
 use deposed_nemeses::OwnOutages;
 use futures_util::future::{join, join3};
@@ -16,7 +16,7 @@ use super::deployment::Deployment;
 use super::leaders::record_primaries;
 use super::replicas;
 
-/// A lane that injects nothing of its own accord, and lasts until after the final phase.
+/// A task that injects nothing of its own accord, and lasts until after the final phase.
 pub(super) struct Monitor {
     pub(super) deployment: Deployment,
     pub(super) limits: Limits,
@@ -25,14 +25,9 @@ pub(super) struct Monitor {
     pub(super) own_outages: Arc<OwnOutages>,
 }
 
-#[async_trait::async_trait]
-impl Lane for Monitor {
-    fn name(&self) -> String {
-        "monitor".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
-        let Self { deployment, limits, silences, own_outages } = *self;
+impl Monitor {
+    pub(super) async fn run(self, events: EventSender, stop: Stop) {
+        let Self { deployment, limits, silences, own_outages } = self;
         let (primaries, stalls) =
             (record_primaries(&deployment, &events), record_silences(silences, &events));
         let outages = own_outages.serve(events.clone(), stop.clone());
@@ -41,7 +36,6 @@ impl Lane for Monitor {
             _ = join3(primaries, stalls, pending::<()>()) => {}
             _ = join(outages, positions) => {}
         }
-        Ok(())
     }
 }
 
@@ -50,8 +44,7 @@ async fn record_silences(mut silences: UnboundedReceiver<Duration>, events: &Eve
     while let Some(length) = silences.recv().await {
         let op =
             HarnessStall { cause: StallCause::Unreachable, from: 0, to: length.as_nanos() as u64 };
-        let op = op.to_op();
         // The interpreter itself ends the run if the history cannot be written.
-        let _ = events.record_nemesis(&op.f, op.kind, op.value).await;
+        let _ = events.record(op.to_op()).await;
     }
 }

@@ -1,13 +1,10 @@
 //! The result of a run, and the exit code that follows from it.
 
-use deposed_analysis::Ending;
+use deposed_analysis::{Ending, FAIL_FAST};
 use deposed_checkers::Verdict;
 use deposed_report::Line;
 
 use crate::exit;
-
-/// The cause of a run's early end when the online checker has found a violation.
-pub(crate) const FAIL_FAST: &str = "a violation";
 
 /// The result of a run.
 #[derive(Debug, Default)]

@@ -3,15 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::scenario::Scenario;
-use deposed_core::{FaultPlan, ScheduledInjection};
+use deposed_core::FaultPlan;
+use deposed_core::scenario::{Scenario, Step};
 use serde::{Deserialize, Serialize};
-
-/// The fault-free time that a compacted schedule keeps at its start, in milliseconds.
-const WARM_UP_MS: u64 = 2000;
-/// The fault-free time that a compacted schedule keeps between faults and at its end.
-const RECOVERY_MS: u64 = 5000;
-const MIN_DURATION_MS: u64 = 500;
 
 /// The parts of a plan that differ between the trials of a validation or of a reduction.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -21,7 +15,7 @@ pub(crate) struct TrialConfig {
     pub(crate) settings: BTreeMap<String, String>,
     /// The size of the cluster. A smaller cluster uses the first nodes.
     pub(crate) nodes: usize,
-    /// A scenario, a schedule ordered by start time, or no faults at all.
+    /// A scenario, or no faults at all.
     pub(crate) faults: FaultPlan,
     /// The number of clients, or 0 for as many as the workloads need.
     pub(crate) concurrency: usize,
@@ -34,11 +28,7 @@ pub(crate) struct TrialConfig {
 impl TrialConfig {
     /// Counts the injections.
     pub(crate) fn injections(&self) -> usize {
-        self.schedule().len() + self.faults.scenario.iter().flat_map(Scenario::faults).count()
-    }
-
-    pub(super) fn schedule(&self) -> &[ScheduledInjection] {
-        self.faults.schedule.as_deref().unwrap_or_default()
+        self.faults.scenario.iter().flat_map(Scenario::faults).count()
     }
 
     pub(super) fn with_scenario(&self, scenario: Scenario) -> Self {
@@ -46,59 +36,26 @@ impl TrialConfig {
         Self { faults, ..self.clone() }
     }
 
-    fn with_schedule(&self, schedule: Vec<ScheduledInjection>) -> Self {
-        let faults = FaultPlan { schedule: Some(schedule), ..self.faults.clone() };
-        Self { faults, ..self.clone() }
-    }
-
-    /// Returns the configurations that lack some of the faults or have shorter ones, the boldest first. For a
-    /// schedule this is delta debugging (Zeller and Hildebrandt, 2002).
+    /// Returns the configurations that lack some of the faults or have shorter ones, the boldest first.
     pub(super) fn with_simpler_faults(&self) -> Vec<Self> {
-        if let Some(scenario) = &self.faults.scenario {
-            return scenario.simpler().into_iter().map(|it| self.with_scenario(it)).collect();
-        }
-        let (len, mut variants) = (self.schedule().len(), Vec::new());
-        let mut parts = 2;
-        while parts < len * 2 {
-            variants.extend(self.slices(parts.min(len)).into_iter().map(Self::compacted));
-            parts *= 2;
-        }
-        // Some findings need the original timing.
-        if len > 1 {
-            variants.extend(self.slices(2));
-            variants.extend(self.slices(len).split_off(len));
-        }
-        if len > 0 {
-            variants.push(self.clone().compacted());
-        }
-        for index in (0..len).filter(|&at| self.schedule()[at].duration_ms >= 2 * MIN_DURATION_MS) {
-            let mut schedule = self.schedule().to_vec();
-            schedule[index].duration_ms /= 2;
-            variants.push(self.with_schedule(schedule));
-        }
-        variants
+        let simpler = self.faults.scenario.iter().flat_map(Scenario::simpler);
+        simpler.map(|scenario| self.with_scenario(scenario)).collect()
     }
 
-    /// Returns each of `parts` slices of the schedule, then the complement of each.
-    pub(super) fn slices(&self, parts: usize) -> Vec<Self> {
-        let (schedule, len) = (self.schedule(), self.schedule().len());
-        let select = |part, keep| {
-            let indices = (0..len).filter(|index| (index * parts / len == part) == keep);
-            self.with_schedule(indices.map(|index| schedule[index].clone()).collect())
-        };
-        let sides = [true, false].into_iter();
-        sides.flat_map(|keep| (0..parts).map(move |part| select(part, keep))).collect()
-    }
-
-    /// Shortens the idle periods of the schedule. Overlapping faults keep their relative timing.
-    pub(super) fn compacted(mut self) -> Self {
-        let (mut removed, mut horizon) = (0, WARM_UP_MS);
-        for injection in self.faults.schedule.iter_mut().flatten() {
-            removed += (injection.at_ms - removed).saturating_sub(horizon);
-            injection.at_ms -= removed;
-            horizon = horizon.max(injection.at_ms + injection.duration_ms + RECOVERY_MS);
+    /// Leaves only one workload. If the workloads took turns, it keeps about the clients that it had.
+    pub(super) fn narrow_to(&mut self, workload: &str) {
+        let share = self.concurrency / self.workloads.len().max(1);
+        self.workloads = vec![workload.to_owned()];
+        self.concurrency = 0;
+        if let Some(scenario) =
+            self.faults.scenario.as_mut().filter(|scenario| scenario.selects_workloads())
+        {
+            self.concurrency = share.next_multiple_of(self.nodes);
+            for experiment in &mut scenario.experiments {
+                *experiment = experiment.map_steps(|_, step| {
+                    (!matches!(step, Step::Workloads(_))).then(|| step.clone())
+                });
+            }
         }
-        self.time = self.time.min(Duration::from_millis(horizon));
-        self
     }
 }

@@ -12,11 +12,10 @@ mod trial;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use deposed_analysis::validation::Injected;
-use deposed_analysis::{HitRate, Signature};
+use deposed_analysis::{HitRate, Recurrence, RunSummary, Signature};
 use deposed_core::plan::{ClusterPlan, Plan};
-use deposed_core::{FaultFamily, FaultPlan, ScheduledInjection, quote};
-use deposed_history::{ReadOptions, injections};
+use deposed_core::scenario::Scenario;
+use deposed_core::{FaultPlan, quote};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::config::TrialConfig;
@@ -25,14 +24,14 @@ pub(crate) use self::reducer::{Attempt, Origin, Reduction};
 pub(crate) use self::trial::ShrinkTrial;
 use self::trial::Trials;
 use crate::Failure;
-use crate::analysis::load_history;
-use crate::event::Events;
 use crate::interrupt::Interrupt;
 use crate::replay::{Replays, select_finding, signatures};
 use crate::run_dir::{RunDir, io_failure};
 
 /// The smaller labs that a reduction tries.
 const SIZES: [usize; 2] = [1, 3];
+/// The most faults that a summary names.
+const NAMED_FAULTS_MAX: usize = 3;
 const MINIMAL_PLAN: &str = "minimal-plan.json";
 
 /// The settings of a search.
@@ -54,7 +53,7 @@ pub(crate) struct Options {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ShrinkOutcome {
-    /// The finding recurred with the resulting schedule.
+    /// The finding recurred with the resulting scenario.
     Reproduced,
     /// The finding recurred without any fault.
     NeedsNoFault,
@@ -77,7 +76,7 @@ pub(crate) struct Shrunk {
     pub(crate) finding: Signature,
     /// The findings that trials had and the original run had not, each with its first trial.
     pub(crate) other_findings: Vec<(Signature, String)>,
-    /// The reason why the search ended early, in which case a smaller schedule may exist.
+    /// The reason why the search ended early, in which case a smaller scenario may exist.
     pub(crate) stopped: Option<String>,
     /// The configuration of the original run, and that of the minimal plan if there is one.
     pub(crate) original: TrialConfig,
@@ -105,18 +104,12 @@ pub(crate) fn shrink(
     let finding = select_finding(&results, options.finding.as_deref())?;
     let is_selected = |signature: &Signature| signature.clone().without_crash_point() == finding;
     let violation = results.findings.iter().find(|it| is_selected(&it.signature));
-    let config = &config_of(&plan, dir.faults_for_replay()?);
-    let history = load_history(&dir.history(), &ReadOptions::default(), &Events::new(drop))?;
-    let injections = &Injected::all(&injections(&history), |_| FaultFamily::default(), &[]);
-    let steps_taken = dir.record()?.steps_taken.unwrap_or(0);
+    let run = &RunSummary::of(&results);
+    let config = &config_of(&plan, run);
     let origin = Origin {
         config,
         violation: violation.expect("it was selected from these"),
-        played: config.faults.scenario.as_ref().map(|it| Played {
-            scenario: it,
-            injections,
-            steps_taken,
-        }),
+        played: config.faults.scenario.as_ref().map(|scenario| Played { scenario, run }),
         sizes: if plan.cluster.is_embedded() { SIZES.into() } else { Vec::new() },
         repeats: options.runs as usize,
     };
@@ -124,7 +117,7 @@ pub(crate) fn shrink(
         replays: Replays { dir, folder: "shrink", run_args: &options.run_args, interrupt },
         plan: &plan,
         original: config,
-        finding: &finding,
+        wanted: Recurrence::of(&finding, run),
         overhead: Duration::ZERO,
         done: Vec::new(),
     };
@@ -172,10 +165,19 @@ pub(crate) fn shrink(
 }
 
 /// Returns the parts of a run's plan that a reduction may change.
-fn config_of(plan: &Plan, faults: FaultPlan) -> TrialConfig {
-    // A prolonged run has faults beyond its planned time.
-    let prolonged = faults.schedule.iter().flatten().filter(|_| faults.overtime.is_some());
-    let ends = prolonged.map(|it| Duration::from_millis(it.at_ms + it.duration_ms));
+fn config_of(plan: &Plan, run: &RunSummary) -> TrialConfig {
+    let mut faults =
+        FaultPlan { corruptions: plan.faults.corruptions.clone(), ..FaultPlan::default() };
+    let mut time = plan.limits.time;
+    if let Some(scenario) = &plan.faults.scenario {
+        faults.scenario = Some(scenario.clone());
+    } else if let Some(drawn) = plan.faults.drawn.as_ref().filter(|_| !run.experiments.is_empty()) {
+        // More were drawn than the run had time for, and it may have been prolonged for some.
+        let begun = drawn.experiments.iter().take(run.experiments.len());
+        faults.scenario = Some(drawn.with_experiments(begun.cloned().collect()));
+        let ends = run.experiments.iter().filter_map(|record| record.ended_ns);
+        time = time.max(Duration::from_secs(ends.max().unwrap_or(0).div_ceil(1_000_000_000)));
+    }
     TrialConfig {
         workloads: plan.workload.name.split(',').map(String::from).collect(),
         // On real hosts, a setting may be what keeps the store away from the user's own data.
@@ -183,8 +185,8 @@ fn config_of(plan: &Plan, faults: FaultPlan) -> TrialConfig {
         nodes: plan.cluster.nodes.len(),
         concurrency: plan.load.concurrency,
         rate: plan.load.rate,
-        time: ends.fold(plan.limits.time, Duration::max),
-        faults: FaultPlan { overtime: None, ..faults },
+        time,
+        faults,
     }
 }
 
@@ -245,16 +247,10 @@ impl Shrunk {
         let Self { finding, rate, original, .. } = self;
         let minimal = self.minimal.as_ref().unwrap_or(original);
         let (count, original_faults) = (minimal.injections(), original.injections());
-        let mut faults = Vec::from_iter(minimal.schedule().iter().take(3).map(describe_injection));
-        if minimal.schedule().len() > 3 {
+        let specs = minimal.faults.scenario.iter().flat_map(Scenario::faults);
+        let mut faults = Vec::from_iter(specs.take(NAMED_FAULTS_MAX).map(ToString::to_string));
+        if count > NAMED_FAULTS_MAX {
             faults.push("and more".into());
-        }
-        if let Some(scenario) = &minimal.faults.scenario {
-            faults.push(format!(
-                "{} steps of the scenario {}",
-                scenario.steps.len(),
-                scenario.name
-            ));
         }
         let replays = self.trials.len();
         let mut text = match self.outcome {
@@ -289,19 +285,4 @@ impl Shrunk {
         text.extend(others.map(|(other, dir)| format!(" The replay {dir} also found {other}.")));
         text
     }
-}
-
-/// Describes an injection by role, as in `partition leader | n2 n3 for 3.0 s`.
-fn describe_injection(injection: &ScheduledInjection) -> String {
-    let nodes = injection.choice.nodes.join(" ");
-    let place = injection.choice.parameters["cut"].as_str().unwrap_or(&nodes);
-    let is_leader = |word: &str| injection.primaries.iter().any(|node| node == word);
-    let roles =
-        Vec::from_iter(place.split(' ').map(|word| if is_leader(word) { "leader" } else { word }));
-    format!(
-        "{} {} for {:.1} s",
-        injection.fault,
-        roles.join(" "),
-        injection.duration_ms as f64 / 1e3
-    )
 }

@@ -1,120 +1,148 @@
 //! The course that a scenario took in one run.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::Injected;
+use deposed_analysis::{FindingRecord, RunSummary};
 use deposed_checkers::AnomalyKind;
-use deposed_core::Effect;
-use deposed_core::scenario::{Condition, Scenario, Step};
+use deposed_core::scenario::{
+    Condition, Experiment, ExperimentPart, ExperimentRecord, Scenario, Step, StepResult,
+};
 
 /// The least time for which a replay waits for each of its crash points.
 const CRASH_POINT_WAIT: Duration = Duration::from_secs(10);
+const NS_PER_MS: u64 = 1_000_000;
 
-/// A scenario together with what came of its steps.
+/// A scenario together with what came of its experiments.
 #[derive(Clone, Copy)]
 pub(crate) struct Played<'a> {
     pub(crate) scenario: &'a Scenario,
-    pub(crate) injections: &'a [Injected],
-    /// The number of steps that were begun.
-    pub(crate) steps_taken: usize,
+    pub(crate) run: &'a RunSummary,
 }
 
-impl Played<'_> {
-    fn applied(&self) -> impl Iterator<Item = &Injected> {
-        self.injections.iter().filter(|injection| injection.effect != Effect::Skipped)
+impl<'a> Played<'a> {
+    /// Returns the position of the experiment that was under way at a time, or had ended last.
+    pub(crate) fn experiment_at(&self, time_ms: u64) -> usize {
+        let begun =
+            self.run.experiments.iter().rfind(|record| record.began_ns / NS_PER_MS <= time_ms);
+        begun.map_or(0, |record| record.experiment)
     }
 
-    /// Returns the positions of the steps around a violation: the stretch of the scenario in which it
-    /// occurred, and `earlier` stretches before that. A lost write is dated by its acknowledgement, so
-    /// for it the next stretch is included too.
-    pub(crate) fn steps_around(&self, violation: &FindingRecord, earlier: usize) -> Range<usize> {
+    /// Returns the positions of the experiment in which a violation appeared, and of `earlier` ones before it.
+    /// A lost write is dated by its acknowledgement. If that followed the experiment's last fault, the next
+    /// one is included too.
+    pub(crate) fn experiments_around(
+        &self,
+        violation: &FindingRecord,
+        earlier: usize,
+    ) -> Range<usize> {
+        let time_ms = violation.first_ms.unwrap_or(u64::MAX);
+        let own = self.experiment_at(time_ms);
         let is_loss = AnomalyKind::from(&*violation.signature.anomaly).is_loss();
-        self.steps_at(violation.first_ms.unwrap_or(u64::MAX), earlier, usize::from(is_loss))
+        let was_struck = self
+            .applied_in(own)
+            .any(|injection| injection.begin_ms >= time_ms || injection.hit.is_some());
+        let last = if is_loss && !was_struck { own + 1 } else { own };
+        own.saturating_sub(earlier)..last + 1
     }
 
-    /// Returns the positions of the stretch that was played at a time, and of some before and after it.
-    pub(crate) fn steps_at(&self, time_ms: u64, earlier: usize, later: usize) -> Range<usize> {
-        let before = self.applied().filter(|injection| injection.begin_ms <= time_ms);
-        let step = before.map(|injection| injection.step).max().unwrap_or(0);
-        let stretches = self.scenario.stretches();
-        let own = stretches.iter().position(|stretch| stretch.contains(&step)).unwrap_or(0);
-        let last = (own + later).min(stretches.len() - 1);
-        stretches[own.saturating_sub(earlier)].start..stretches[last].end
-    }
-
-    /// Returns the scenario as it was played, within some positions: without the steps that
-    /// were skipped or never reached, and with the crash points at which its triggers fired and
-    /// the kinds of file that were damaged.
-    pub(crate) fn within(&self, positions: Range<usize>) -> Option<Scenario> {
-        let mut scenario = self.scenario.clone();
-        for injection in self.applied() {
-            let Some(Step::Inject { fault, .. }) = scenario.steps.get_mut(injection.step) else {
-                continue;
-            };
-            fault.trigger = injection.hit.clone().or(fault.trigger.take());
-            fault.option = injection.corruption.clone().or(fault.option.take());
-        }
-        let hits = self.applied().filter(|it| it.hit.is_some() && positions.contains(&it.step));
-        // Any point of a chain may be the one that did the harm.
-        for hit in hits {
-            await_crash_point(&mut scenario.steps[hit.step..]);
-        }
-        let applied = BTreeSet::from_iter(self.applied().map(|injection| injection.step));
-        let was_taken = |at: usize| match scenario.steps[at] {
-            Step::Inject { .. } => applied.contains(&at),
-            _ => at < self.steps_taken,
+    /// Returns the injections of the experiments around a violation that can have caused it.
+    pub(crate) fn suspects(&self, violation: &FindingRecord) -> Vec<&'a Injected> {
+        let around = self.experiments_around(violation, 0);
+        let is_suspect = |injection: &&Injected| {
+            around.contains(&injection.place.experiment) && injection.precedes(violation)
         };
-        let played = scenario.keeping(|at| positions.contains(&at) && was_taken(at));
-        (!played.steps.is_empty()).then_some(played)
+        self.run.injections.iter().filter(is_suspect).collect()
     }
-}
 
-/// Has the last wait for the trigger of the first step wait until that fires. A walk soon moves on,
-/// since it does not know whether a point is to come, but a replay does.
-fn await_crash_point(steps: &mut [Step]) {
-    let Some(Step::Inject { name, .. }) = steps.first() else { return };
-    let fired = Condition::Fired(name.clone());
-    let waits_for_it =
-        |step: &&mut Step| matches!(step, Step::Wait { any, .. } if any.contains(&fired));
-    if let Some(Step::Wait { any, within: Some(within) }) = steps.iter_mut().rfind(waits_for_it) {
-        (*any, *within) = (vec![fired], CRASH_POINT_WAIT.max(*within));
+    /// Returns the number of steps in the experiments that were begun.
+    pub(crate) fn steps_begun(&self) -> usize {
+        let begun = self.scenario.experiments.iter().take(self.run.experiments.len());
+        begun.map(Experiment::step_count).sum()
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_replay_waits_for_every_crash_point_that_was_hit() {
-        let (mut scenario, mut injections) = (Scenario::default(), Vec::new());
-        for name in ["a", "b"] {
-            injections.push(Injected {
-                step: scenario.steps.len(),
-                fault: "kill".into(),
-                family: deposed_core::FaultFamily::Crash,
-                effect: Effect::Proven,
-                hit: Some(format!("after sync {name}").parse().unwrap()),
-                corruption: None,
-                overlapped: false,
-                challenged: BTreeSet::new(),
-                begin_ms: 0,
-            });
-            let (any, within) =
-                (vec![Condition::Fired(name.into())], Some(Duration::from_millis(1)));
-            let fault = "kill:victim after sync *".parse().unwrap();
-            scenario
-                .steps
-                .extend([Step::Inject { fault, name: name.into() }, Step::Wait { any, within }]);
+    /// Returns some experiments as they were played: without the steps that were skipped or never reached,
+    /// and with the crash points at which their triggers fired and the kinds of file that were damaged. With a
+    /// `violation`, the faults that came after it are left out too.
+    pub(crate) fn within(
+        &self,
+        positions: Range<usize>,
+        violation: Option<&FindingRecord>,
+    ) -> Option<Scenario> {
+        let observed_ms = violation.and_then(|violation| violation.observed_ms).unwrap_or(u64::MAX);
+        let mut experiments = Vec::new();
+        for record in
+            self.run.experiments.iter().filter(|record| positions.contains(&record.experiment))
+        {
+            let played = self.replay(record, observed_ms);
+            if played.step_count() > 0 && record.began_ns / NS_PER_MS <= observed_ms {
+                experiments.push(played);
+            }
         }
-        let played = Played { scenario: &scenario, injections: &injections, steps_taken: 4 };
-        let mut steps = played.within(0..4).unwrap().steps;
-        steps.retain(
-            |it| matches!(it, Step::Wait { within, .. } if *within == Some(CRASH_POINT_WAIT)),
-        );
-        assert_eq!(steps.len(), 2);
+        (!experiments.is_empty()).then(|| self.scenario.with_experiments(experiments))
     }
+
+    fn replay(&self, record: &ExperimentRecord, until_ms: u64) -> Experiment {
+        let Some(planned) = self.scenario.experiments.get(record.experiment) else {
+            return Experiment::default();
+        };
+        let applied = Vec::from_iter(
+            self.applied_in(record.experiment).filter(|injection| injection.begin_ms <= until_ms),
+        );
+        let injection_at =
+            |position| applied.iter().find(|injection| injection.place.position == position);
+        let mut experiment = planned.map_steps(|position, step| {
+            let mut step = step.clone();
+            if let (Step::Inject { fault, .. }, Some(injection)) =
+                (&mut step, injection_at(position))
+            {
+                fault.trigger = injection.hit.clone().or(fault.trigger.take());
+                fault.option = injection.corruption.clone().or(fault.option.take());
+            }
+            Some(step)
+        });
+        // Any point of a chain may be the one that did the harm.
+        for hit in applied.iter().filter(|injection| injection.hit.is_some()) {
+            experiment = awaiting_crash_point(&experiment, hit.place.position);
+        }
+
+        let is_skipped =
+            |position| matches!(record.result_of(position), Some(StepResult::Skipped { .. }));
+        let last_taken = (0..planned.step_count())
+            .rfind(|&position| !is_skipped(position) || injection_at(position).is_some());
+        let has_ending =
+            applied.iter().any(|injection| injection.place.part == ExperimentPart::Ending);
+        let steps = Vec::from_iter(planned.steps());
+        experiment.keeping(|position| match steps[position] {
+            Step::Inject { .. } => injection_at(position).is_some(),
+            _ => Some(position) <= last_taken && (has_ending || position < planned.ending_start()),
+        })
+    }
+
+    fn applied_in(&self, experiment: usize) -> impl Iterator<Item = &'a Injected> + use<'a> {
+        self.run.applied().filter(move |injection| injection.place.experiment == experiment)
+    }
+}
+
+/// Has the last wait for the trigger of the step at `armed` wait until that fires. A search soon moves on,
+/// since it does not know whether a point is to come, but a replay does.
+fn awaiting_crash_point(experiment: &Experiment, armed: usize) -> Experiment {
+    let Some(Step::Inject { name, .. }) = experiment.steps().nth(armed) else {
+        return experiment.clone();
+    };
+    let fired = Condition::Fired(name.clone());
+    let waits =
+        experiment.steps().enumerate().filter(|(_, step)| step.conditions().contains(&fired));
+    let last_wait = waits.map(|(position, _)| position).last();
+    experiment.map_steps(|position, step| {
+        let mut step = step.clone();
+        if let Step::Wait { any, within: Some(within), .. } = &mut step
+            && Some(position) == last_wait
+        {
+            *any = vec![fired.clone()];
+            *within = CRASH_POINT_WAIT.max(*within);
+        }
+        Some(step)
+    })
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use deposed_analysis::{FindingRecord, HitRate};
 use deposed_checkers::AnomalyKind;
 use deposed_core::FaultPlan;
-use deposed_core::scenario::{Condition, Step};
+use deposed_core::scenario::{Condition, Experiment, Step};
 
 use super::{Played, TrialConfig};
 
@@ -21,7 +21,7 @@ const FAULTLESS_TIME: Duration = Duration::from_secs(10);
 const ROUNDS: usize = 10;
 /// The time for those rounds, unless that has room for fewer than three.
 const ROUNDS_TIME: Duration = Duration::from_secs(120);
-/// The time before the first fault of a part of a walk.
+/// The time before the first fault of a part of a longer run.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The run that first showed a finding, and the choices that its reduction has.
@@ -39,7 +39,7 @@ pub(crate) struct Origin<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Attempt<'a> {
     pub(crate) config: &'a TrialConfig,
-    /// Whether the finding recurred, or `None` if the trial could not be run.
+    /// Whether the finding recurred, or `None` if the trial could not be run or could not tell.
     pub(crate) hit: Option<bool>,
 }
 
@@ -64,7 +64,9 @@ pub(crate) struct Reduction {
 impl Origin<'_> {
     /// Evaluates the attempts so far, which are in the order of their start.
     pub(crate) fn reduce(&self, attempts: &[Attempt<'_>]) -> Reduction {
-        let mut procedure = Procedure { origin: self, attempts, hits: vec![None], is_done: false };
+        let cuts = &self.cuts();
+        let mut procedure =
+            Procedure { origin: self, cuts, attempts, hits: vec![None], is_done: false };
         let missing = procedure.simplify_all().err();
         let confirmation = procedure.confirm().err();
         // A single hit can be luck.
@@ -74,7 +76,14 @@ impl Origin<'_> {
             let has_faults = |&hit: &Hit| procedure.config_of(hit).faults == attempt.config.faults;
             attempt.config.settings.is_empty() && procedure.hits.iter().any(has_faults)
         };
-        let repeats = procedure.repeats(simplest);
+        let mut repeats = procedure.repeats(simplest);
+        if simplest.is_none() && self.is_cut() {
+            // Such a run is replayed in parts. A part that has shown the finding is judged by its own repetitions.
+            let is_miss = |attempt: &&Attempt<'_>| {
+                attempt.hit == Some(false) && cuts.contains(attempt.config)
+            };
+            repeats.runs += attempts.iter().filter(is_miss).count() as u32;
+        }
         Reduction {
             simplest,
             repeats,
@@ -90,49 +99,67 @@ impl Origin<'_> {
         let Some((scenario, played)) = config.faults.scenario.as_ref().zip(self.played) else {
             return config.time;
         };
-        took.mul_f64(scenario.steps.len() as f64 / played.steps_taken.max(1) as f64)
-            .min(config.time)
+        let share = scenario.steps().count() as f64 / played.steps_begun().max(1) as f64;
+        took.mul_f64(share).min(config.time)
     }
 
-    /// Returns the parts of a long run that are worth a try before the whole: the moves around the
-    /// violation, once and then in rounds, those at the end, and ever more of those before them.
+    /// Returns whether the run is replayed in parts. A single experiment that the user wrote is not.
+    fn is_cut(&self) -> bool {
+        self.played.is_some_and(|played| played.run.experiments.len() > 1)
+            || self.config.faults.faults_are_optional()
+    }
+
+    /// Returns the parts of a long run that are worth a try before the whole: the experiment in which the
+    /// violation appeared, once and then in rounds, those at the end, and ever more of those before it.
     fn cuts(&self) -> Vec<TrialConfig> {
-        let Some(played) = self.played.filter(|played| played.scenario.walk) else {
-            let halves =
-                self.config.slices(2).into_iter().take(2).rev().map(TrialConfig::compacted);
-            return halves.filter(|_| self.config.schedule().len() > 1).collect();
-        };
-        let around = |earlier| played.steps_around(self.violation, earlier);
-        // A walk ends soon after its violation, whatever time the witness has.
-        let end =
-            played.steps_around(&FindingRecord { first_ms: None, ..self.violation.clone() }, 2);
+        let Some(played) = self.played.filter(|_| self.is_cut()) else { return Vec::new() };
+        let around = |earlier| played.experiments_around(self.violation, earlier);
+        // A trial ends soon after its violation, whatever time the witness has.
+        let last = played.experiment_at(self.violation.observed_ms.unwrap_or(u64::MAX));
         let parts = [
             (around(0), false),
             (around(0), true),
             (around(1), true),
-            (end, false),
+            (last.saturating_sub(2)..last + 1, false),
             (around(4), false),
             (0..usize::MAX, false),
         ];
         let cut = |(positions, is_repeated)| {
-            let mut scenario = played.within(positions)?;
+            let mut scenario = played.within(positions, Some(self.violation))?;
+            if played.run.experiments.len() > 1 {
+                scenario.experiments =
+                    scenario.experiments.iter().map(without_start_time).collect();
+            }
             // The clients need a moment to write something that can be lost.
-            scenario.steps.insert(0, Step::wait(Condition::Time(WARM_UP)));
-            let faults = FaultPlan { scenario: Some(scenario), ..FaultPlan::default() };
+            let setup = &mut scenario.experiments[0].setup;
+            let after_selection = usize::from(matches!(setup.first(), Some(Step::Workloads(_))));
+            setup.insert(after_selection, Step::wait(Condition::Time(WARM_UP)));
             // The time limit must not end a replay that goes a little slower.
-            let once = TrialConfig { faults, time: self.config.time * 2, ..self.config.clone() };
+            let once = TrialConfig {
+                faults: FaultPlan::of(scenario),
+                time: self.config.time * 2,
+                ..self.config.clone()
+            };
             if is_repeated { self.in_rounds(&once) } else { Some(once) }
         };
         parts.into_iter().filter_map(cut).collect()
     }
 
-    /// Returns a configuration that plays the part of a walk many times, unless it does so already.
+    /// Returns a configuration that plays a part of a long run many times, unless it does so already.
     fn in_rounds(&self, once: &TrialConfig) -> Option<TrialConfig> {
-        let walk = once.faults.scenario.as_ref().filter(|it| it.walk && it.round().1 == 1)?;
+        let part =
+            once.faults.scenario.as_ref().filter(|part| self.is_cut() && part.round().1 == 1)?;
         let round = Duration::from_secs(self.estimate(once, self.config.time).as_secs());
         let time = ROUNDS_TIME.max(round * 3);
-        Some(TrialConfig { time, ..once.with_scenario(walk.repeated(ROUNDS)?) })
+        Some(TrialConfig { time, ..once.with_scenario(part.repeated(ROUNDS)?) })
     }
+}
+
+/// Removes the waits for a time since the start of the run, which mean nothing once other experiments are gone.
+fn without_start_time(experiment: &Experiment) -> Experiment {
+    experiment.map_steps(|_, step| {
+        (!matches!(step.conditions(), [Condition::At(_)])).then(|| step.clone())
+    })
 }
 
 /// The position of an attempt in which the finding recurred, or `None` for the origin.
@@ -142,6 +169,7 @@ type Progress<T> = Result<T, Box<TrialConfig>>;
 
 struct Procedure<'a> {
     origin: &'a Origin<'a>,
+    cuts: &'a [TrialConfig],
     attempts: &'a [Attempt<'a>],
     /// The origin, and then the first hit of each simpler configuration.
     hits: Vec<Hit>,
@@ -151,10 +179,16 @@ struct Procedure<'a> {
 impl<'a> Procedure<'a> {
     /// The answers that matter most come first, because the time may run out at any step.
     fn simplify_all(&mut self) -> Progress<()> {
+        let cuts = self.cuts;
+        let has_recurred = self.try_cuts(cuts.iter().take(1))?;
         if self.origin.violation.signature.anomaly != AnomalyKind::CannotRestart.as_str() {
             self.try_without_faults()?;
         }
-        if self.config().injections() > 0 && !self.try_cuts()? && self.config().faults.is_walk() {
+        if !has_recurred
+            && self.last().is_none()
+            && self.origin.is_cut()
+            && !self.try_cuts(cuts.iter())?
+        {
             // A miss says nothing about a simplification of so rare a finding.
             return Ok(());
         }
@@ -166,7 +200,7 @@ impl<'a> Procedure<'a> {
             self.try_change(1, |config| *config = often)?;
         }
         if let Some(workload) = &self.origin.violation.workload {
-            self.try_change(1, |it| (it.workloads, it.concurrency) = (vec![workload.clone()], 0))?;
+            self.try_change(1, |config| config.narrow_to(workload))?;
         }
         self.try_change(ATTEMPTS, |config| config.settings.clear())?;
         let rate = self.repeat(self.last(), self.origin.repeats.min(3))?;
@@ -189,18 +223,16 @@ impl<'a> Procedure<'a> {
 
     fn try_without_faults(&mut self) -> Progress<bool> {
         self.try_change(1, |config| {
-            if config.faults.scenario.is_some() {
-                config.time = config.time.min(FAULTLESS_TIME);
-            }
             if config.injections() > 0 {
+                config.time = config.time.min(FAULTLESS_TIME);
                 config.faults = FaultPlan::default();
             }
         })
     }
 
-    fn try_cuts(&mut self) -> Progress<bool> {
-        for cut in self.origin.cuts() {
-            if self.try_change(1, |config| *config = cut)? {
+    fn try_cuts<'c>(&mut self, cuts: impl Iterator<Item = &'c TrialConfig>) -> Progress<bool> {
+        for cut in cuts {
+            if self.try_change(1, |config| config.clone_from(cut))? {
                 return Ok(true);
             }
         }
@@ -210,15 +242,16 @@ impl<'a> Procedure<'a> {
     fn reduce_faults(&mut self, attempts: usize) -> Progress<()> {
         let (mut variants, mut position) = (self.config().with_simpler_faults(), 0);
         while let Some(variant) = variants.get(position).cloned() {
+            let experiments = count_experiments(self.config());
             if !self.try_change(attempts, |config| *config = variant)? {
                 position += 1;
                 continue;
             }
             let count = variants.len();
             variants = self.config().with_simpler_faults();
-            // The variants before this one have failed in much the same form already. What is left of
-            // a schedule, though, is cut into other slices.
-            let is_cut_anew = self.config().faults.scenario.is_none() && variants.len() + 1 < count;
+            // The variants before this one have failed in much the same form already. Fewer
+            // experiments, though, are cut into other halves.
+            let is_cut_anew = count_experiments(self.config()) < experiments;
             position = if is_cut_anew {
                 0
             } else {
@@ -231,9 +264,14 @@ impl<'a> Procedure<'a> {
     /// Measures the rate of the simplest configuration or, if it does not recur, of the one before it.
     fn confirm(&self) -> Progress<()> {
         for &hit in self.hits.iter().rev() {
-            // A whole walk takes long, and has been replayed as its last cut.
-            let is_whole_walk = hit.is_none() && self.origin.config.faults.is_walk();
-            if is_whole_walk || self.repeat(hit, self.origin.repeats)?.hits > 0 {
+            if hit.is_none() && self.origin.is_cut() {
+                // The whole takes long. However little time there is, its first part is worth a try.
+                let is_untried =
+                    |cut: &TrialConfig| self.attempts.iter().all(|attempt| attempt.config != cut);
+                let first = self.cuts.first().cloned().filter(is_untried);
+                return first.map_or(Ok(()), |cut| Err(cut.into()));
+            }
+            if self.repeat(hit, self.origin.repeats)?.hits > 0 {
                 break;
             }
         }
@@ -292,6 +330,10 @@ impl<'a> Procedure<'a> {
     }
 }
 
+fn count_experiments(config: &TrialConfig) -> usize {
+    config.faults.scenario.as_ref().map_or(0, |scenario| scenario.experiments.len())
+}
+
 /// Counts hits. A trial that could not be run is neither a hit nor a miss.
 fn rate<'a>(attempts: impl Iterator<Item = &'a Attempt<'a>>) -> HitRate {
     let mut rate = HitRate::default();
@@ -301,24 +343,84 @@ fn rate<'a>(attempts: impl Iterator<Item = &'a Attempt<'a>>) -> HitRate {
 
 #[cfg(test)]
 mod tests {
-    use deposed_analysis::{Severity, Signature};
-    use deposed_core::scenario::Scenario;
-    use deposed_core::{Choice, ScheduledInjection};
+    use deposed_analysis::validation::Injected;
+    use deposed_analysis::{RunSummary, Severity, Signature};
+    use deposed_core::scenario::{ExperimentPart, ExperimentRecord, Place, Scenario};
+    use deposed_core::{Effect, FaultFamily, FaultSpec};
 
     use super::*;
 
-    /// Returns twelve overlapping faults, named by their index.
+    /// Returns twelve experiments of 5 s, each with a fault that is named by its index and a restart as its ending.
     fn storm() -> TrialConfig {
-        let injection = |index: u64| ScheduledInjection {
-            at_ms: 2000 + index * 3000,
-            duration_ms: 4000,
-            fault: deposed_core::FaultSpec::new(index.to_string()),
-            choice: Choice { nodes: Vec::new(), parameters: ().into() },
-            primaries: Vec::new(),
+        let experiment = |index: u32| Experiment {
+            strike: vec![
+                Step::inject(FaultSpec::new(index.to_string())),
+                Step::wait(Condition::Time(Duration::from_secs(4))),
+            ],
+            ending: vec![Step::inject(FaultSpec::new("99"))],
+            ..Experiment::default()
         };
-        let schedule = Some((0..12).map(injection).collect());
-        let faults = FaultPlan { schedule, ..FaultPlan::default() };
+        let faults = FaultPlan::of(Scenario {
+            experiments: (0..12).map(experiment).collect(),
+            ..Scenario::default()
+        });
         TrialConfig { faults, nodes: 5, time: Duration::from_secs(60), ..TrialConfig::default() }
+    }
+
+    /// Returns the summary of a run of [`storm`] in which every step was done.
+    fn run_of_storm() -> RunSummary {
+        let mut run = RunSummary::default();
+        for experiment in 0..12 {
+            let began_ms = experiment as u64 * 5000;
+            let (began_ns, ended_ns) = (began_ms * 1_000_000, Some((began_ms + 5000) * 1_000_000));
+            run.experiments.push(ExperimentRecord {
+                experiment,
+                began_ns,
+                ended_ns,
+                ..ExperimentRecord::default()
+            });
+            for (part, position, after_ms) in
+                [(ExperimentPart::Strike, 0, 0), (ExperimentPart::Ending, 2, 4500)]
+            {
+                run.injections.push(Injected {
+                    place: Place { experiment, part, position },
+                    fault: String::new(),
+                    family: FaultFamily::Other,
+                    effect: Effect::Proven,
+                    hit: None,
+                    listed: None,
+                    corruption: None,
+                    overlapped: false,
+                    challenged: [].into(),
+                    begin_ms: began_ms + after_ms,
+                });
+            }
+        }
+        run
+    }
+
+    #[test]
+    fn a_reduction_begins_with_the_experiment_of_the_violation_and_without_its_later_ending() {
+        let (config, run) = (&storm(), &run_of_storm());
+        let played = config.faults.scenario.as_ref().map(|scenario| Played { scenario, run });
+        for (time_ms, expected) in [(37_000, &["7"][..]), (39_800, &["7", "99"])] {
+            let violation =
+                FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
+            let violation =
+                &FindingRecord { first_ms: Some(time_ms), observed_ms: Some(time_ms), ..violation };
+            let origin = Origin { config, violation, played, sizes: Vec::new(), repeats: 3 };
+            let Reduction { next, confirmation, .. } = origin.reduce(&[]);
+            assert_eq!(next, confirmation);
+            let first = next.unwrap();
+            assert_eq!(
+                Vec::from_iter(
+                    first.faults.scenario.iter().flat_map(Scenario::faults).map(|spec| &spec.kind)
+                ),
+                expected
+            );
+            let missed = origin.reduce(&[Attempt { config: &first, hit: Some(false) }]);
+            assert_eq!(missed.repeats, HitRate { hits: 0, runs: 1 });
+        }
     }
 
     /// Reduces to the end, and returns the simplest configuration if it has recurred.
@@ -343,16 +445,24 @@ mod tests {
     }
 
     fn has(config: &TrialConfig, fault: u32, duration_ms: u64) -> bool {
-        let mut schedule = config.schedule().iter();
-        schedule.any(|it| it.fault.kind == fault.to_string() && it.duration_ms >= duration_ms)
+        durations(config).iter().any(|&(own, time)| own == fault && time >= duration_ms)
     }
 
+    /// Returns each fault with the milliseconds of the wait after it.
     fn durations(config: &TrialConfig) -> Vec<(u32, u64)> {
-        config
-            .schedule()
-            .iter()
-            .map(|it| (it.fault.kind.parse().unwrap(), it.duration_ms))
-            .collect()
+        let mut durations = Vec::new();
+        for experiment in config.faults.scenario.iter().flat_map(|scenario| &scenario.experiments) {
+            let steps = Vec::from_iter(experiment.steps());
+            for (position, step) in steps.iter().enumerate() {
+                let time = match steps.get(position + 1).map(|next| next.conditions()) {
+                    Some([Condition::Time(time)]) => time.as_millis() as u64,
+                    _ => 0,
+                };
+                durations
+                    .extend(step.fault().map(|fault| (fault.kind.parse::<u32>().unwrap(), time)));
+            }
+        }
+        durations
     }
 
     #[test]
@@ -360,15 +470,7 @@ mod tests {
         for (a, b) in (0..12).flat_map(|b| (0..b).map(move |a| (a, b))) {
             let found = shrink(&storm(), |it| has(it, a, 1500) && has(it, b, 0)).unwrap();
             assert_eq!(durations(&found), [(a, 2000), (b, 500)]);
-            assert!(found.time <= Duration::from_secs(20), "{found:?}");
         }
-    }
-
-    #[test]
-    fn a_finding_that_depends_on_elapsed_time_keeps_its_start() {
-        let found =
-            shrink(&storm(), |config| config.schedule().iter().any(|it| it.at_ms >= 35_000));
-        assert_eq!(durations(&found.unwrap()), [(11, 500)]);
     }
 
     #[test]
@@ -392,7 +494,7 @@ mod tests {
         let move_of =
             |fault: &str| [Step::inject(fault.parse().unwrap()), Step::Heal { name: fault.into() }];
         let steps = ["pause:victim", "kill:leader", "partition:victim"].map(move_of).concat();
-        let scenario = Some(Scenario { name: "three".into(), steps, ..Scenario::default() });
+        let scenario = Some(Scenario::of_steps(steps));
         let config = TrialConfig {
             workloads: vec!["lock".into(), "set".into()],
             settings: ["a", "b"].map(|name| (name.into(), "1".into())).into(),
@@ -406,7 +508,10 @@ mod tests {
                 && config.nodes > 1
         });
         let TrialConfig { workloads, settings, nodes, faults, .. } = found.unwrap();
-        assert_eq!(faults.scenario.unwrap().steps, move_of("kill:leader"));
+        assert_eq!(
+            Vec::from_iter(faults.scenario.unwrap().steps().cloned()),
+            move_of("kill:leader")
+        );
         assert_eq!((workloads, nodes), (vec!["set".to_owned()], 3));
         assert_eq!(Vec::from_iter(settings.keys()), ["b"]);
     }

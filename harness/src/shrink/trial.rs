@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use deposed_analysis::Signature;
+use deposed_analysis::{Recurrence, RunSummary, Severity, Signature};
+use deposed_core::FaultPlan;
 use deposed_core::plan::{Plan, Required, WorkloadPlan};
 use serde::{Deserialize, Serialize};
 
 use super::{Attempt, TrialConfig};
-use crate::replay::{Replays, signatures};
+use crate::replay::Replays;
 use crate::{Failure, exit, plan};
 
 /// One trial of a reduction.
@@ -18,7 +19,7 @@ pub(crate) struct ShrinkTrial {
     pub(crate) config: TrialConfig,
     /// The number of its injections that were proven.
     pub(crate) proven: u64,
-    /// Whether the finding recurred, or `None` if the configuration cannot work with this system.
+    /// Whether the finding recurred, or `None` if the trial could not be run or could not tell.
     pub(crate) recurred: Option<bool>,
     /// The trial's other findings.
     pub(crate) others: Vec<Signature>,
@@ -30,7 +31,7 @@ pub(super) struct Trials<'a> {
     /// The original run's plan and configuration.
     pub(super) plan: &'a Plan,
     pub(super) original: &'a TrialConfig,
-    pub(super) finding: &'a Signature,
+    pub(super) wanted: Recurrence,
     /// The time that the last trial took beyond the estimate of its workload.
     pub(super) overhead: Duration,
     pub(super) done: Vec<ShrinkTrial>,
@@ -42,10 +43,8 @@ impl Trials<'_> {
     }
 
     pub(super) fn plan_for(&self, config: &TrialConfig) -> Plan {
-        let mut faults = config.faults.clone();
-        if faults.scenario.is_none() {
-            faults.schedule.get_or_insert_default();
-        }
+        let has_scenario = config.faults.scenario.is_some();
+        let faults = if has_scenario { config.faults.clone() } else { FaultPlan::none() };
         // Failing fast could stop at another anomaly before this one occurs.
         let mut plan =
             Plan { faults, required: Required::default(), fail_fast: false, ..self.plan.clone() };
@@ -77,11 +76,17 @@ impl Trials<'_> {
         let trial = match self.replays.run(&self.plan_for(&config)) {
             Ok((dir, results)) => {
                 self.overhead = start.elapsed().saturating_sub(estimate);
-                let (same, others): (Vec<_>, _) = signatures(&results)
-                    .into_iter()
-                    .partition(|it| it.has_symptom_of(self.finding));
+                let run = RunSummary::of(&results);
+                let mut others = Vec::new();
+                for found in
+                    run.findings.iter().filter(|found| found.severity != Severity::Permitted)
+                {
+                    if !self.wanted.is_same(found, &run) {
+                        others.push(found.signature.clone().without_crash_point());
+                    }
+                }
                 let proven = results.faults.values().map(|coverage| coverage.proven).sum();
-                ShrinkTrial { dir, config, proven, recurred: Some(!same.is_empty()), others }
+                ShrinkTrial { dir, config, proven, recurred: self.wanted.in_run(&run), others }
             }
             // The system may need a setting or a node, or may not start without it.
             Err(failure)

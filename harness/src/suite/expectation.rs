@@ -4,13 +4,15 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
-use deposed_analysis::nightly::{CellStatus, Figure, RunSummary};
+use deposed_analysis::RunSummary;
+use deposed_analysis::nightly::{CellStatus, Figure};
 use deposed_report::measure;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::{Attempt, OUTAGE_WINDOWS};
+use super::attempt::Attempt;
 use crate::child::ChildExit;
 use crate::exit;
+use deposed_analysis::OUTAGE_WINDOWS;
 
 /// A cell that is cut off this often probably takes its worker down.
 const CUT_OFF_MAX: u32 = 10;

@@ -80,8 +80,10 @@ impl Avoidance {
 
 /// Whether a trial is a walk of several workloads that had the faults which a finding may need, and no violation.
 fn is_valid_walk_through(record: &Record, finding: &FindingGroup<'_>) -> bool {
+    let applied = record.checked_run().into_iter().flat_map(|run| run.applied());
     record.trial.purpose == Purpose::Walk
         && record.trial.config.workloads.len() > 1
         && record.verdict() == Some(Verdict::Valid)
-        && record.columns().is_superset(&finding.suspects())
+        && BTreeSet::from_iter(applied.map(|injection| injection.column()))
+            .is_superset(&finding.suspects())
 }

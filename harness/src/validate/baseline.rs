@@ -1,8 +1,9 @@
 //! The baseline: the experiments that every validation plays before anything else.
 //!
+//! The cheapest come first: each workload runs alone, without faults and at full contention.
 //! A fault that ends before any timer runs out tests little. So each family strikes the leader and a
 //! follower for [longer than all timers](Timers::long), whatever the seed. And each fault of storage
-//! strikes a node that every write needs.
+//! strikes a node that every write needs, and the largest minority is replaced at once.
 
 use std::time::Duration;
 
@@ -22,6 +23,10 @@ const FAULTS_PER_TRIAL: usize = 4;
 const RECOVERY: Duration = Duration::from_secs(4);
 /// The time that a trial is expected to take for its setup, its final reads and its checks.
 const TRIAL_OVERHEAD: Duration = Duration::from_secs(10);
+
+/// The bounds of the time for which each workload runs alone, and the number of such turns that equal the budget.
+const TIME_ALONE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(30));
+const TURNS_ALONE_PER_BUDGET: u32 = 60;
 
 /// A fault's family and, for a clock fault, its skew.
 pub(super) type Part = (FaultFamily, Option<Skew>);
@@ -45,30 +50,33 @@ const PAIRS: [[Part; 2]; 6] = [
     [(Clock, Some(Skew::Slow)), (Pause, None)],
 ];
 
-/// One experiment of the baseline.
+/// The subject of one experiment of the baseline.
 #[derive(Debug, Clone)]
-pub(super) enum Experiment {
+pub(super) enum Subject {
     Long(LongFault),
     /// The fault of storage with this name, while every write needs its node.
     Storage {
         fault: String,
         target: TargetRule,
     },
+    /// The largest minority leaves the cluster at once, and returns.
+    Minority,
 }
 
-impl Experiment {
+impl Subject {
     /// The name in the coverage.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Long(long) => long.name(),
             Self::Storage { fault, target } => format!("{fault} on a needed {}", target.name()),
+            Self::Minority => "a change of the largest minority".into(),
         }
     }
 
     /// The time that it is expected to take, with its ending.
     pub(super) fn time(&self, timers: Timers) -> Duration {
         match self {
-            Self::Long(_) => LongFault::time(timers),
+            Self::Long(_) | Self::Minority => LongFault::time(timers),
             Self::Storage { .. } => timers.failover + RECOVERY + timers.ending(),
         }
     }
@@ -133,8 +141,14 @@ impl LongFault {
     }
 }
 
-/// Returns the baseline of a store in order, divided into trials. `cluster` has the faults that work.
-pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec<Experiment>)> {
+/// Returns the time for which each workload runs alone.
+pub(super) fn time_alone(budget: Duration) -> Duration {
+    Duration::from_secs((budget / TURNS_ALONE_PER_BUDGET).as_secs())
+        .clamp(TIME_ALONE.0, TIME_ALONE.1)
+}
+
+/// Returns the faults of a store's baseline in order, divided into trials. `cluster` has the faults that work.
+pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec<Subject>)> {
     let (all, variants) = (LongFault::all(cluster), store.variants());
     let is_deposing = |long: &&LongFault| {
         long.target == all[0].target && matches!(long.parts[..], [only] if DEPOSING.contains(&only))
@@ -144,12 +158,22 @@ pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec
         let mut faults = faults.to_vec();
         // A clock beyond the store's bound excuses what follows it for a while, so it comes last.
         faults.sort_by_key(LongFault::has_large_skew);
-        Vec::from_iter(faults.into_iter().map(Experiment::Long))
+        Vec::from_iter(faults.into_iter().map(Subject::Long))
     };
     let mut trials = Vec::from_iter(variants.iter().map(|it| (it.clone(), in_one_trial(deposing))));
     if let Some(main) = variants.first() {
         let storage = storage_experiments(cluster);
         trials.extend(storage.chunks(FAULTS_PER_TRIAL).map(|some| (main.clone(), some.to_vec())));
+        let resizable = store
+            .clusters
+            .iter()
+            .filter(|other| other.membership().is_some() && other.largest_minority() > 0);
+        if let Some(largest) =
+            resizable.max_by_key(|other| other.replicas).filter(|_| cluster.membership().is_some())
+        {
+            trials
+                .push((Variant { nodes: largest.nodes, ..main.clone() }, vec![Subject::Minority]));
+        }
         trials
             .extend(others.chunks(FAULTS_PER_TRIAL).map(|some| (main.clone(), in_one_trial(some))));
     }
@@ -157,13 +181,13 @@ pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec
     trials
 }
 
-fn storage_experiments(cluster: &SizedCluster) -> Vec<Experiment> {
+fn storage_experiments(cluster: &SizedCluster) -> Vec<Subject> {
     let mut experiments = Vec::new();
     for target in [TargetRule::FOLLOWER, TargetRule::LEADER] {
         let has_role = target == TargetRule::FOLLOWER || cluster.can_move_leader;
         let faults = cluster.faults.iter().filter(|fault| has_role && fault.strikes_storage());
         let usable = faults.filter(|fault| fault.targets.contains(&target));
-        experiments.extend(usable.map(|it| Experiment::Storage { fault: it.name.clone(), target }));
+        experiments.extend(usable.map(|it| Subject::Storage { fault: it.name.clone(), target }));
     }
     experiments
 }
@@ -191,14 +215,28 @@ impl Estimate {
 
 /// Estimates the baseline of a store for a number of workers.
 pub(crate) fn estimate(store: &Store, jobs: usize) -> Estimate {
+    // The workloads run alone for a share of the budget, which in turn follows from the estimate.
+    let mut budget = DEFAULT_BUDGET;
+    loop {
+        let estimate = estimate_within(store, jobs, budget);
+        if estimate.default_budget() <= budget {
+            return estimate;
+        }
+        budget = estimate.default_budget();
+    }
+}
+
+fn estimate_within(store: &Store, jobs: usize, budget: Duration) -> Estimate {
     let (trials, mut busy) = (trials(store, &store.clusters[0]), vec![Duration::ZERO; jobs.max(1)]);
+    busy[0] = time_alone(budget) * store.workloads.len() as u32 + TRIAL_OVERHEAD;
     for (_, experiments) in &trials {
         busy.sort_unstable();
         busy[0] +=
             experiments.iter().map(|it| it.time(store.timers)).sum::<Duration>() + TRIAL_OVERHEAD;
     }
     Estimate {
-        experiments: trials.iter().map(|(_, experiments)| experiments.len()).sum(),
+        experiments: trials.iter().map(|(_, experiments)| experiments.len()).sum::<usize>()
+            + store.workloads.len(),
         length: store.timers.long(),
         time: busy.into_iter().max().unwrap_or_default(),
     }

@@ -28,6 +28,8 @@ pub(super) struct SizedCluster {
     pub(super) progress_bound: Option<Duration>,
     /// As [`deposed_checkers::Guarantees::survives_amnesia`].
     pub(super) survives_amnesia: bool,
+    /// Whether a node must not run once it is no member.
+    pub(super) stops_before_removal: bool,
     pub(super) faults: Vec<UsableFault>,
 }
 
@@ -90,6 +92,9 @@ impl SizedCluster {
             can_move_leader: system.primaries().is_some() && replicas > 1,
             progress_bound: plan.progress_bound().filter(|_| plan.system.guarantees.progress),
             survives_amnesia: plan.system.guarantees.survives_amnesia,
+            stops_before_removal: system
+                .membership()
+                .is_some_and(|membership| membership.stop_first),
             faults,
         }
     }
@@ -97,7 +102,7 @@ impl SizedCluster {
     /// Returns the cluster without the faults that some trial has found not to work on its nodes.
     pub(super) fn usable(&self, records: &[Record]) -> Self {
         let own = records.iter().filter(|record| record.trial.config.nodes == self.nodes);
-        let outcomes = own.filter_map(|record| record.outcome.as_ref());
+        let outcomes = own.filter_map(|record| Some(&record.outcome.as_ref()?.run));
         let unsupported = BTreeSet::from_iter(outcomes.flat_map(|it| it.unsupported.keys()));
         let mut cluster = self.clone();
         cluster.faults.retain(|fault| !unsupported.contains(&fault.name));
@@ -117,6 +122,18 @@ impl SizedCluster {
             columns.extend(fault.at_crash_points.then_some(Column::CrashPoints));
         }
         columns
+    }
+
+    /// Returns the fault that removes members and adds them again, if there is one.
+    pub(super) fn membership(&self) -> Option<&UsableFault> {
+        self.faults
+            .iter()
+            .find(|fault| fault.family == FaultFamily::Membership && !fault.targets.is_empty())
+    }
+
+    /// Returns the most replicas that can be away while the others are a majority.
+    pub(super) const fn largest_minority(&self) -> usize {
+        self.replicas.saturating_sub(1) / 2
     }
 
     /// Returns the first fault of a family that can hit any one node.

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use deposed_analysis::validation::Injected;
 use deposed_checkers::Verdict;
+use deposed_core::scenario::{Experiment, ExperimentRecord};
 use deposed_core::{CrashPoint, Effect, PointCall};
 use serde::{Deserialize, Serialize};
 
-use super::trial::{Entry, Outcome, Record, Topic};
+use super::trial::{Credit, Goal, Record, Topic};
+use crate::shrink::Played;
 
 /// The times that a survey or a row is begun in vain before it is given up.
 const MISSES_MAX: u32 = 2;
@@ -35,25 +37,27 @@ pub(crate) struct Coverage {
     last_builds: BTreeMap<String, u32>,
     /// How often each kind of file was damaged, by the option of `corrupt` that does so.
     pub(super) corruptions: BTreeMap<String, u32>,
-    /// For each situation, how many were played to their end and the milliseconds that they took.
+    /// For each situation, how many experiments were not cut off and the milliseconds that they took.
     times: BTreeMap<String, (u64, u64)>,
 }
 
 /// The outcomes of one choice.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ChoiceCount {
-    /// The number of times that a trial got to its step.
+    /// The number of times that a trial got to it.
     pub(super) tried: u32,
     /// The number of those in which its fault took effect, and the trial was not `unknown`.
     pub(super) proven: u32,
     /// The number of those in which the fault challenged some guarantee.
     pub(super) challenges: u32,
+    /// The number of its experiments that have given an answer: they were finished, or showed a violation.
+    pub(super) answered: u32,
 }
 
 /// The attempts at a survey or a row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Attempts {
-    /// Those that were played to their end.
+    /// Those whose experiment was finished.
     pub(super) finished: u32,
     /// Those in which the point was not reached, or whose trial ended early or was `unknown`.
     missed: u32,
@@ -84,16 +88,13 @@ impl Coverage {
     /// so those only count as tried.
     pub(crate) fn with(mut self, records: &[Record]) -> Self {
         for record in records.iter().filter(|record| record.verdict().is_some()) {
-            let Some(outcome) = &record.outcome else { continue };
-            for option in outcome.injections.iter().filter_map(|it| it.corruption.clone()) {
+            let Some(played) = record.played() else { continue };
+            for option in played.run.injections.iter().filter_map(|it| it.corruption.clone()) {
                 *self.corruptions.entry(option).or_default() += 1;
             }
-            self.time_situations(&record.trial.entries, outcome);
-            for (step, entry) in &record.trial.entries {
-                let injection = outcome.injections.iter().find(|it| it.step == *step);
-                // A fault in the first start precedes all steps.
-                if *step < outcome.steps_taken || injection.is_some() {
-                    self.add(record, *step, entry, injection);
+            for (credits, experiment) in record.trial.credits.iter().zip(&played.run.experiments) {
+                for credit in credits {
+                    self.add(record, played, experiment, credit);
                 }
             }
         }
@@ -108,26 +109,47 @@ impl Coverage {
         Self { build, last_builds, ..Self::default() }
     }
 
-    fn add(&mut self, record: &Record, step: usize, entry: &Entry, injection: Option<&Injected>) {
-        let points = record.outcome.as_ref().and_then(|outcome| outcome.crash_points.get(&step));
-        match entry {
-            Entry::Choice { topic, name } => {
+    fn add(
+        &mut self,
+        record: &Record,
+        played: Played<'_>,
+        experiment: &ExperimentRecord,
+        credit: &Credit,
+    ) {
+        let planned = &played.scenario.experiments[experiment.experiment];
+        let injection = credit
+            .injection
+            .as_ref()
+            .and_then(|name| injection_of(played, planned, experiment, name));
+        let mut violation_times = record.violations().filter_map(|violation| violation.first_ms);
+        let has_violation =
+            violation_times.any(|time| played.experiment_at(time) == experiment.experiment);
+        if experiment.is_cut_off && injection.is_none() && !has_violation {
+            return;
+        }
+        let is_finished = record.has_finished(experiment);
+        let points = injection.and_then(|injection| injection.listed.as_ref());
+        match &credit.goal {
+            Goal::Choice { topic, name } => {
                 let is_conclusive = record.verdict() != Some(Verdict::Unknown);
                 let proven = injection.filter(|it| is_conclusive && it.effect == Effect::Proven);
                 let count = self.count_mut(*topic, name);
                 count.tried += 1;
                 count.proven += u32::from(proven.is_some());
                 count.challenges += u32::from(proven.is_some_and(|it| !it.challenged.is_empty()));
+                count.answered += u32::from(is_finished || has_violation);
+                if *topic == Topic::Situation {
+                    self.add_time(name, experiment);
+                }
             }
-            Entry::Survey { site } => {
-                self.add_attempt(site, points.is_some());
+            Goal::Survey { site } => {
+                self.add_attempt(site, is_finished && points.is_some());
                 self.add_points(site, points, TRACES_MIN);
             }
-            Entry::Row { site, name, last_step } => {
-                self.add_attempt(name, record.has_finished(step, *last_step));
+            Goal::Row { site, name } => {
+                self.add_attempt(name, is_finished);
                 self.add_points(site, points, 1);
             }
-            Entry::Experiment { .. } => {}
         }
     }
 
@@ -151,18 +173,11 @@ impl Coverage {
         }
     }
 
-    /// A situation lasts from its first injection to that of the next.
-    fn time_situations(&mut self, entries: &[(usize, Entry)], outcome: &Outcome) {
-        let mut starts = Vec::new();
-        for (step, entry) in entries {
-            let begins = outcome.injections.iter().filter(|it| it.step >= *step);
-            if let Entry::Choice { topic: Topic::Situation, name } = entry {
-                starts.extend(begins.map(|it| it.begin_ms).min().map(|begin| (name, begin)));
-            }
-        }
-        for pair in starts.windows(2) {
-            let (count, ms) = self.times.entry(pair[0].0.clone()).or_default();
-            (*count, *ms) = (*count + 1, *ms + pair[1].1.saturating_sub(pair[0].1));
+    fn add_time(&mut self, situation: &str, experiment: &ExperimentRecord) {
+        if let Some(ended_ns) = experiment.ended_ns.filter(|_| !experiment.is_cut_off) {
+            let (count, total_ms) = self.times.entry(situation.into()).or_default();
+            *count += 1;
+            *total_ms += ended_ns.saturating_sub(experiment.began_ns) / 1_000_000;
         }
     }
 
@@ -206,4 +221,20 @@ impl Coverage {
     pub(super) fn last_build(&self, row: &str) -> u32 {
         self.last_builds.get(row).copied().unwrap_or(0)
     }
+}
+
+/// Returns what came of the step of an experiment that injects a fault under a name.
+fn injection_of<'a>(
+    played: Played<'a>,
+    planned: &Experiment,
+    record: &ExperimentRecord,
+    name: &str,
+) -> Option<&'a Injected> {
+    let position = planned.injection(name, planned.step_count())?;
+    let mut own = played
+        .run
+        .injections
+        .iter()
+        .filter(|injection| injection.place.experiment == record.experiment);
+    own.find(|injection| injection.place.position == position)
 }

@@ -9,22 +9,18 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
-use deposed_analysis::validation::{Injected, verdict_of_trial};
-use deposed_analysis::{Check, Ending, Excuse, Stall};
+use deposed_analysis::RunSummary;
+use deposed_analysis::validation::verdict_of_trial;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
-use deposed_history::{Injection, ReadOptions, injections};
+use deposed_history::Effect;
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
 use super::coverage::Coverage;
-use super::store::Store;
-use super::trial::{End, Focus, Outcome, Record, Trial};
+use super::trial::{End, Focus, Outcome, Record, Tally, Trial};
 use crate::Failure;
-use crate::analysis::load_history;
-use crate::event::Events;
 use crate::run_dir::{RunDir, ensure_self_contained, io_failure, link_latest, read_json};
-use crate::runner::FAIL_FAST;
 use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
 use crate::suite::manifest::slug;
 
@@ -203,6 +199,32 @@ impl ValidationDir {
         self.path.join(Self::relative_run_path(number))
     }
 
+    /// The file in which the worker of a trial keeps its [`Tally`].
+    pub(super) fn tally_path(&self, number: usize) -> PathBuf {
+        self.run_path(number).with_extension("progress")
+    }
+
+    /// Counts what all trials have done, including those that are still running.
+    pub(crate) fn tally(&self) -> Tally {
+        let mut total = Tally::default();
+        for record in &self.records {
+            let own = match &record.outcome {
+                None => read_json(&self.tally_path(record.number)).unwrap_or_default(),
+                Some(outcome) => Tally {
+                    finished_experiments: record.finished_experiments(),
+                    proven_faults: outcome
+                        .run
+                        .applied()
+                        .filter(|injection| injection.effect == Effect::Proven)
+                        .count(),
+                },
+            };
+            total.finished_experiments += own.finished_experiments;
+            total.proven_faults += own.proven_faults;
+        }
+        total
+    }
+
     /// Records the trial that `choose` selects as running. No other worker chooses meanwhile.
     pub(super) fn claim(
         &mut self,
@@ -219,30 +241,25 @@ impl ValidationDir {
     }
 
     /// Records the end of a trial, and the steps that it took as `played.toml` in its run directory.
-    /// `end` applies unless that has a verdict. Without a `store`, the faults get no families.
-    pub(super) fn finish(
-        &self,
-        claim: Claim,
-        end: End,
-        took: Duration,
-        store: Option<&Store>,
-    ) -> Result<Record, Failure> {
+    /// `end` applies unless that has a verdict.
+    pub(super) fn finish(&self, claim: Claim, end: End, took: Duration) -> Result<Record, Failure> {
         let path = self.run_path(claim.record.number);
-        let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end, store));
+        let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end));
         let mut outcome = checked.unwrap_or(Outcome { end, ..Outcome::default() });
         // Packages are known only once they run, and may have been upgraded since the first trial.
-        let mut builds = self.records.iter().filter(|record| record.verdict().is_some());
-        let first = builds.find_map(|record| record.outcome.as_ref()?.build.as_ref());
-        if first.zip(outcome.build.as_ref()).is_some_and(|(first, own)| first != own) {
+        let only_build = |run: &RunSummary| run.build.clone().filter(|_| run.upgraded_to.is_none());
+        let first = self.records.iter().filter_map(Record::checked_run).find_map(only_build);
+        if first.zip(only_build(&outcome.run)).is_some_and(|(first, own)| first != own) {
             outcome = Outcome { end: End::OtherBuild, ..Outcome::default() };
         }
         let outcome = Some(Outcome { took, ended_after: self.manifest.elapsed(), ..outcome });
         let record = Record { outcome, ..claim.record };
-        let played = record.played().and_then(|played| played.within(0..usize::MAX));
+        let played = record.played().and_then(|played| played.within(0..usize::MAX, None));
         if let Some(text) = played.and_then(|it| toml::to_string(&it).ok()) {
             write(&path.join("played.toml"), &text)?;
         }
         write_json(&path.with_extension("json"), &record)?;
+        let _ = fs::remove_file(self.tally_path(record.number));
         let _ = fs::remove_file(path.with_extension("lock"));
         Ok(record)
     }
@@ -260,7 +277,7 @@ impl ValidationDir {
             // Its worker may have finished it since it was read.
             let record: Record = read_json(&path.with_extension("json"))?;
             if record.outcome.is_none() {
-                self.finish(Claim { record, _lock: lock }, End::CutOff, Duration::ZERO, None)?;
+                self.finish(Claim { record, _lock: lock }, End::CutOff, Duration::ZERO)?;
             }
         }
         self.refresh().map(|()| turn)
@@ -288,49 +305,14 @@ pub(crate) fn find_finding(
 }
 
 /// Summarizes a run directory that has results.
-fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcome> {
-    let (results, record) = (run.results().ok()?, run.record().ok()?);
-    let history = load_history(&run.history(), &ReadOptions::default(), &Events::new(drop)).ok()?;
-    let injections = injections(&history);
-    let listed = |injection: &Injection| {
-        let (_, seen) = injection.crash_points().pop()?;
-        Some((injection.step()?, seen.into_iter().map(|seen| seen.point).collect()))
+fn read_outcome(dir: &RunDir, end: &End) -> Option<Outcome> {
+    let results = dir.results().ok()?;
+    let run = RunSummary::of(&results);
+    let counts = results.verdict == Verdict::Invalid || run.complete;
+    let end = if counts && !matches!(end, End::Unsupported { .. }) {
+        End::Checked { verdict: verdict_of_trial(results.verdict, &run.gaps, &run.unjudged) }
+    } else {
+        end.clone()
     };
-    let family = |fault: &str| store.map(|store| store.family_of(fault)).unwrap_or_default();
-    let ran_to_end = [Ending::Normal, Ending::Interrupted { by: FAIL_FAST.into() }];
-    let counts = results.verdict == Verdict::Invalid || ran_to_end.contains(&results.ending);
-    let undecided = results.checks.into_iter().filter_map(|Check { analysis, .. }| {
-        let reason = analysis.undecided.into_iter().next()?.reason;
-        Some((analysis.workload.unwrap_or(analysis.checker), reason))
-    });
-    Some(Outcome {
-        end: match end {
-            End::Unsupported { .. } => end.clone(),
-            _ if counts => End::Checked {
-                verdict: verdict_of_trial(results.verdict, &results.gaps, &results.unjudged),
-            },
-            _ => end.clone(),
-        },
-        version: results.run.version,
-        build: results.run.build.filter(|_| results.upgrade.is_none()),
-        upgrade_version: results.upgrade.map(|upgrade| upgrade.to),
-        title: results.title,
-        injections: Injected::all(&injections, family, &results.guarantees),
-        guarantees: results.guarantees,
-        findings: results.findings,
-        gaps: results.gaps,
-        unjudged: results.unjudged,
-        undecided: undecided.collect(),
-        stalls: results.recovery.excused_stalls().map(Stall::describe).collect(),
-        single_stall_ms: (results.recovery.excused_stalls())
-            .find(|stall| stall.excuse == Some(Excuse::Once))
-            .map(|stall| stall.from_ns / 1_000_000),
-        failover_ns: results.metrics.failover_ns,
-        lost_writes: results.metrics.lost_writes,
-        steps_taken: record.steps_taken.unwrap_or(0),
-        steps_skipped: record.steps_skipped,
-        crash_points: injections.iter().filter_map(listed).collect(),
-        unsupported: record.unsupported,
-        ..Outcome::default()
-    })
+    Some(Outcome { end, run, ..Outcome::default() })
 }

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use deposed_analysis::validation::{Column, FaultsNeeded, Injected};
-use deposed_analysis::{FindingRecord, Impact, Signature};
+use deposed_analysis::{FindingRecord, Impact, Recurrence, Signature};
 
 use super::store::Store;
 use super::trial::{FindingKey, Purpose, Record};
@@ -30,6 +30,9 @@ pub(crate) struct FindingGroup<'a> {
     symptom: Violation<'a>,
     /// The reduction trial that has shown it with the fewest families of faults.
     reduced: Option<&'a Record>,
+    /// The injections that came before it in the simplest trial.
+    causes: Vec<&'a Injected>,
+    recurrence: Recurrence,
     /// All its violations, each with its trial.
     pub(super) occurrences: Vec<(&'a Record, &'a FindingRecord)>,
 }
@@ -45,7 +48,8 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
     // Of two that explain each other, the one that has had reduction trials stays, or else the earlier.
     candidates.sort_by_key(|it| {
         let ended = it.first.outcome.as_ref().map(|outcome| outcome.ended_after);
-        (it.symptom.rank(), it.reduced.is_none(), it.reduced.map(Violation::harshness_of), ended)
+        let harshness = it.reduced.map(|_| Violation::harshness_of(it.columns()));
+        (it.symptom.rank(), it.reduced.is_none(), harshness, ended)
     });
     let mut findings: Vec<FindingGroup<'_>> = Vec::new();
     for candidate in candidates {
@@ -59,6 +63,16 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
     findings
 }
 
+fn columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
+    injections.iter().map(|injection| injection.column()).collect()
+}
+
+/// Returns the injections of a trial that can have caused one of its violations.
+fn causes_in<'a>(record: &'a Record, violation: &FindingRecord) -> Vec<&'a Injected> {
+    let injections = record.checked_run().into_iter().flat_map(|run| &run.injections);
+    injections.filter(|injection| injection.precedes(violation)).collect()
+}
+
 impl<'a> FindingGroup<'a> {
     /// Takes one violation for a finding, with what its reduction trials among `records` have shown.
     fn new(
@@ -68,10 +82,32 @@ impl<'a> FindingGroup<'a> {
         records: &'a [Record],
     ) -> Self {
         let (key, main) = (FindingKey { trial: first.number, position }, symptom.violation);
-        let finding =
-            Self { key, first, main, symptom, reduced: None, occurrences: vec![(first, main)] };
-        let hits = records.iter().filter(|it| finding.is_reduction(it) && finding.recurs_in(it));
-        Self { reduced: hits.min_by_key(|record| record.columns().len()), ..finding }
+        let recurrence_from = |record: &Record| {
+            Recurrence::of(&main.signature, record.checked_run().expect("it has a violation"))
+        };
+        let mut finding = Self {
+            key,
+            first,
+            main,
+            symptom,
+            reduced: None,
+            causes: causes_in(first, main),
+            recurrence: recurrence_from(first),
+            occurrences: vec![(first, main)],
+        };
+        let mut hits = Vec::new();
+        for record in records.iter().filter(|record| finding.is_reduction(record)) {
+            let same = finding.violation_in(record);
+            hits.extend(same.map(|violation| (record, causes_in(record, violation))));
+        }
+        if let Some((record, causes)) =
+            hits.into_iter().min_by_key(|(_, causes)| columns_of(causes).len())
+        {
+            finding.reduced = Some(record);
+            finding.causes = causes;
+            finding.recurrence = recurrence_from(record);
+        }
+        finding
     }
 
     fn is_reduction(&self, record: &Record) -> bool {
@@ -91,9 +127,9 @@ impl<'a> FindingGroup<'a> {
         }
         let is_inseparable = self.main.signature.message.is_none()
             && !self.is_same(other.main, other.simplest())
-            && self.recurs_in(other.simplest())
-            && other.recurs_in(self.simplest());
-        if is_inseparable {
+            && self.recurs_in(other.simplest()) == Some(true)
+            && other.recurs_in(self.simplest()) == Some(true);
+        if is_inseparable || self.is_indistinguishable_from(other) {
             return true;
         }
         // A suspicion does not overrule what reduction trials have shown.
@@ -101,12 +137,23 @@ impl<'a> FindingGroup<'a> {
             return false;
         }
         let trial = other.simplest();
-        self.symptom.accounts_for(other.symptom, self.recurs_in(trial))
-            && (trial.number == self.first.number || self.has_faults_in(trial, other))
+        self.symptom.accounts_for(other.symptom, self.recurs_in(trial) == Some(true))
+            && (trial.number == self.first.number || self.has_faults_in(other))
+    }
+
+    /// Whether two have the same symptom, and no reduction has told them apart. One that needs no fault is
+    /// still told apart from one that has only been seen with some.
+    fn is_indistinguishable_from(&self, other: &Self) -> bool {
+        let are_unreduced = self.reduced.is_none() && other.reduced.is_none();
+        let (own, others) = (self.suspects(), other.suspects());
+        let is_same_anomaly = self.main.signature.anomaly == other.main.signature.anomaly;
+        let may_share_cause =
+            !own.is_disjoint(&others) || is_same_anomaly && own.is_empty() == others.is_empty();
+        self.symptom.is_like(other.symptom) && (own == others || are_unreduced && may_share_cause)
     }
 
     /// Whether the trial of another violation had faults under which this finding is known to occur.
-    fn has_faults_in(&self, trial: &Record, other: &Self) -> bool {
+    fn has_faults_in(&self, other: &Self) -> bool {
         let suspects = self.suspects();
         if suspects.is_empty() {
             // This would explain anything, so it counts only where it is known to show by itself.
@@ -116,27 +163,28 @@ impl<'a> FindingGroup<'a> {
         // nearly always has some harsher fault, so only those near the violation count.
         let is_alike = self.symptom.is_like(other.symptom);
         suspects.into_iter().any(|need| {
-            trial.columns().contains(&need)
+            other.columns().contains(&need)
                 || is_alike && self.symptom.is_met_by(need, &other.suspects())
         })
     }
 
-    /// Whether a trial has the finding's main symptom, in whatever circumstances.
-    pub(super) fn recurs_in(&self, record: &Record) -> bool {
-        record.violations().any(|violation| self.is_same(violation, record))
+    /// Whether a trial has the finding's main symptom, or `None` if it cannot tell.
+    pub(super) fn recurs_in(&self, record: &Record) -> Option<bool> {
+        self.recurrence.in_run(record.checked_run()?)
     }
 
-    /// Whether a violation is the main symptom. After the same single fault at the same crash point,
-    /// the message may differ, because it can depend on the bytes that the fault has left.
+    /// The violation of a trial that is the finding's main symptom, if it has one.
+    pub(super) fn violation_in<'r>(&self, record: &'r Record) -> Option<&'r FindingRecord> {
+        record.violations().find(|violation| self.is_same(violation, record))
+    }
+
     fn is_same(&self, violation: &FindingRecord, record: &Record) -> bool {
-        let only_fault = |record: &Record| match Vec::from_iter(record.applied())[..] {
-            [only] => Some((only.fault.clone(), only.point()?)),
-            _ => None,
-        };
-        let own = only_fault(self.simplest());
-        let (main, other) = (&self.main.signature, &violation.signature);
-        main.has_symptom_of(other)
-            || main.anomaly == other.anomaly && own.is_some() && own == only_fault(record)
+        record.checked_run().is_some_and(|run| self.recurrence.is_same(violation, run))
+    }
+
+    /// The families of all faults that came before it in the simplest trial.
+    pub(super) fn columns(&self) -> BTreeSet<Column> {
+        columns_of(&self.causes)
     }
 
     pub(crate) fn key(&self) -> FindingKey {
@@ -147,7 +195,8 @@ impl<'a> FindingGroup<'a> {
     pub(super) fn signature(&self) -> Signature {
         let signature = self.main.signature.clone().without_crash_point();
         let reduced = self.reduced.filter(|_| signature.message.is_none());
-        let needs = reduced.map(|it| it.columns().iter().map(|it| it.title().into()).collect());
+        let needs =
+            reduced.map(|_| self.columns().iter().map(|column| column.title().into()).collect());
         Signature { needs, ..signature }
     }
 
@@ -170,9 +219,9 @@ impl<'a> FindingGroup<'a> {
 
     /// What it takes at most. A bulk load is no fault.
     pub(super) fn faults_needed(&self, store: &Store) -> FaultsNeeded {
-        let mut injections = Vec::from_iter(self.simplest().applied());
+        let mut injections = self.causes.clone();
         let (round, _) = self.simplest().round();
-        injections.retain(|it| it.step < round && !store.is_bulk_load(&it.fault));
+        injections.retain(|it| it.place.experiment < round && !store.is_bulk_load(&it.fault));
         FaultsNeeded::of(&injections)
     }
 
@@ -184,19 +233,16 @@ impl<'a> FindingGroup<'a> {
     /// The injections that it needs or, until that is known, those around its first occurrence.
     pub(super) fn suspect_injections(&self) -> Vec<&'a Injected> {
         match self.reduced {
-            Some(record) => record.applied().collect(),
-            None => self.first.applied_around(self.main),
+            Some(_) => self.causes.clone(),
+            None => {
+                self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default()
+            }
         }
     }
 
     /// The families of the suspect injections.
     pub(super) fn suspects(&self) -> BTreeSet<Column> {
-        self.suspect_injections().into_iter().map(Injected::column).collect()
-    }
-
-    /// Whether another finding has the same main symptom.
-    pub(super) fn looks_like(&self, other: &Self) -> bool {
-        self.symptom.is_like(other.symptom)
+        columns_of(&self.suspect_injections())
     }
 
     /// Whether this very violation of a trial was counted for the finding.

@@ -31,10 +31,11 @@ pub(super) fn investigate<'a>(
     let own = Vec::from_iter(records.iter().filter(|record| record.trial.purpose == purpose));
     let mut ended = own.clone();
     ended.retain(|record| record.end().is_some_and(|end| *end != End::CutOff));
-    let attempts = Vec::from_iter(ended.iter().map(|record| Attempt {
-        config: &record.trial.config,
-        hit: record.verdict().map(|_| finding.recurs_in(record)),
-    }));
+    let attempts =
+        Vec::from_iter(ended.iter().map(|record| Attempt {
+            config: &record.trial.config,
+            hit: finding.recurs_in(record),
+        }));
     let mut sizes = Vec::from_iter(store.clusters.iter().map(|cluster| cluster.nodes));
     sizes.sort_unstable();
     let is_idle = own.iter().all(|record| record.outcome.is_some());

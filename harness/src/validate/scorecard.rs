@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use deposed_analysis::validation::{Column, GuaranteeTable, Judgement, Scope, TrialResult};
-use deposed_analysis::{FindingRecord, percentile};
+use deposed_analysis::{FindingRecord, RunSummary, percentile};
 use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::{Effect, FaultFamily, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
@@ -21,7 +21,7 @@ use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
 use super::reduction::{Investigation, investigate};
 use super::store::Store;
-use super::trial::{End, Outcome, Purpose, Record, Topic};
+use super::trial::{End, Purpose, Record, Topic};
 
 /// A validation, finished or not.
 pub(crate) struct Validation<'a> {
@@ -37,23 +37,21 @@ pub(crate) struct Validation<'a> {
 impl Validation<'_> {
     /// Builds the scorecard. `interrupted` is the reason why the validation has not run to its end.
     pub(crate) fn scorecard(&self, elapsed: Duration, interrupted: Option<String>) -> Scorecard {
-        let (plan, all) = (&self.manifest.plan, group(self.records, self.store));
-        let (groups, findings): (Vec<_>, Vec<_>) = self.distinct(all).into_iter().unzip();
+        let plan = &self.manifest.plan;
+        let groups = group(self.records, self.store);
+        let findings = Vec::from_iter(groups.iter().map(|group| self.describe(group)));
         let trials =
             self.records.iter().filter_map(|it| result(self.store, it, &groups, &findings));
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for (group, finding) in groups.iter().zip(&findings).filter(|(_, it)| !it.reduced) {
-            let columns = group.simplest().columns();
-            judgement.guarantees.suspect(&finding.id(), &columns, finding.first_trial);
+            judgement.guarantees.suspect(&finding.id(), &group.columns(), finding.first_trial);
         }
         let outcomes = || self.checked().map(|(_, outcome)| outcome);
         Scorecard {
             schema: SCORECARD_SCHEMA,
             system: plan.system.name.clone(),
-            upgrade_to: outcomes()
-                .find_map(|o| o.upgrade_version.clone())
-                .or(plan.upgrade_version()),
+            upgrade_to: outcomes().find_map(|o| o.upgraded_to.clone()).or(plan.upgrade_version()),
             version: outcomes().find_map(|o| o.version.clone()).or(plan.system.version.clone()),
             build: outcomes().find_map(|o| o.build.clone()),
             set: plan.system.set.clone(),
@@ -82,45 +80,17 @@ impl Validation<'_> {
         }
     }
 
-    /// Describes the findings. Those that no trial has told apart are one: they have the same symptom, and
-    /// either the same title or reductions that are both unfinished. One that needs no fault is told
-    /// apart from one that has only been seen with some.
-    fn distinct<'r>(
-        &self,
-        groups: Vec<FindingGroup<'r>>,
-    ) -> Vec<(FindingGroup<'r>, scorecard::ScorecardFinding)> {
-        let mut distinct: Vec<(FindingGroup<'r>, scorecard::ScorecardFinding)> = Vec::new();
-        for group in groups {
-            let own = self.describe(&group);
-            let twin = distinct.iter_mut().find(|(other, described)| {
-                let are_unfinished = !described.reduced && !own.reduced;
-                let have_faults_alike = other.suspects().is_empty() == group.suspects().is_empty();
-                other.looks_like(&group)
-                    && (described.title == own.title || are_unfinished && have_faults_alike)
-            });
-            match twin {
-                Some((twin, described)) => {
-                    twin.occurrences.extend(group.occurrences);
-                    *described = self.describe(twin);
-                }
-                None => distinct.push((group, own)),
-            }
-        }
-        distinct
-    }
-
     fn describe(&self, finding: &FindingGroup<'_>) -> scorecard::ScorecardFinding {
         let Investigation { simplest: record, reduction, .. } =
             investigate(finding, self.records, self.store);
         let (round, rounds) = record.round();
         let played = record.played().and_then(|played| {
-            // Of a whole walk, only the moves around the violation are worth naming.
-            let is_whole_walk = !matches!(record.trial.purpose, Purpose::Reduction { .. });
-            played.within(if is_whole_walk {
-                played.steps_around(finding.main, 0)
-            } else {
-                0..round
-            })
+            if matches!(record.trial.purpose, Purpose::Reduction { .. }) {
+                return played.within(0..round, finding.violation_in(record));
+            }
+            // Of a whole trial of the search, only the experiment around the violation is worth naming.
+            let violation = finding.violation_in(record).unwrap_or(finding.main);
+            played.within(played.experiments_around(violation, 0), Some(violation))
         });
         let played = played.unwrap_or_default();
         // A bulk load is no fault.
@@ -143,7 +113,7 @@ impl Validation<'_> {
             impact: finding.impact(self.store),
             takes: finding.faults_needed(self.store),
             symptoms,
-            occurrence: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
+            occurrence: record.outcome.iter().map(|outcome| outcome.run.title.clone()).collect(),
             first_trial: finding.key().trial,
             position_in_trial: finding.key().position,
             found_after_seconds: finding
@@ -225,7 +195,7 @@ impl Validation<'_> {
     fn failovers(&self) -> Option<Failovers> {
         let baseline =
             self.records.iter().filter(|record| record.trial.purpose == Purpose::Baseline);
-        let outcomes = baseline.filter_map(|record| record.outcome.as_ref());
+        let outcomes = baseline.filter_map(Record::checked_run);
         let outcomes = outcomes.filter(|outcome| !outcome.failover_ns.is_empty());
         let mut times = Vec::from_iter(outcomes.clone().flat_map(|it| &it.failover_ns).copied());
         times.sort_unstable();
@@ -253,6 +223,7 @@ impl Validation<'_> {
             moves: moves.len() as u64,
             experiments: self.records.iter().map(Record::finished_experiments).sum::<usize>()
                 as u64,
+            operator_calls: self.records.iter().map(Record::operator_calls).sum::<usize>() as u64,
             crash_points: self.crash_point_table(&coverage),
             cluster_sizes: BTreeSet::from_iter(sizes).into_iter().collect(),
             continues_earlier: !self.manifest.earlier.counts.is_empty(),
@@ -294,7 +265,7 @@ impl Validation<'_> {
         let mut spoiled = BTreeMap::<String, BTreeSet<String>>::new();
         for record in self.records {
             let is_reduction = matches!(record.trial.purpose, Purpose::Reduction { .. });
-            let reason = match (record.end(), &record.outcome) {
+            let reason = match (record.end(), record.checked_run()) {
                 // A reduction tries what may be too little, such as a partition of one node.
                 (Some(End::Unsupported { .. }), _) if is_reduction => continue,
                 (Some(End::Unsupported { reason } | End::Failed { reason }), _) => reason.clone(),
@@ -334,13 +305,13 @@ impl Validation<'_> {
     }
 
     /// The trials that have a verdict.
-    fn checked(&self) -> impl Iterator<Item = (Verdict, &Outcome)> {
-        self.records.iter().filter_map(|record| Some((record.verdict()?, record.outcome.as_ref()?)))
+    fn checked(&self) -> impl Iterator<Item = (Verdict, &RunSummary)> {
+        self.records.iter().filter_map(|record| Some((record.verdict()?, record.checked_run()?)))
     }
 }
 
 /// Returns the least number of writes that a trial lost, in all its workloads, if any can tell.
-fn lost_writes(outcome: &Outcome) -> Option<u64> {
+fn lost_writes(outcome: &RunSummary) -> Option<u64> {
     let is_loss = |it: &&FindingRecord| AnomalyKind::from(it.signature.anomaly.as_str()).is_loss();
     let seen = outcome.findings.iter().filter(is_loss).map(|loss| loss.count).max();
     outcome.lost_writes.or(seen)
@@ -368,7 +339,7 @@ fn result<'a>(
     groups: &[FindingGroup<'_>],
     findings: &[scorecard::ScorecardFinding],
 ) -> Option<TrialResult<'a>> {
-    let (verdict, outcome) = (record.verdict()?, record.outcome.as_ref()?);
+    let (verdict, run) = (record.verdict()?, record.checked_run()?);
     let id = |found: &FindingRecord| {
         let own = groups.iter().zip(findings).find(|(group, _)| group.has(found));
         own.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
@@ -377,11 +348,7 @@ fn result<'a>(
         number: record.number,
         verdict,
         is_unreplicated: store.is_unreplicated(record.trial.config.nodes),
-        guarantees: &outcome.guarantees,
-        findings: outcome.findings.iter().map(|found| (found, id(found))).collect(),
-        gaps: &outcome.gaps,
-        unjudged: &outcome.unjudged,
-        stalls: &outcome.stalls,
-        injections: &outcome.injections,
+        run,
+        finding_ids: run.findings.iter().map(id).collect(),
     })
 }

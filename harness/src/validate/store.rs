@@ -55,13 +55,14 @@ pub(super) struct StoreWorkload {
     pub(super) keeps_values: bool,
 }
 
-/// The workloads of a trial, and the options with which it uses the store.
+/// The workloads of a trial, and the options and the size of cluster with which it uses the store.
 #[derive(Debug, Clone)]
 pub(super) struct Variant {
     /// The name in the coverage.
     pub(super) name: String,
     pub(super) workloads: Vec<String>,
     pub(super) settings: BTreeMap<String, String>,
+    pub(super) nodes: usize,
 }
 
 impl StoreWorkload {
@@ -174,6 +175,7 @@ impl Store {
             name: workloads[0].clone(),
             workloads,
             settings: self.stress.clone(),
+            nodes: self.clusters[0].nodes,
         };
         let mut variants = Vec::from_iter(self.groups().into_iter().map(setup));
         if let Some(main) = variants.first().filter(|_| !self.alternatives.is_empty()) {
@@ -217,7 +219,7 @@ impl Store {
         let mut plan = Plan { seed, faults: config.faults.clone(), ..resized(base, config.nodes) };
         if plan.faults.scenario.is_none() {
             plan.faults.faults = deposed_core::FaultPlan::none().faults;
-        } else {
+        } else if !plan.faults.is_empty() {
             plan.limits.op_timeout = WALK_OP_TIMEOUT;
             plan.limits.patience = Some(self.timers.long() * 2);
         }

@@ -10,9 +10,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use deposed_analysis::validation::{CellResult, Column, Injected};
-use deposed_analysis::{FindingRecord, GuaranteeResult, GuaranteeStatus, Severity, Signature};
+use deposed_analysis::{
+    FindingRecord, GuaranteeResult, GuaranteeStatus, RunSummary, Severity, Signature,
+};
 use deposed_checkers::{Guarantee, Verdict};
-use deposed_core::scenario::{Condition, Step};
+use deposed_core::scenario::{
+    Condition, ExperimentPart, ExperimentRecord, Place, Step, StepRecord, StepResult,
+};
 use deposed_core::{CrashPoint, Effect, FaultFamily, PointCall};
 use deposed_report::scorecard::Scorecard;
 
@@ -25,7 +29,7 @@ use super::reduction::investigate;
 use super::scorecard::Validation;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Entry, Focus, Outcome, Purpose, Record, Topic, Trial};
+use super::trial::{End, Focus, Goal, Outcome, Purpose, Record, Topic, Trial};
 use crate::Registry;
 use crate::plan::{self, Consent, Plan, Test};
 use crate::shrink::TrialConfig;
@@ -87,61 +91,149 @@ fn is_at_rename(injection: &Injected) -> bool {
     injection.point().is_some_and(|point| point.call == PointCall::Rename)
 }
 
-/// Plays a configuration on a store on which every fault works.
-fn play(store: &Store, TrialConfig { faults, time, .. }: &TrialConfig) -> Outcome {
-    let steps = faults.scenario.iter().flat_map(|scenario| &scenario.steps);
-    let steps = steps.take(time.as_secs() as usize * STEPS_PER_SECOND);
-    let (mut traced, mut injections) = (BTreeMap::new(), Vec::new());
-    for (step, taken) in steps.clone().enumerate() {
-        let Step::Inject { fault: spec, .. } = taken else { continue };
-        let (mut effect, mut hit) = (Effect::Proven, None);
-        if let Some(trigger) = spec.trigger.as_ref().map(ToString::to_string) {
-            let mut points = crash_points();
-            points.retain(|it| it.call != PointCall::Rename || !spec.is_at_first_start());
-            traced.insert(step, points);
-            if trigger.ends_with(" /") {
-                effect = Effect::Skipped;
-            } else {
-                hit = Some(trigger.replace('*', "f0").parse().unwrap());
-            }
-        }
-        let fault = spec.kind.clone();
-        let (family, begin_ms) = (store.family_of(&fault), step as u64 * 1000);
-        let overlapped = injections.last().is_some_and(|it: &Injected| it.step + 1 == step);
-        injections.push(Injected {
-            step,
-            fault,
-            family,
-            effect,
-            hit,
-            corruption: None,
-            overlapped,
-            challenged: BTreeSet::from_iter(
-                Guarantee::ALL.into_iter().filter(|_| effect == Effect::Proven),
-            ),
-            begin_ms,
-        });
-    }
-    let (end, crash_points) = (End::Checked { verdict: Verdict::Valid }, traced);
+/// The simulated store misses one step in this many: it skips a fault, or lets a wait time out.
+const STEPS_PER_MISS: u64 = 150;
+const NS_PER_MS: u64 = 1_000_000;
+
+/// Plays a configuration on a store that sometimes misses a step. A simulated step takes a second.
+fn play(store: &Store, config: &TrialConfig, seed: u64) -> Outcome {
+    let mut rng = <deposed_core::ChaCha8Rng as rand::SeedableRng>::seed_from_u64(seed);
+    play_with(store, config, |_, step| {
+        let can_miss = matches!(step, Step::Inject { .. } | Step::Wait { .. });
+        can_miss && rand::RngExt::random_range(&mut rng, 0..STEPS_PER_MISS) == 0
+    })
+}
+
+/// Plays a configuration. `misses` selects the steps that are skipped or time out.
+fn play_with(
+    store: &Store,
+    config: &TrialConfig,
+    mut misses: impl FnMut(ExperimentPart, &Step) -> bool,
+) -> Outcome {
     let status = || GuaranteeStatus::Held { challenges: BTreeMap::new(), missed: BTreeMap::new() };
     let held = Guarantee::ALL.map(|guarantee| GuaranteeResult { guarantee, status: status() });
-    let (guarantees, steps_taken) = (held.into(), steps.count());
-    Outcome { end, guarantees, injections, steps_taken, crash_points, ..Outcome::default() }
+    let mut run = RunSummary { complete: true, guarantees: held.into(), ..RunSummary::default() };
+    let end_ms = config.time.as_secs() * STEPS_PER_SECOND as u64 * 1000;
+    let mut now_ms = 0;
+    for (experiment, planned) in
+        config.faults.scenario.iter().flat_map(|it| &it.experiments).enumerate()
+    {
+        if now_ms >= end_ms {
+            break;
+        }
+        let mut record = ExperimentRecord {
+            experiment,
+            began_ns: now_ms * NS_PER_MS,
+            ..ExperimentRecord::default()
+        };
+        let mut is_given_up = false;
+        for (position, (part, step)) in planned.steps_in_parts().enumerate() {
+            let place = Place { experiment, part, position };
+            record.is_cut_off |= now_ms >= end_ms;
+            let is_reached = !record.is_cut_off && !is_given_up;
+            now_ms += 1000 * u64::from(is_reached);
+            if is_reached && !misses(part, step) {
+                let overlapped =
+                    run.injections.last().is_some_and(|last| last.begin_ms + 1000 == now_ms);
+                run.injections.extend(
+                    step.fault()
+                        .map(|spec| Injected { overlapped, ..inject(store, spec, place, now_ms) }),
+                );
+                continue;
+            }
+            let has_timed_out = is_reached && step.fault().is_none();
+            let result = if has_timed_out {
+                StepResult::TimedOut
+            } else {
+                StepResult::Skipped { why: String::new() }
+            };
+            let is_required = step.is_required();
+            is_given_up |= is_required;
+            record.missed.push(StepRecord {
+                place,
+                step: step.to_string(),
+                is_required,
+                result,
+                turn_after: None,
+            });
+        }
+        now_ms += 1;
+        record.ended_ns = Some(now_ms * NS_PER_MS);
+        run.experiments.push(record);
+    }
+    Outcome { end: End::Checked { verdict: Verdict::Valid }, run, ..Outcome::default() }
+}
+
+fn inject(store: &Store, spec: &deposed_core::FaultSpec, place: Place, begin_ms: u64) -> Injected {
+    let mut injected = Injected {
+        place,
+        fault: spec.kind.clone(),
+        family: store.family_of(&spec.kind),
+        effect: Effect::Proven,
+        hit: None,
+        listed: None,
+        corruption: None,
+        overlapped: false,
+        challenged: Guarantee::ALL.into(),
+        begin_ms,
+    };
+    if let Some(trigger) = &spec.trigger {
+        let mut points = crash_points();
+        points.retain(|it| it.call != PointCall::Rename || !spec.is_at_first_start());
+        injected.listed = Some(points);
+        if trigger.pattern == "/" {
+            injected.effect = Effect::Skipped;
+            injected.challenged.clear();
+        } else {
+            injected.hit = Some(deposed_core::Trigger {
+                pattern: trigger.pattern.replace('*', "f0"),
+                ..trigger.clone()
+            });
+        }
+    }
+    injected
+}
+
+/// Ends a run at a time, as its first violation does.
+fn cut_off(run: &mut RunSummary, time_ms: u64) {
+    run.injections.retain(|injection| injection.begin_ms <= time_ms);
+    run.experiments.retain(|record| record.began_ns <= time_ms * NS_PER_MS);
+    if let Some(last) = run.experiments.last_mut() {
+        last.is_cut_off = true;
+        let place = Place {
+            experiment: last.experiment,
+            part: ExperimentPart::Ending,
+            position: usize::MAX,
+        };
+        let result = StepResult::Skipped { why: String::new() };
+        last.missed.push(StepRecord {
+            place,
+            step: String::new(),
+            is_required: true,
+            result,
+            turn_after: None,
+        });
+    }
+}
+
+fn applied(record: &Record) -> impl Iterator<Item = &Injected> {
+    record.outcome.iter().flat_map(|outcome| outcome.run.applied())
 }
 
 /// Gives a trial a violation at the first injection that `is_cause` selects, if there is one.
 fn violate(outcome: &mut Outcome, anomaly: &str, is_cause: impl Fn(&Injected) -> bool) {
     let proven = |it: &Injected| it.effect == Effect::Proven;
-    let Some(at) = outcome.injections.iter().position(|it| proven(it) && is_cause(it)) else {
+    let Some(at) = outcome.run.injections.iter().position(|it| proven(it) && is_cause(it)) else {
         return;
     };
-    outcome.injections.truncate(at + 1);
-    let first_ms = Some(outcome.injections[at].begin_ms);
+    let time_ms = outcome.run.injections[at].begin_ms;
+    cut_off(&mut outcome.run, time_ms);
     let found = FindingRecord::new(Signature::new("toy", anomaly), Severity::Violation);
-    outcome.findings = vec![FindingRecord { first_ms, ..found }];
+    outcome.run.findings =
+        vec![FindingRecord { first_ms: Some(time_ms), observed_ms: Some(time_ms), ..found }];
     let status = GuaranteeStatus::Violated { anomalies: vec![anomaly.into()] };
     let guarantee = deposed_checkers::AnomalyKind::from(anomaly).guarantees()[0];
-    outcome.guarantees = vec![GuaranteeResult { guarantee, status }];
+    outcome.run.guarantees = vec![GuaranteeResult { guarantee, status }];
     outcome.end = End::Checked { verdict: Verdict::Invalid };
 }
 
@@ -182,10 +274,21 @@ fn simulate_for(
             Search { store, seed, records: &records, earlier, budget, remaining, focus: None };
         let next = if running.len() < JOBS { search.next() } else { None };
         if let Some(trial) = next {
-            let took = trial.estimate + Duration::from_secs(2);
-            let mut outcome =
-                Outcome { took, ended_after: now + took, ..play(store, &trial.config) };
+            let mut outcome = play(store, &trial.config, seed << 16 | records.len() as u64);
+            if matches!(trial.purpose, Purpose::Reduction { .. }) {
+                // Each test says by itself how reliably its finding recurs.
+                outcome = play_with(store, &trial.config, |_, _| false);
+            }
+            let planned = outcome.run.experiments.len();
             react(&trial, &mut outcome);
+            // A violation ends the trial.
+            let share = if planned == 0 {
+                1.0
+            } else {
+                outcome.run.experiments.len() as f64 / planned as f64
+            };
+            outcome.took = trial.estimate.mul_f64(share) + Duration::from_secs(2);
+            outcome.ended_after = now + outcome.took;
             running.push((records.len(), outcome));
             records.push(Record { number: records.len() + 1, trial, outcome: None });
             continue;
@@ -252,9 +355,10 @@ fn every_trial_for_every_bundled_store_has_a_valid_plan() {
 /// for at least `time` without a change of the load.
 fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
     let mut found = Vec::new();
-    for scenario in records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref()) {
+    let scenarios = records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref());
+    for experiment in scenarios.flat_map(|scenario| &scenario.experiments) {
         let (mut victim, mut active) = ("", Vec::new());
-        for step in &scenario.steps {
+        for step in experiment.steps() {
             match step {
                 Step::Victim(rule) => victim = TargetRule::Node(*rule).name(),
                 Step::Inject { fault, .. } => {
@@ -293,7 +397,10 @@ fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
     ];
     expected.extend(on_leader.map(|fault| format!("{fault}:leader")));
     for seed in SEEDS {
-        let mut records = simulate_for(budget, seed, &store, &Coverage::default(), |_, _| {});
+        let flawless = |trial: &Trial, outcome: &mut Outcome| {
+            outcome.run = play_with(&store, &trial.config, |_, _| false).run
+        };
+        let mut records = simulate_for(budget, seed, &store, &Coverage::default(), flawless);
         records.retain(|it| it.outcome.as_ref().unwrap().ended_after <= budget / 3);
         let played = faults_longer_than(timers, &records);
         assert_eq!(played[0], "pause:leader");
@@ -310,18 +417,105 @@ fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     assert!(baseline::estimate(&store, 2).time < quick.time.mul_f64(0.6));
     (store.timers.failover, store.timers.longest) = (MINUTE, 2 * MINUTE);
     let slow = baseline::estimate(&store, 1);
-    assert!(slow.length > 3 * MINUTE && slow.budget() >= slow.length * slow.experiments as u32 * 3);
+    let faults = slow.experiments - store.workloads.len();
+    assert!(slow.length > 3 * MINUTE && slow.budget() >= slow.length * faults as u32 * 3);
 
-    // The first trial is still running when the second is chosen.
+    // The first trials are still running when the next is chosen.
     let (mut records, earlier, budget) = (Vec::new(), &Coverage::default(), slow.budget());
-    for number in 1..=2 {
+    for number in 1..=store.groups().len() + 2 {
         let (store, remaining) = (&store, budget);
         let search =
             Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None };
         records.push(Record { number, trial: search.next().unwrap(), outcome: None });
     }
-    assert!(records.iter().all(|it| it.trial.purpose == Purpose::Baseline));
-    assert_ne!(records[0].trial.entries, records[1].trial.entries);
+    let (alone, with_faults) = records.split_at(store.groups().len());
+    assert!(alone.iter().all(|it| it.trial.purpose == Purpose::Contention));
+    assert!(with_faults.iter().all(|it| it.trial.purpose == Purpose::Baseline));
+    assert_ne!(with_faults[0].trial.credits, with_faults[1].trial.credits);
+}
+
+#[test]
+fn a_validation_begins_with_each_workload_alone_and_without_faults() {
+    let config = &healthy(0)[0].trial.config;
+    assert!(config.injections() == 0 && config.rate.is_none() && config.workloads.len() > 1);
+    assert!(config.concurrency >= 30 * config.workloads.len());
+    let experiments = &config.faults.scenario.as_ref().unwrap().experiments;
+    let first_steps =
+        Vec::from_iter(experiments.iter().map(|experiment| experiment.setup[0].clone()));
+    assert_eq!(
+        first_steps,
+        Vec::from_iter(config.workloads.iter().map(|name| Step::Workloads(vec![name.clone()])))
+    );
+}
+
+#[test]
+fn the_experiments_on_a_slow_store_take_a_few_workloads_in_turn() {
+    let turns_at = |throughput| {
+        let records = simulate(0, |_, outcome| outcome.run.throughput = Some(throughput));
+        let walks = records.into_iter().filter(|record| record.trial.purpose == Purpose::Walk);
+        let mut turns = BTreeSet::new();
+        for scenario in walks.filter_map(|record| record.trial.config.faults.scenario) {
+            for step in scenario.steps() {
+                if let Step::Workloads(names) = step {
+                    turns.insert(names.clone());
+                }
+            }
+        }
+        turns
+    };
+    assert!(turns_at(1000.0).is_empty());
+    let turns = turns_at(45.0);
+    assert!(turns.iter().all(|names| names.len() == 2), "{turns:?}");
+    assert_eq!(
+        BTreeSet::from_iter(turns.iter().flatten()),
+        BTreeSet::from_iter(&TOY_STORE.groups()[0])
+    );
+}
+
+#[test]
+fn an_experiment_that_misses_a_required_step_is_not_finished() {
+    let skips_endings: fn(ExperimentPart, &Step) -> bool = |part, _| part == ExperimentPart::Ending;
+    let skips_faults: fn(ExperimentPart, &Step) -> bool =
+        |part, step| part == ExperimentPart::Strike && step.fault().is_some();
+    for misses in [skips_endings, skips_faults] {
+        let records =
+            finish_table(|trial, outcome| *outcome = play_with(&TOY_STORE, &trial.config, misses));
+        assert_eq!(rows_played(&records), [""; 0]);
+        assert_eq!(scorecard(&records).depth.crash_points.rows_done, 0);
+    }
+
+    let misses = |record: &ExperimentRecord, result: &StepResult| {
+        let is_like = |step: &StepRecord| {
+            std::mem::discriminant(&step.result) == std::mem::discriminant(result)
+        };
+        !record.is_cut_off
+            && record.missed.iter().find(|step| step.is_required).is_some_and(is_like)
+    };
+    let all =
+        || SEEDS.flat_map(healthy).filter_map(Record::checked_run).flat_map(|run| &run.experiments);
+    assert!(all().any(|record| misses(record, &StepResult::TimedOut)));
+    assert!(all().any(|record| misses(record, &StepResult::Skipped { why: String::new() })));
+    for seed in SEEDS {
+        let experiments =
+            healthy(seed).iter().filter_map(Record::checked_run).flat_map(|run| &run.experiments);
+        let complete =
+            experiments.filter(|record| record.missed.iter().all(|step| !step.is_required));
+        assert_eq!(scorecard(healthy(seed)).depth.experiments, complete.count() as u64);
+    }
+}
+
+#[test]
+fn the_quorum_is_tested_after_the_largest_minority_was_out() {
+    let scenarios = healthy(0).iter().filter(|record| record.trial.config.nodes == 5);
+    let mut experiments = scenarios
+        .flat_map(|record| &record.trial.config.faults.scenario)
+        .flat_map(|it| &it.experiments);
+    assert!(experiments.any(|experiment| {
+        let removals =
+            experiment.faults().filter(|spec| spec.kind == deposed_core::MEMBERSHIP_FAULT);
+        let mut checks = experiment.checkpoint.iter().filter_map(Step::fault);
+        removals.count() == 2 && checks.any(|spec| spec.to_string() == "partition:partners")
+    }));
 }
 
 #[test]
@@ -329,9 +523,6 @@ fn the_baseline_gets_past_a_finding_and_comes_before_its_reductions() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
             violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
-            if let Some(last) = outcome.injections.last().filter(|_| !outcome.findings.is_empty()) {
-                outcome.steps_taken = last.step + 1;
-            }
         });
         let before = records.iter().position(|it| is_reduction(&it)).unwrap();
         let coverage = Coverage::default().with(&records[..before]);
@@ -350,17 +541,18 @@ fn most_walks_get_past_a_finding_that_needs_no_fault() {
                 let found =
                     FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
                 let (workload, first_ms) = (Some("register".into()), Some(0));
-                outcome.findings = vec![FindingRecord { workload, first_ms, ..found }];
+                outcome.run.findings =
+                    vec![FindingRecord { workload, first_ms, observed_ms: first_ms, ..found }];
                 outcome.end = End::Checked { verdict: Verdict::Invalid };
                 if !trial.goes_on {
-                    (outcome.injections, outcome.steps_taken) = (Vec::new(), 1);
+                    cut_off(&mut outcome.run, 0);
                 }
             }
         });
         let walks = Vec::from_iter(records.iter().filter(|it| it.trial.purpose == Purpose::Walk));
         let valid = walks.iter().filter(|it| it.verdict() == Some(Verdict::Valid)).count();
         assert!(valid * 2 > walks.len(), "{valid} of {}", walks.len());
-        assert!(walks.iter().all(|it| it.applied().count() > 0));
+        assert!(walks.iter().all(|it| applied(it).count() > 0));
     });
 }
 
@@ -371,14 +563,13 @@ fn a_fault_that_breaks_one_workload_still_challenges_the_others() {
         let records = simulate_with(seed, store, earlier, |trial, outcome| {
             if trial.config.workloads.iter().any(|it| it == "lock") {
                 violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
-                outcome.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
+                outcome.run.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
             }
         });
         let mut mixed = records.iter().filter(|it| it.trial.config.workloads.len() > 1);
         let pauses = Column::Family(FaultFamily::Pause);
-        assert!(
-            mixed.any(|it| it.verdict() == Some(Verdict::Valid) && it.columns().contains(&pauses))
-        );
+        assert!(mixed.any(|it| it.verdict() == Some(Verdict::Valid)
+            && applied(it).any(|injection| injection.column() == pauses)));
     });
 }
 
@@ -389,7 +580,7 @@ fn walks_begin_with_the_column_that_lacks_a_challenge() {
         store.clusters.truncate(1);
         let records = simulate_with(seed, &store, &Coverage::default(), |_, outcome| {
             for injection in
-                outcome.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
+                outcome.run.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
             {
                 injection.challenged.remove(&Guarantee::Durability);
             }
@@ -398,8 +589,9 @@ fn walks_begin_with_the_column_that_lacks_a_challenge() {
         // The earlier walks still have other cells to fill.
         let later = walks.clone().skip(walks.count() / 2);
         for walk in later.filter(|it| it.trial.config.workloads.len() > 1) {
-            let first = walk.applied().find(|it| it.step > 0).unwrap();
-            assert_eq!(first.family, FaultFamily::Packets, "trial {}", walk.number);
+            let first =
+                walk.trial.config.faults.scenario.iter().flat_map(|it| it.faults()).next().unwrap();
+            assert_eq!(store.family_of(&first.kind), FaultFamily::Packets, "trial {}", walk.number);
         }
     });
 }
@@ -482,11 +674,12 @@ fn walks_use_both_the_default_and_the_alternative_of_an_option() {
 fn rows_played(records: &[Record]) -> Vec<&str> {
     let mut names = Vec::new();
     for record in records {
-        for (step, entry) in &record.trial.entries {
-            if let Entry::Row { name, last_step, .. } = entry
-                && record.has_finished(*step, *last_step)
-            {
-                names.push(name.as_str());
+        let experiments = record.checked_run().into_iter().flat_map(|run| &run.experiments);
+        for (credits, experiment) in record.trial.credits.iter().zip(experiments) {
+            for credit in credits.iter().filter(|_| record.has_finished(experiment)) {
+                if let Goal::Row { name, .. } = &credit.goal {
+                    names.push(name.as_str());
+                }
             }
         }
     }
@@ -501,7 +694,7 @@ fn finish_table(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
         let search =
             Search { store, seed: 1, records: &records, earlier, budget, remaining: budget, focus };
         let Some(trial) = search.next() else { return records };
-        let mut outcome = play(store, &trial.config);
+        let mut outcome = play_with(store, &trial.config, |_, _| false);
         react(&trial, &mut outcome);
         records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });
     }
@@ -530,12 +723,12 @@ fn a_full_budget_plays_every_row_once_and_renames_before_writes_and_log_lines() 
 fn a_row_does_not_count_if_its_trial_was_inconclusive_or_ended_before_its_ending() {
     let inconclusive: fn(&mut Outcome) = |it| it.end = End::Checked { verdict: Verdict::Unknown };
     let cut_short: fn(&mut Outcome) = |outcome| {
-        outcome.steps_taken =
-            outcome.injections.iter().find(|it| is_at_rename(it)).unwrap().step + 1;
+        let time_ms = outcome.run.injections.iter().find(|it| is_at_rename(it)).unwrap().begin_ms;
+        cut_off(&mut outcome.run, time_ms);
     };
     for spoil in [inconclusive, cut_short] {
         let records = finish_table(|_, outcome| {
-            if outcome.injections.iter().any(is_at_rename) {
+            if outcome.run.injections.iter().any(is_at_rename) {
                 spoil(outcome);
             }
         });
@@ -575,7 +768,7 @@ fn a_rare_finding_is_made_frequent_and_then_reduced() {
         let records = simulate(seed, |trial, outcome| {
             let is_cause = |it: &Injected| it.family == FaultFamily::Partition;
             let rounds = trial.config.faults.scenario.as_ref().map_or(0, |it| it.round().1);
-            if outcome.injections.iter().any(is_cause) && (is_first.take() || rounds > 3) {
+            if outcome.run.injections.iter().any(is_cause) && (is_first.take() || rounds > 3) {
                 violate(outcome, "duplicate-apply", is_cause);
             }
         });
@@ -591,7 +784,12 @@ fn the_scorecard_says_so_if_no_walk_could_force_a_snapshot() {
             scorecard(records).left_out.iter().any(|it| it.what == "catching up from a snapshot")
         };
         assert!(!is_left_out(healthy(seed)));
-        let give_up = |_: &Trial, it: &mut Outcome| it.steps_skipped.extend(0..it.steps_taken);
+        let give_up = |trial: &Trial, outcome: &mut Outcome| {
+            outcome.run = play_with(&TOY_STORE, &trial.config, |_, step| {
+                step.conditions() == [Condition::Snapshot]
+            })
+            .run;
+        };
         assert!(is_left_out(&simulate(seed, give_up)));
     });
 }
@@ -599,7 +797,7 @@ fn the_scorecard_says_so_if_no_walk_could_force_a_snapshot() {
 #[test]
 fn a_scorecard_names_the_build_that_its_trials_found() {
     for_each_seed(|seed| {
-        let records = simulate(seed, |_, outcome| outcome.build = Some("5d41402a".into()));
+        let records = simulate(seed, |_, outcome| outcome.run.build = Some("5d41402a".into()));
         assert_eq!(scorecard(&records).build.as_deref(), Some("5d41402a"));
     });
 }
@@ -609,15 +807,15 @@ fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
     for_each_seed(|seed| {
         let is_first = std::cell::Cell::new(true);
         let records = simulate(seed, |_, outcome| {
-            if outcome.injections.len() > 10 && is_first.take() {
-                outcome.single_stall_ms = Some(outcome.injections[10].begin_ms);
+            if outcome.run.injections.len() > 10 && is_first.take() {
+                outcome.run.single_stall_ms = Some(outcome.run.injections[10].begin_ms);
             }
         });
         let is_repetition = |it: &&Record| matches!(it.trial.purpose, Purpose::Stall { .. });
         let repeating = Vec::from_iter(records.iter().filter(is_repetition));
         let [again] = repeating[..] else { panic!("expected one repetition") };
         let scenario = again.trial.config.faults.scenario.as_ref().unwrap();
-        let (first, second) = scenario.steps.split_at(scenario.steps.len() / 2);
+        let (first, second) = scenario.experiments.split_at(scenario.experiments.len() / 2);
         assert!(first == second && scenario.faults().count() > 0);
         let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
         let plan = store_of("toy").plan(&again.trial.config, &base, 1);
@@ -651,7 +849,12 @@ fn a_finding_that_needs_no_fault_does_not_take_in_another_workloads_that_needs_o
                     Severity::Violation,
                 );
                 let workload = Some("failover-log".into());
-                outcome.findings = vec![FindingRecord { workload, first_ms: Some(0), ..found }];
+                outcome.run.findings = vec![FindingRecord {
+                    workload,
+                    first_ms: Some(0),
+                    observed_ms: Some(0),
+                    ..found
+                }];
                 outcome.end = End::Checked { verdict: Verdict::Invalid };
             }
             violate_in((trial, outcome), "register", "lost-acked-write", |it| {
@@ -673,7 +876,7 @@ fn a_crash_and_a_loss_in_one_trial_are_two_findings_and_the_loss_comes_first() {
     let outcome = walk.outcome.as_mut().unwrap();
     violate(outcome, "lost-element", |_| true);
     let crash = Signature::new("toy", "crash").with_message("panic", &[]);
-    outcome.findings.insert(0, FindingRecord::new(crash, Severity::Violation));
+    outcome.run.findings.insert(0, FindingRecord::new(crash, Severity::Violation));
     let findings = scorecard(&[walk]).findings;
     let impacts = Vec::from_iter(findings.iter().map(|finding| finding.impact.as_str()));
     assert_eq!(impacts, ["safety", "operations"]);
@@ -686,9 +889,9 @@ fn symptoms_that_were_only_seen_together_are_one_finding() {
         let (outcome, mut findings) = (walk.outcome.as_mut().unwrap(), Vec::new());
         for anomaly in anomalies {
             violate(outcome, anomaly, |_| true);
-            findings.append(&mut outcome.findings);
+            findings.append(&mut outcome.run.findings);
         }
-        outcome.findings = findings;
+        outcome.run.findings = findings;
         walk
     };
     let both = ["lost-element", "lease-overlap"];
@@ -732,9 +935,9 @@ fn violate_in(
     anomaly: &str,
     is_cause: impl Fn(&Injected) -> bool,
 ) {
-    if outcome.findings.is_empty() && trial.config.workloads.iter().any(|it| it == workload) {
+    if outcome.run.findings.is_empty() && trial.config.workloads.iter().any(|it| it == workload) {
         violate(outcome, anomaly, is_cause);
-        outcome.findings.iter_mut().for_each(|it| it.workload = Some(workload.into()));
+        outcome.run.findings.iter_mut().for_each(|it| it.workload = Some(workload.into()));
     }
 }
 
@@ -797,7 +1000,7 @@ fn a_loss_without_faults_does_not_take_in_one_that_faults_cause_in_another_workl
         violate_in((&record.trial, outcome), workload, "lost-acked-write", |_| true);
         record
     });
-    records[0].outcome.as_mut().unwrap().injections.clear();
+    records[0].outcome.as_mut().unwrap().run.injections.clear();
     assert_eq!(scorecard(&records).findings.len(), 2);
 }
 
@@ -827,7 +1030,7 @@ fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
         let known = investigate(finding, &records, &TOY_STORE);
         assert!(known.reduction.is_complete && known.next.is_none());
         assert_eq!(Vec::from_iter(known.simplest.trial.config.settings.keys()), ["segment"]);
-        assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
+        assert_eq!(Vec::from_iter(applied(known.simplest).map(|it| &it.fault)), ["vacuum"]);
         assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
         assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
     });
@@ -839,7 +1042,7 @@ fn a_finding_whose_first_occurrence_was_luck_is_reduced_from_a_later_one() {
         let is_first = std::cell::Cell::new(true);
         let records = simulate(seed, |trial, outcome| {
             if trial.purpose == Purpose::CrashPoints && is_first.take() {
-                outcome.injections.truncate(3);
+                outcome.run.injections.truncate(3);
                 violate(outcome, "lost-element", |_| true);
             } else {
                 violate(outcome, "lost-element", is_at_rename);
@@ -847,10 +1050,12 @@ fn a_finding_whose_first_occurrence_was_luck_is_reduced_from_a_later_one() {
         });
         let known = investigate(&findings_of(&records)[0], &records, &TOY_STORE);
         assert!(known.reduction.repeats.hits > 0);
-        let steps = &known.simplest.trial.config.faults.scenario.as_ref().unwrap().steps;
+        let steps = Vec::from_iter(
+            known.simplest.trial.config.faults.scenario.as_ref().unwrap().steps().cloned(),
+        );
         assert!(steps.iter().any(|step| step.to_string().contains("rename snapshot")), "{steps:?}");
         let is_patient = |step: &Step| {
-            matches!(step, Step::Wait { any, within: Some(time) }
+            matches!(step, Step::Wait { any, within: Some(time), .. }
             if matches!(any[..], [Condition::Fired(_)]) && time.as_secs() >= 10)
         };
         assert!(steps.iter().any(is_patient), "{steps:?}");
@@ -877,12 +1082,12 @@ fn a_simplification_that_recurred_only_once_is_not_offered() {
 fn a_fault_that_cannot_work_is_not_planned_again() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
-            if outcome.injections.extract_if(.., |it| it.fault == "clock").count() > 0 {
-                outcome.unsupported.insert("clock".into(), "no vDSO".into());
+            if outcome.run.injections.extract_if(.., |it| it.fault == "clock").count() > 0 {
+                outcome.run.unsupported.insert("clock".into(), "no vDSO".into());
             }
         });
         let outcomes = records.iter().filter_map(|record| record.outcome.as_ref());
-        let planned = outcomes.filter(|outcome| !outcome.unsupported.is_empty()).count();
+        let planned = outcomes.filter(|outcome| !outcome.run.unsupported.is_empty()).count();
         // The trials that run at the same time do not know of each other's results.
         assert!((1..=TOY_STORE.clusters.len() * JOBS).contains(&planned), "{planned}");
         assert!(scorecard(&records).left_out.iter().any(|omission| omission.why == "no vDSO"));

@@ -1,13 +1,10 @@
 //! One trial of a validation: why it is run, with which settings, and what came of it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_analysis::validation::{Column, Injected};
-use deposed_analysis::{FindingRecord, Gap, GuaranteeResult, Unjudged};
+use deposed_analysis::{FindingRecord, RunSummary};
 use deposed_checkers::Verdict;
-use deposed_core::scenario::{Condition, Scenario, Step};
-use deposed_core::{CrashPoint, Effect};
+use deposed_core::scenario::{Condition, ExperimentRecord, Repair, Scenario, StepResult};
 use deposed_report::scorecard::ScorecardFinding;
 use serde::{Deserialize, Serialize};
 
@@ -22,9 +19,9 @@ pub(crate) struct Trial {
     /// The expected duration of its workload.
     #[serde(with = "humantime_serde")]
     pub(crate) estimate: Duration,
-    /// The entries for the coverage, each with the position of its step.
+    /// For each experiment of its scenario, the goals that it serves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) entries: Vec<(usize, Entry)>,
+    pub(crate) credits: Vec<Vec<Credit>>,
     /// Whether it goes on after a violation, which would probably be a known one.
     #[serde(default)]
     pub(crate) goes_on: bool,
@@ -32,7 +29,7 @@ pub(crate) struct Trial {
 
 impl Trial {
     pub(super) const fn new(purpose: Purpose, config: TrialConfig, estimate: Duration) -> Self {
-        Self { purpose, config, estimate, entries: Vec::new(), goes_on: false }
+        Self { purpose, config, estimate, credits: Vec::new(), goes_on: false }
     }
 
     pub(super) fn runs_any_of(&self, workloads: &[String]) -> bool {
@@ -40,25 +37,32 @@ impl Trial {
     }
 }
 
-/// The meaning of one step of a walk for the [coverage](super::coverage).
+/// A goal that an experiment serves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Credit {
+    pub(crate) goal: Goal,
+    /// The name of the injection that the goal is about, unless it is about the whole experiment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) injection: Option<String>,
+}
+
+/// Something that the [coverage](super::coverage) counts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Entry {
-    /// The step follows from this choice of the planner.
+pub(crate) enum Goal {
+    /// A choice of the planner.
     Choice { topic: Topic, name: String },
-    /// The step injects the fault of an experiment, whose ending lasts until `last_step`.
-    Experiment { last_step: usize },
-    /// The step lists the crash points of the site with this name.
+    /// The list of the crash points of the site with this name.
     Survey { site: String },
-    /// The step arms the trigger of a row in the table of crash points, whose ending lasts until `last_step`.
-    Row { site: String, name: String, last_step: usize },
+    /// A row in the table of crash points.
+    Row { site: String, name: String },
 }
 
 /// The kinds of choices that the coverage counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Topic {
-    /// A long fault of the baseline, in one variant.
+    /// An experiment of the baseline, in one variant.
     Baseline,
     /// A row of the table of situations.
     Situation,
@@ -74,7 +78,9 @@ pub(crate) enum Topic {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Purpose {
-    /// Does the store keep its guarantees under a full load, and its own administrative operations?
+    /// Does the store keep its guarantees without any fault, with each workload alone at full contention?
+    Contention,
+    /// Does it keep them under a full load, and its own administrative operations?
     FullLoad,
     /// Does it keep them through each fault that outlasts its timers?
     Baseline,
@@ -128,8 +134,7 @@ pub(crate) struct Record {
 impl Record {
     /// The violations that the trial found, the worst first.
     pub(crate) fn violations(&self) -> impl Iterator<Item = &FindingRecord> {
-        let checked = self.outcome.iter().filter(|_| self.verdict().is_some());
-        let findings = checked.flat_map(|outcome| &outcome.findings);
+        let findings = self.checked_run().into_iter().flat_map(|run| &run.findings);
         findings.filter(|finding| finding.is_violation())
     }
 
@@ -159,64 +164,68 @@ impl Record {
         self.outcome.as_ref().map_or(self.trial.estimate, |outcome| outcome.took)
     }
 
-    /// The injections that may have changed something.
-    pub(crate) fn applied(&self) -> impl Iterator<Item = &Injected> {
-        let injections = self.outcome.iter().flat_map(|outcome| &outcome.injections);
-        injections.filter(|injection| injection.effect != Effect::Skipped)
+    /// The summary of its run, if it has a verdict.
+    pub(crate) fn checked_run(&self) -> Option<&RunSummary> {
+        self.verdict().and(self.outcome.as_ref()).map(|outcome| &outcome.run)
     }
 
-    /// Those of the moves around a violation, if the trial played a scenario.
-    pub(super) fn applied_around(&self, violation: &FindingRecord) -> Vec<&Injected> {
-        let steps = self.played().map_or(0..0, |it| it.steps_around(violation, 0));
-        self.applied().filter(|injection| steps.contains(&injection.step)).collect()
-    }
-
-    /// The families of all applied injections.
-    pub(super) fn columns(&self) -> BTreeSet<Column> {
-        self.applied().map(Injected::column).collect()
-    }
-
-    /// Whether the fault of a step took effect, and the trial was judged and got to `last_step`.
-    pub(super) fn has_finished(&self, step: usize, last_step: usize) -> bool {
+    /// Whether one of its experiments was finished, in a trial that may not have hidden what came of it.
+    pub(super) fn has_finished(&self, experiment: &ExperimentRecord) -> bool {
         self.verdict().is_some_and(|verdict| verdict != Verdict::Unknown)
-            && self.outcome.as_ref().is_some_and(|outcome| outcome.steps_taken > last_step)
-            && self.applied().any(|it| it.step == step && it.effect == Effect::Proven)
+            && experiment.is_finished()
     }
 
-    /// The number of its experiments that were played to their end.
-    pub(super) fn finished_experiments(&self) -> usize {
-        let is_finished = |(step, entry): &&(usize, Entry)| match entry {
-            Entry::Experiment { last_step } => self.has_finished(*step, *last_step),
-            _ => false,
-        };
-        self.trial.entries.iter().filter(is_finished).count()
+    /// The number of its experiments that count as finished.
+    pub(crate) fn finished_experiments(&self) -> usize {
+        self.experiments().filter(|experiment| self.has_finished(experiment)).count()
     }
 
-    /// For each wait for a snapshot that the trial got past, whether enough writes were acknowledged.
+    /// The times that the store needed its declared procedure.
+    pub(super) fn operator_calls(&self) -> usize {
+        self.experiments().map(|experiment| experiment.count_repairs(Repair::Operator)).sum()
+    }
+
+    /// For each wait for a snapshot that was begun and not cut off, whether enough writes were acknowledged.
     pub(super) fn snapshot_waits(&self) -> Vec<bool> {
-        let (Some(played), Some(outcome)) = (self.played(), &self.outcome) else {
-            return Vec::new();
-        };
-        // The end of the trial may have cut the last step short.
-        let steps = played.scenario.steps.iter().take(played.steps_taken.saturating_sub(1));
-        let is_wait =
-            |step: &Step| matches!(step, Step::Wait { any, .. } if *any == [Condition::Snapshot]);
-        let waits = steps.enumerate().filter(|(_, step)| is_wait(step));
-        waits.map(|(position, _)| !outcome.steps_skipped.contains(&position)).collect()
+        let Some(Played { scenario, run }) = self.played() else { return Vec::new() };
+        let mut waits = Vec::new();
+        for (experiment, record) in scenario.experiments.iter().zip(&run.experiments) {
+            for (position, step) in experiment.steps().enumerate() {
+                match record
+                    .result_of(position)
+                    .filter(|_| step.conditions() == [Condition::Snapshot])
+                {
+                    Some(StepResult::Done) => waits.push(true),
+                    Some(StepResult::TimedOut) => waits.push(false),
+                    Some(StepResult::Skipped { .. }) | None => {}
+                }
+            }
+        }
+        waits
     }
 
-    /// The number of steps that its scenario repeats, and how often it does.
+    /// The number of experiments that its scenario repeats, and how often it does.
     pub(super) fn round(&self) -> (usize, usize) {
         let round = self.trial.config.faults.scenario.as_ref().map(Scenario::round);
-        round.map_or((0, 1), |(round, rounds)| (round.steps.len(), rounds))
+        round.map_or((0, 1), |(round, rounds)| (round.experiments.len(), rounds))
     }
 
     /// The course of the trial's scenario, if it has one and has ended.
     pub(super) fn played(&self) -> Option<Played<'_>> {
-        let Outcome { injections, steps_taken, .. } = self.outcome.as_ref()?;
         let scenario = self.trial.config.faults.scenario.as_ref()?;
-        Some(Played { scenario, injections, steps_taken: *steps_taken })
+        Some(Played { scenario, run: &self.outcome.as_ref()?.run })
     }
+
+    fn experiments(&self) -> impl Iterator<Item = &ExperimentRecord> {
+        self.checked_run().into_iter().flat_map(|run| &run.experiments)
+    }
+}
+
+/// What a trial that is still running has done so far: the file `trials/NUMBER.progress`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    pub(crate) finished_experiments: usize,
+    pub(crate) proven_faults: usize,
 }
 
 /// The result of a trial.
@@ -230,39 +239,8 @@ pub(crate) struct Outcome {
     /// The time that the validation had run when the trial ended.
     #[serde(with = "humantime_serde")]
     pub(crate) ended_after: Duration,
-    /// The version of the store.
-    pub(crate) version: Option<String>,
-    /// The id of the store's build, which also tells two packages of one version apart.
-    pub(crate) build: Option<String>,
-    /// The version that the trial upgraded the store to.
-    pub(crate) upgrade_version: Option<String>,
-    /// The title of the trial's report.
-    pub(crate) title: String,
-    pub(crate) guarantees: Vec<GuaranteeResult>,
-    pub(crate) findings: Vec<FindingRecord>,
-    /// The reasons why it is not `valid`.
-    pub(crate) gaps: Vec<Gap>,
-    /// The guarantees that it could not judge, through no failure of deposed's.
-    pub(crate) unjudged: Vec<Unjudged>,
-    /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
-    pub(crate) undecided: BTreeMap<String, String>,
-    /// Its stalls of progress that are no violations, each as a clause.
-    pub(crate) stalls: Vec<String>,
-    /// The start of a stall whose only excuse is that it did not recur, in milliseconds.
-    pub(crate) single_stall_ms: Option<u64>,
-    /// For each failover, the time for which no write survived, in nanoseconds.
-    pub(crate) failover_ns: Vec<u64>,
-    /// The acknowledged writes that were lost, if the workloads can tell.
-    pub(crate) lost_writes: Option<u64>,
-    pub(crate) injections: Vec<Injected>,
-    /// The number of its scenario's steps that were begun.
-    pub(crate) steps_taken: usize,
-    /// The positions of those that a walk skipped or gave up.
-    pub(crate) steps_skipped: Vec<usize>,
-    /// The crash points that the store passed while it was traced, by the position of the step.
-    pub(crate) crash_points: BTreeMap<usize, Vec<CrashPoint>>,
-    /// The faults that cannot work on its nodes, with the reasons.
-    pub(crate) unsupported: BTreeMap<String, String>,
+    /// The summary of its run, which is empty if that has no results.
+    pub(crate) run: RunSummary,
 }
 
 /// The way in which a trial ended.

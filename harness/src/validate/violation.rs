@@ -78,9 +78,8 @@ impl<'a> Violation<'a> {
         self.violation.signature.has_symptom_of(&other.violation.signature)
     }
 
-    /// Returns a key that puts a trial with milder faults first.
-    pub(super) fn harshness_of(record: &Record) -> (usize, Option<Harshness>) {
-        let columns = record.columns();
+    /// Returns a key that puts milder faults first.
+    pub(super) fn harshness_of(columns: BTreeSet<Column>) -> (usize, Option<Harshness>) {
         (columns.len(), columns.into_iter().filter_map(Harshness::of).max())
     }
 

@@ -1,21 +1,29 @@
 //! Runs the trials of a validation one after another, on one set of nodes.
 
+use std::future::pending;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use deposed_analysis::Ending;
 use deposed_core::plan::Plan;
+use deposed_core::scenario::{ExperimentEvent, ExperimentRecord, Place};
+use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Op, Position};
 
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Record};
+use super::trial::{End, Purpose, Record, Tally};
 use crate::cluster::inventory::NodeSpec;
-use crate::event::Events;
+use crate::event::{Event, Events};
+use crate::interpreter::RunEvent;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::{self, Consent, Reports, Test};
 use crate::run_dir::RunDir;
 use crate::runner::run;
+use crate::suite::dir::write_json;
 use crate::{Failure, Registry};
 
 /// After this many failed trials in a row, the nodes themselves are taken to be broken.
@@ -66,7 +74,7 @@ impl Worker<'_> {
             };
             let start = Instant::now();
             let end = self.run(dir, &claim.record, nodes).await?;
-            let record = dir.finish(claim, end, start.elapsed(), Some(self.store))?;
+            let record = dir.finish(claim, end, start.elapsed())?;
             match record.end() {
                 Some(End::OtherBuild) => {
                     return Err(Failure::usage(anyhow!(
@@ -103,7 +111,17 @@ impl Worker<'_> {
         };
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir);
-        let result = run(&test, nodes, &run_dir, self.events, self.interrupt).await;
+        let has_finished_any = Arc::new(AtomicBool::new(false));
+        let events =
+            counting(self.events.clone(), dir.tally_path(*number), has_finished_any.clone());
+        // A part of a reduction trial would pass for a miss.
+        let is_reduction = matches!(trial.purpose, Purpose::Reduction { .. });
+        let is_worth_finishing = || !is_reduction && has_finished_any.load(Ordering::Relaxed);
+        let own_interrupt = Interrupt::new();
+        let result = tokio::select! {
+            result = run(&test, nodes, &run_dir, &events, &own_interrupt) => result,
+            never = self.pass_on_interrupts(&own_interrupt, is_worth_finishing) => never,
+        };
         let is_own_size = trial.config.nodes == self.store.clusters[0].nodes;
         Ok(match result.ending {
             // The signal that ends a worker may reach its lab first.
@@ -122,4 +140,54 @@ impl Worker<'_> {
             | Ending::Unknown => End::CutOff,
         })
     }
+
+    /// Interrupts a trial when the worker is interrupted. One that has finished experiments is first given the
+    /// time for its final reads, without which they would show nothing.
+    async fn pass_on_interrupts<T>(
+        &self,
+        trial: &Interrupt,
+        is_worth_finishing: impl Fn() -> bool,
+    ) -> T {
+        self.interrupt.unless(InterruptLevel::Stop, pending::<()>()).await;
+        let by = self.interrupt.by().unwrap_or_default();
+        if is_worth_finishing() {
+            trial.wind_up();
+        } else {
+            trial.raise(by);
+        }
+        self.interrupt.unless(InterruptLevel::HealOnly, pending::<()>()).await;
+        while trial.raise(by) < InterruptLevel::HealOnly {}
+        pending().await
+    }
+}
+
+/// Returns a listener that passes a trial's events on, and keeps its [`Tally`] in a file.
+fn counting(events: Events, path: PathBuf, has_finished_any: Arc<AtomicBool>) -> Events {
+    let mut experiments = Vec::new();
+    let mut tally = Tally::default();
+    Events::new(move |event| {
+        if let Event::Run { run: RunEvent::Fault { op } } = &event {
+            let earlier = tally;
+            if let Some(event) = ExperimentEvent::parse(op) {
+                ExperimentRecord::add(&mut experiments, event, op.time);
+            }
+            tally.finished_experiments =
+                experiments.iter().filter(|record| record.is_finished()).count();
+            tally.proven_faults += usize::from(proves_planned_fault(op));
+            if tally != earlier {
+                has_finished_any.store(tally.finished_experiments > 0, Ordering::Relaxed);
+                // Only the status line depends on it.
+                let _ = write_json(&path, &tally);
+            }
+        }
+        events.emit(event);
+    })
+}
+
+fn proves_planned_fault(op: &Op) -> bool {
+    let history = History::from_ops(Header::default(), [op]);
+    let Some(event) = FaultEvent::parse(history.op(Position::FIRST)) else { return false };
+    event.action == FaultAction::Inject
+        && event.choice.get(Place::PARAMETER).is_some()
+        && event.evidence.is_some_and(|evidence| evidence.effect == Effect::Proven)
 }

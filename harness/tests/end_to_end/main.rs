@@ -14,6 +14,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 
 mod bug_search;
+mod checkpoints;
 mod clocks;
 mod clusters;
 mod documentation;

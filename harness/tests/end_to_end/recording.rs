@@ -12,14 +12,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed::interpreter::{Ended, Finals, LaneEnd, Recorder, RunSpec, WorkloadSummary, run};
+use deposed::interpreter::{
+    Ended, ExecutorEnd, ExecutorResult, Finals, Recorder, RunSpec, Task, WorkloadSummary, run,
+};
 use deposed::interrupt::Interrupt;
 use deposed::run_dir::HISTORY;
 use deposed_core::generator::{from_fn, once};
-use deposed_core::{
-    Client, ClientError, ClientFactory, EventSender, FaultError, Generator, Invocation, Lane, Node,
-    Stop,
-};
+use deposed_core::{Client, ClientError, ClientFactory, Generator, Invocation, Node};
 use deposed_history::{Header, History, OpType, Process, ReadOptions, Value, read};
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
@@ -52,7 +51,7 @@ impl ClientFactory for LoggingClients {
 async fn record(
     dir: &Path,
     seen: &Path,
-    lanes: Vec<Box<dyn Lane>>,
+    executor: Option<Task<ExecutorResult>>,
     start: Arc<RwLock<()>>,
 ) -> WorkloadSummary {
     let seen = OpenOptions::new().create(true).append(true).open(seen).unwrap();
@@ -77,13 +76,16 @@ async fn record(
         start_time: Duration::ZERO,
         time_limit: Duration::from_secs(120),
         heal_limit: RunSpec::HEAL_LIMIT,
-        resume_limit: Duration::ZERO,
+        control: Default::default(),
+        parts: Vec::new(),
+        recovery_time: Duration::from_secs(60),
+        convergence_time: Duration::from_secs(60),
         cut_short: Default::default(),
         final_limit: RunSpec::FINAL_LIMIT,
         seed: 1,
     };
     let recorder = Recorder::create(dir, Header::default()).unwrap();
-    run(spec, lanes, recorder, Box::new(drop), Interrupt::new()).await
+    run(spec, executor, recorder, Box::new(drop), Interrupt::new()).await
 }
 
 /// A command that runs one test of this module as the child process.
@@ -142,30 +144,23 @@ fn a_killed_controller_leaves_the_invocation_of_all_that_happened() {
 
 fn record_until_killed(dir: &Path) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(record(dir, &dir.join("seen"), Vec::new(), Arc::default()));
+    runtime.block_on(record(dir, &dir.join("seen"), None, Arc::default()));
 }
 
-/// A lane with one active fault. It holds the clients back until that is recorded.
-struct OneFault {
-    healed: Arc<Mutex<bool>>,
-    start: OwnedRwLockWriteGuard<()>,
-}
-
-#[async_trait]
-impl Lane for OneFault {
-    fn name(&self) -> String {
-        "fault".into()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
-        events.record_nemesis("fault", OpType::Invoke, Value::Nil).await.unwrap();
-        drop(self.start);
-        stop.wait().await;
-        *self.healed.lock().unwrap() = true;
-        let refused = events.record_nemesis("fault", OpType::Info, Value::Nil).await.unwrap_err();
-        assert!(refused.reason.contains("the disk is full"), "{refused}");
-        Ok(())
-    }
+/// An executor with one active fault. It holds the clients back until that is recorded.
+fn one_fault(healed: Arc<Mutex<bool>>, start: OwnedRwLockWriteGuard<()>) -> Task<ExecutorResult> {
+    Box::new(move |events, mut stop| {
+        Box::pin(async move {
+            events.record_nemesis("fault", OpType::Invoke, Value::Nil).await.unwrap();
+            drop(start);
+            stop.wait().await;
+            *healed.lock().unwrap() = true;
+            let refused =
+                events.record_nemesis("fault", OpType::Info, Value::Nil).await.unwrap_err();
+            assert!(refused.reason.contains("the disk is full"), "{refused}");
+            Ok(Vec::new())
+        })
+    })
 }
 
 /// When the disk is full the run stops, heals, says so, and keeps what was recorded: whole lines,
@@ -196,15 +191,15 @@ fn record_on_a_full_disk(dir: &Path) {
     let healed = Arc::new(Mutex::new(false));
     let start = Arc::new(RwLock::new(()));
     let held = Arc::clone(&start).try_write_owned().unwrap();
-    let lane = OneFault { healed: Arc::clone(&healed), start: held };
+    let executor = one_fault(Arc::clone(&healed), held);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let outcome = runtime.block_on(record(dir, &seen_path, vec![Box::new(lane)], start));
+    let outcome = runtime.block_on(record(dir, &seen_path, Some(executor), start));
 
     let Ended::NotRecorded { reason } = outcome.ended else { panic!("{:?}", outcome.ended) };
     assert!(reason.contains("history.jsonl") && reason.contains("the disk is full"), "{reason}");
     assert_eq!(outcome.record_error, Some(reason));
     assert_eq!(outcome.finals, Finals::Skipped);
-    assert_eq!(outcome.lanes[0].end, LaneEnd::Healed);
+    assert_eq!(outcome.executor, ExecutorEnd::Healed { unfinished: Vec::new() });
     assert!(*healed.lock().unwrap());
 
     let bytes = fs::read(dir.join(HISTORY)).unwrap();

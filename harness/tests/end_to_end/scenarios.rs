@@ -7,11 +7,12 @@ use crate::toy::{FORGETS_WRITES, write_store};
 
 /// Returns the nodes of each recorded injection of the latest run, by fault specification.
 fn targets(sandbox: &Sandbox) -> Value {
-    let schedule = std::fs::read_to_string(sandbox.latest().join("schedule.jsonl")).unwrap();
-    let injections = deposed::core::ScheduledInjection::parse_lines(&schedule).unwrap();
+    let events = sandbox.history_text();
+    let events =
+        events.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].take());
+    let injections = events.filter(|event| event["action"] == "inject");
     injections
-        .into_iter()
-        .map(|injection| (injection.fault.to_string(), injection.choice.nodes))
+        .map(|event| (event["spec"].as_str().unwrap().to_owned(), event["nodes"].clone()))
         .collect()
 }
 
@@ -115,19 +116,20 @@ fn a_scenario_that_ends_early_is_healed_and_not_valid() {
 }
 
 #[test]
-fn a_walk_goes_on_after_a_wait_that_it_gave_up_and_records_that() {
+fn an_experiment_goes_on_after_an_optional_wait_and_records_its_timeout() {
     let sandbox = Sandbox::new();
     let steps = json!([
         { "wait": "writes:20" },
         { "load": "reads" },
-        { "wait": "snapshot", "within": "200ms" },
+        { "wait": "snapshot", "within": "200ms", "optional": true },
         { "load": "normal" },
         { "wait": "writes:20" },
     ]);
-    let scenario = json!({ "walk": true, "steps": steps });
+    let scenario = json!({  "steps": steps });
     sandbox.run(&format!("run etcd --lab-nodes 1 --scenario {scenario} --time 5m")).exits(0);
-    let record = sandbox.json("run.json");
-    assert_eq!((&record["steps_taken"], &record["steps_skipped"]), (&json!(5), &json!([2])));
+    let missed = sandbox.json("results.json")["experiments"][0]["missed"].clone();
+    let [step] = &missed.as_array().unwrap()[..] else { panic!("{missed}") };
+    assert_eq!((&step["position"], &step["result"]), (&json!(2), &json!("timed-out")));
 }
 
 #[test]

@@ -12,5 +12,5 @@ fn a_fault_that_is_irrelevant_to_the_finding_is_dropped() {
     sandbox.run("shrink --budget 1s").exits(64).prints(&["--budget"]);
     sandbox.run("shrink --runs 1").exits(0).prints(&["needs no fault", "1 of 1 run"]);
     assert_eq!(sandbox.json("shrink.json")["outcome"], "needs-no-fault");
-    assert_eq!(sandbox.json("minimal-plan.json")["faults"]["schedule"], serde_json::json!([]));
+    assert_eq!(sandbox.json("minimal-plan.json")["faults"]["faults"], serde_json::json!(["none"]));
 }

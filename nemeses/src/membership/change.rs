@@ -193,7 +193,7 @@ impl Change {
                 // Only a node that is known to have been added is killed. Otherwise it might be wiped
                 // while that is undecided, and then become a member that has forgotten its promises.
                 if listed.is_ok() {
-                    // The lane judges a node that runs but does not become ready.
+                    // The executor judges a node that runs but does not become ready.
                     let limit = kill_after.take().unwrap_or(Duration::MAX);
                     if timeout(limit, cx.system.ready(remote)).await.is_err() {
                         (*phase, *was_killed) = (restart, true);

@@ -41,8 +41,6 @@ const OPTIONS: [Keyword; 4] = [
     ("restarted", "once it is out, start it again with its old data"),
     ("interrupted", "kill it while it joins; combine options with +"),
 ];
-/// The share of a walk's removals that have `restarted`, and the share that have `interrupted`.
-const SHARE_IN_WALK: f64 = 0.3;
 /// The figure in the evidence of healing that names a node which the store did not take back.
 const FAILED_JOIN: &str = "failed_join";
 
@@ -79,13 +77,12 @@ fn build(args: &FaultArgs<'_>) -> Built {
     }
     let option = args.option();
     let mut stopped = None;
-    let mut interrupted = if args.shared.is_walk { SHARE_IN_WALK } else { 0.0 };
-    // A system with `stop_first` says that a node must not run once it is out.
-    let mut restarted = if membership.stop_first { 0.0 } else { interrupted };
+    let mut interrupted = false;
+    let mut restarted = false;
     for word in option.iter().flat_map(|text| text.split('+')) {
         match OPTIONS[option_index(word, &OPTIONS)?].0 {
-            "interrupted" => interrupted = 1.0,
-            "restarted" => restarted = 1.0,
+            "interrupted" => interrupted = true,
+            "restarted" => restarted = true,
             state => stopped = Some(state == "stopped"),
         }
     }
@@ -125,10 +122,10 @@ struct RemoveMember {
     target: Option<Target>,
     /// Whether the node is killed first, unless each injection draws that.
     stopped: Option<bool>,
-    /// The probability that the node is restarted with its old data once it is out.
-    restarted: f64,
-    /// The probability that the node is killed while it joins.
-    interrupted: f64,
+    /// Whether the node is restarted with its old data once it is out.
+    restarted: bool,
+    /// Whether it is killed while it joins.
+    interrupted: bool,
     /// The script that starts the services of each node.
     start_scripts: BTreeMap<String, String>,
     removed: Removed,
@@ -183,11 +180,9 @@ impl Nemesis for RemoveMember {
         let parameters = json!(Parameters {
             target: target.to_string(),
             stopped: self.stopped.unwrap_or_else(|| rng.random()),
-            restarted: rng.random_bool(self.restarted),
+            restarted: self.restarted,
             first_turn: rng.random_range(0..replicas.len() - 1),
-            kill_after_ms: rng
-                .random_bool(self.interrupted)
-                .then(|| log_uniform(1.0..500.0, rng) as u64),
+            kill_after_ms: self.interrupted.then(|| log_uniform(1.0..500.0, rng) as u64),
         });
         Ok(Choice { nodes, parameters })
     }

@@ -31,7 +31,7 @@ impl TargetService {
     }
 
     /// Returns a start script that always succeeds. A store that does not start is a finding for
-    /// the lane to record, and must not make the agent's undo fail.
+    /// the executor to record, and must not make the agent's undo fail.
     pub(crate) fn start_script(&self) -> String {
         format!("({}) || true", self.service.start_script())
     }

@@ -25,10 +25,14 @@ pub(crate) fn kinds() -> Vec<Kind> {
         .causing(Processes::Stopped)
         .on_any_nodes()
         .taking_trigger(),
-        Kind::new("stop", "stop the store gracefully, then restart it", |args| {
-            adapt(stop::GracefulStop::new(args), args)
-        })
-        .causing(Processes::Stopped),
+        Kind {
+            abilities: Abilities { takes_grace: true, ..Abilities::default() },
+            ..Kind::new("stop", "stop the store gracefully, then restart it", |args| {
+                adapt(stop::GracefulStop::new(args)?, args)
+            })
+            .with_options(&stop::OPTIONS)
+            .causing(Processes::Stopped)
+        },
         Kind {
             instantaneous: true,
             ..Kind::new(

@@ -13,6 +13,8 @@ use crate::Result;
 use crate::evidence::{ensure, observed};
 use crate::kind::FaultArgs;
 use crate::node_fault::{NodeFault, TargetNode};
+use crate::syntax::{Keyword, TIME_UNITS, quantity};
+use deposed_core::InputError;
 
 /// Stops the services gracefully, the last one first. Proven if no process is left and their ports
 /// are closed.
@@ -21,21 +23,25 @@ pub(super) struct GracefulStop {
     grace: Duration,
 }
 
-/// The least grace period in a walk, in seconds.
-const WALK_GRACE_MIN: u64 = 5;
+pub(super) const OPTIONS: [Keyword; 1] = [(
+    "grace=5s",
+    "the time after which SIGKILL follows; a store may wait for peers that are away",
+)];
 
 impl GracefulStop {
     pub(super) const PATIENT: Self = Self { grace: Termination::GRACE_PERIOD };
 
-    /// A walk often stops a node whose peers are away. The store may wait for those, and they return
-    /// only after the stop.
-    pub(super) fn new(args: &FaultArgs<'_>) -> Self {
-        if !args.shared.is_walk {
-            return Self::PATIENT;
-        }
-        let failover_time = args.system.info().failover_time.unwrap_or_default();
-        let seconds = (failover_time * 2).as_secs().max(WALK_GRACE_MIN);
-        Self { grace: Duration::from_secs(seconds).min(Termination::GRACE_PERIOD) }
+    pub(super) fn new(args: &FaultArgs<'_>) -> Result<Self, InputError> {
+        let ms = match args.spec.setting() {
+            None if args.option().is_none() => return Ok(Self::PATIENT),
+            Some(("grace", time)) => {
+                quantity(time, TIME_UNITS).filter(|ms| (1e3..=3.6e6).contains(ms))
+            }
+            _ => None,
+        };
+        let ms =
+            ms.ok_or("expected grace=TIME with a time from 1s to an hour, such as grace=5s")?;
+        Ok(Self { grace: Duration::from_millis(ms as u64) })
     }
 }
 

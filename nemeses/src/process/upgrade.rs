@@ -1,7 +1,7 @@
 //! The `upgrade` fault: a rolling upgrade, and optionally its rollback.
 //!
 //! Each injection is one step. It stops one node gracefully, and healing starts that node on the
-//! other build. The lane restarts it like any other node, and so notices if it cannot start.
+//! other build. The executor restarts it like any other node, and so notices if it cannot start.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

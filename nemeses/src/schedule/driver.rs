@@ -1,20 +1,19 @@
-//! The steps of one injection, whether a lane or a scenario takes them: announce, inject, undo and
+//! The steps of one injection: announce, inject, undo and
 //! recover. Each is recorded in the history with its evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_agent::{Spec, UndoScript};
+use deposed_core::scenario::Place;
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, ScheduledInjection,
-    StateDetail, Stop, sample_states,
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, StateDetail, Stop,
+    sample_states,
 };
 use deposed_history::{Disturbance, FaultAction, FaultEvent};
 use futures_util::future::join_all;
-use rand::SeedableRng;
-use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use super::coordinator::Coordinator;
 use super::fault::Fault;
@@ -33,25 +32,13 @@ pub(super) struct Driver<'a> {
     pub(super) fault: &'a mut Fault,
     pub(super) run: &'a Coordinator,
     pub(super) index: u32,
-    pub(super) rng: ChaCha8Rng,
     pub(super) events: EventSender,
     stop: Stop,
-    pub(super) start: Instant,
-    /// The position of the step in a scenario that the injection belongs to.
-    pub(super) step: Option<usize>,
+    /// The place of the step that the injection belongs to, if a plan has it.
+    pub(super) place: Option<Place>,
     history_closed: bool,
     /// The latest evidence for the current injection.
     pub(super) evidence: Option<Evidence>,
-}
-
-/// An injection whose targets are locked.
-pub(super) struct Planned {
-    pub(super) at: Duration,
-    pub(super) choice: Choice,
-    /// The nodes that led when the targets were chosen.
-    pub(super) primaries: Vec<String>,
-    /// How the injection differs from the recorded one that it repeats.
-    pub(super) deviation: Option<String>,
 }
 
 impl<'a> Driver<'a> {
@@ -59,24 +46,11 @@ impl<'a> Driver<'a> {
         fault: &'a mut Fault,
         run: &'a Coordinator,
         index: u32,
-        seed: u64,
         events: EventSender,
         stop: Stop,
     ) -> Self {
-        let (rng, start) = (stream(seed, index), Instant::now());
-        run.damage.watch(events.activity());
-        Self {
-            fault,
-            run,
-            index,
-            rng,
-            events,
-            stop,
-            start,
-            step: None,
-            history_closed: false,
-            evidence: None,
-        }
+        run.shared.damage.watch(events.activity());
+        Self { fault, run, index, events, stop, place: None, history_closed: false, evidence: None }
     }
 
     /// Records that the run is meant to inject this fault.
@@ -85,20 +59,13 @@ impl<'a> Driver<'a> {
     }
 
     /// Records that an injection begins. Returns the template for its events, and its name.
-    pub(super) async fn announce(&mut self, planned: &Planned) -> (FaultEvent, String) {
-        let choice = &planned.choice;
+    pub(super) async fn announce(&mut self, choice: &Choice) -> (FaultEvent, String) {
         let id = self.run.allot_id();
         let name = format!(
             "{}-{id}",
             self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
         );
-        let mut parameters = choice.parameters.clone();
-        if let Some(deviation) = &planned.deviation {
-            set_field(&mut parameters, "deviation", deviation.as_str());
-        }
-        if let Some(step) = self.step {
-            set_field(&mut parameters, "step", step);
-        }
+        let parameters = choice.parameters.clone();
         let disturbances = self.disturbances(choice);
         let event = FaultEvent { disturbances, ..self.event(id, &choice.nodes, parameters) };
         self.sample_positions(&choice.nodes).await;
@@ -142,23 +109,11 @@ impl<'a> Driver<'a> {
             return Err(FaultError::NoTarget("the history is closed".into()));
         }
         for (node, script) in self.fault.nemesis.undo_scripts(choice) {
-            let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+            let agent = self.run.shared.agents.on(self.run.cx.remote(&node)?).await?;
             let name = format!("{name}-undo");
             agent.apply(&name, Spec::UndoScript(UndoScript { name: name.clone(), script })).await?;
         }
         self.fault.nemesis.inject(&self.run.cx, choice, name).await
-    }
-
-    /// Appends an injection that was held for `duration` to the run's schedule.
-    pub(super) async fn save_for_replay(&self, planned: &Planned, duration: Duration) {
-        let injection = ScheduledInjection {
-            at_ms: planned.at.as_millis() as u64,
-            duration_ms: duration.as_millis() as u64,
-            fault: self.fault.spec.clone(),
-            choice: planned.choice.clone(),
-            primaries: planned.primaries.clone(),
-        };
-        self.run.save_for_replay(&injection).await;
     }
 
     /// Removes the fault, repeatedly until that is proven, the run is over, or the store has had a
@@ -254,7 +209,7 @@ impl<'a> Driver<'a> {
             let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
             let remotes: Vec<_> = up.filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
             let sampling = sample_states(probe, remotes, StateDetail::Position, &self.events);
-            // A node that does not answer at once must not hold up the schedule.
+            // A node that does not answer at once must not hold up the experiment.
             let _ = tokio::time::timeout(Duration::from_millis(500), sampling).await;
         }
     }
@@ -275,7 +230,7 @@ impl<'a> Driver<'a> {
 
     async fn discard_undo_scripts(&self, choice: &Choice, name: &str) -> Result<()> {
         for (node, _) in self.fault.nemesis.undo_scripts(choice) {
-            let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+            let agent = self.run.shared.agents.on(self.run.cx.remote(&node)?).await?;
             agent.undo(&format!("{name}-undo")).await?;
         }
         Ok(())
@@ -319,44 +274,19 @@ impl<'a> Driver<'a> {
         failed
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
+    fn is_stopped(&self) -> bool {
         self.history_closed || self.stop.is_set()
     }
 
-    /// Waits for `condition`, at most until `deadline` in run time or until the lane is stopped.
-    pub(super) async fn wait(&mut self, deadline: Duration, condition: impl Future<Output = ()>) {
-        if !self.history_closed {
-            tokio::select! {
-                _ = timeout_at(self.start + deadline, condition) => {}
-                () = self.stop.wait() => {}
-            }
-        }
-    }
-
-    /// Waits until the lane is stopped.
-    pub(super) async fn await_stop(&mut self) {
-        if !self.history_closed {
-            self.stop.wait().await;
-        }
-    }
-
-    /// Sleeps until `time` in run time. Returns false if the lane was stopped.
-    pub(super) async fn sleep_until(&mut self, time: Duration) -> bool {
-        self.wait(time, std::future::pending()).await;
-        !self.is_stopped()
-    }
-
-    /// Sleeps for `duration`. Returns false if the lane was stopped.
-    pub(super) async fn sleep(&mut self, duration: Duration) -> bool {
-        self.sleep_until(self.start.elapsed() + duration).await
-    }
-
     /// Builds the template for the events of one injection.
-    fn event(&self, id: u64, nodes: &[String], parameters: Value) -> FaultEvent {
+    fn event(&self, id: u64, nodes: &[String], mut parameters: Value) -> FaultEvent {
+        if let Some(place) = self.place {
+            set_field(&mut parameters, Place::PARAMETER, json!(place));
+        }
         FaultEvent {
             fault: self.fault.kind.name.clone(),
             id,
-            lane: self.fault.spec.to_string(),
+            spec: self.fault.spec.to_string(),
             action: FaultAction::Plan,
             choice: parameters.into(),
             nodes: nodes.to_vec(),
@@ -380,24 +310,16 @@ impl<'a> Driver<'a> {
         });
         if !self.history_closed {
             let op = FaultEvent { action, evidence, ..template.clone() }.to_op();
-            self.history_closed =
-                self.events.record_nemesis(&op.f, op.kind, op.value).await.is_err();
+            self.history_closed = self.events.record(op).await.is_err();
         }
     }
 
-    pub(super) async fn record_skipped(&mut self, parameters: Value, reason: String) {
-        let event = self.event(self.run.allot_id(), &[], parameters);
+    pub(super) async fn record_skipped(&mut self, reason: String) {
+        let event = self.event(self.run.allot_id(), &[], Value::Null);
         self.record(&event, FaultAction::Inject, None).await;
         self.record(&event, FaultAction::Inject, Some(Evidence::new(Effect::Skipped, reason)))
             .await;
     }
-}
-
-/// Returns the random numbers of the lane at `index`, which are independent of all others.
-pub(super) fn stream(seed: u64, index: u32) -> ChaCha8Rng {
-    let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    rng.set_stream(u64::from(index) + 1);
-    rng
 }
 
 /// Turns a failure to collect evidence into indeterminate evidence.

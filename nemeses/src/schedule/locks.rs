@@ -5,18 +5,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::footprint::Footprint;
 
-/// The locks of all lanes of a run. Each lane holds at most one.
+/// The locks of a run. Each is known by the number of its owner: an injection, a repair or an outage.
 #[derive(Default)]
 pub(super) struct TargetLocks(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    by_lane: BTreeMap<u32, Lock>,
+    by_owner: BTreeMap<u32, Lock>,
     /// The number of locks taken so far.
     generation: u64,
-    /// One entry for each time a machine was powered off.
-    outages: Vec<String>,
-    /// One entry for each time a scenario stopped the services of a node.
+    /// One entry for each time a fault stopped the services of a node.
     stops: Vec<String>,
     /// The nodes that did not become ready in their last restart.
     given_up: BTreeSet<String>,
@@ -31,9 +29,9 @@ struct Lock {
     healing: bool,
     /// Whether the fault is gone and the lock only covers the restart of services.
     recovering: bool,
-    /// Whether this is a fault of a scenario that restarts its nodes when it is healed.
+    /// Whether this is a fault that restarts its nodes when it is healed.
     restarts: bool,
-    /// The number of later faults of a scenario on any of these nodes.
+    /// The number of later faults on any of these nodes.
     nested: u32,
     /// The nodes whose restart an earlier fault has left to this one.
     inherited: Vec<String>,
@@ -46,10 +44,7 @@ impl Lock {
 }
 
 impl State {
-    fn insert(&mut self, lane: u32, footprint: Footprint, nodes: &[String], restarts: bool) {
-        if footprint.powers_off() {
-            self.outages.extend_from_slice(nodes);
-        }
+    fn insert(&mut self, owner: u32, footprint: Footprint, nodes: &[String], restarts: bool) {
         self.generation += 1;
         let lock = Lock {
             footprint,
@@ -61,11 +56,11 @@ impl State {
             nested: 0,
             inherited: Vec::new(),
         };
-        self.by_lane.insert(lane, lock);
+        self.by_owner.insert(owner, lock);
     }
 
     fn is_free(&self, wanted: Footprint, node: &str) -> bool {
-        !self.by_lane.values().any(|lock| {
+        !self.by_owner.values().any(|lock| {
             lock.footprint.shares_network_with(wanted)
                 || lock.holds(node) && lock.footprint.crowds(wanted)
         })
@@ -83,58 +78,58 @@ impl TargetLocks {
     }
 
     /// Locks all of `nodes` or none.
-    pub(super) fn try_lock(&self, lane: u32, footprint: Footprint, nodes: &[String]) -> bool {
+    pub(super) fn try_lock(&self, owner: u32, footprint: Footprint, nodes: &[String]) -> bool {
         let mut state = self.state();
         if !nodes.iter().all(|node| state.is_free(footprint, node)) {
             return false;
         }
-        state.insert(lane, footprint, nodes, false);
+        state.insert(owner, footprint, nodes, false);
         true
     }
 
-    /// Locks `nodes` for a fault of a scenario, which may be nested within others on purpose. Only
+    /// Locks `nodes` for a fault, which may be nested within others on purpose. Only
     /// a machine that is unreachable and a cluster-wide resource that is taken are in its way.
-    pub(super) fn try_nest(&self, lane: u32, footprint: Footprint, nodes: &[String]) -> bool {
+    pub(super) fn try_nest(&self, owner: u32, footprint: Footprint, nodes: &[String]) -> bool {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
         let conflicts = |lock: &Lock| {
             lock.footprint.shares_network_with(footprint)
                 || overlaps(lock) && lock.footprint.rules_out(footprint)
         };
-        if state.by_lane.values().any(|lock| !lock.recovering && conflicts(lock)) {
+        if state.by_owner.values().any(|lock| !lock.recovering && conflicts(lock)) {
             return false;
         }
-        state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
-        state.insert(lane, footprint, nodes, footprint.restarts_services());
+        state.by_owner.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
+        state.insert(owner, footprint, nodes, footprint.restarts_services());
         true
     }
 
     /// Locks a machine that the store powers off, whatever faults are active on it.
-    pub(super) fn seize_machine(&self, lane: u32, footprint: Footprint, node: &str) {
+    pub(super) fn seize_machine(&self, owner: u32, footprint: Footprint, node: &str) {
         let mut state = self.state();
-        state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(lock.holds(node)));
-        state.insert(lane, footprint, &[node.to_owned()], false);
-        state.by_lane.entry(lane).and_modify(|lock| lock.is_fence = true);
+        state.by_owner.values_mut().for_each(|lock| lock.nested += u32::from(lock.holds(node)));
+        state.insert(owner, footprint, &[node.to_owned()], false);
+        state.by_owner.entry(owner).and_modify(|lock| lock.is_fence = true);
     }
 
-    /// Returns whether the fault of `lane` has to wait for one of `nodes` that the store has powered off.
-    pub(super) fn is_fenced(&self, lane: u32, nodes: &[String]) -> bool {
+    /// Returns whether the fault of `owner` has to wait for one of `nodes` that the store has powered off.
+    pub(super) fn is_fenced(&self, owner: u32, nodes: &[String]) -> bool {
         let is_off = |lock: &Lock| lock.is_fence && !lock.recovering;
         let state = self.state();
-        let is_fence = state.by_lane.get(&lane).is_some_and(|own| own.is_fence);
-        let mut fences = state.by_lane.values().filter(|lock| is_off(lock));
+        let is_fence = state.by_owner.get(&owner).is_some_and(|own| own.is_fence);
+        let mut fences = state.by_owner.values().filter(|lock| is_off(lock));
         !is_fence && fences.any(|lock| nodes.iter().any(|node| lock.holds(node)))
     }
 
-    /// Returns whether the healing of every fault on `node` has begun, except that of `lane`.
-    pub(super) fn are_others_healing(&self, lane: u32, node: &str) -> bool {
+    /// Returns whether the healing of every fault on `node` has begun, except that of `owner`.
+    pub(super) fn are_others_healing(&self, owner: u32, node: &str) -> bool {
         let is_active = |lock: &Lock| lock.holds(node) && !lock.healing && !lock.recovering;
-        self.state().by_lane.iter().all(|(other, lock)| *other == lane || !is_active(lock))
+        self.state().by_owner.iter().all(|(other, lock)| *other == owner || !is_active(lock))
     }
 
     /// Returns whether every fault on `node` has been removed.
     pub(super) fn are_all_gone(&self, node: &str) -> bool {
-        self.state().by_lane.values().all(|lock| !lock.holds(node) || lock.recovering)
+        self.state().by_owner.values().all(|lock| !lock.holds(node) || lock.recovering)
     }
 
     /// Notes whether `node` became ready in a restart.
@@ -154,19 +149,19 @@ impl TargetLocks {
 
     /// Returns whether no fault is active, and no restart after one is under way.
     pub(super) fn is_empty(&self) -> bool {
-        self.state().by_lane.is_empty()
+        self.state().by_owner.is_empty()
     }
 
-    /// Counts the faults that were nested within that of `lane`, on any of its nodes.
-    pub(super) fn nested_within(&self, lane: u32) -> u32 {
-        self.state().by_lane.get(&lane).map_or(0, |lock| lock.nested)
+    /// Counts the faults that were nested within that of `owner`, on any of its nodes.
+    pub(super) fn nested_within(&self, owner: u32) -> u32 {
+        self.state().by_owner.get(&owner).map_or(0, |lock| lock.nested)
     }
 
-    /// Leaves the restart of `node` to an active fault of a scenario that restarts it when it is
+    /// Leaves the restart of `node` to an active fault that restarts it when it is
     /// healed. Returns false if there is none.
     pub(super) fn hand_over_restart(&self, node: &str) -> bool {
         let mut state = self.state();
-        let mut active = state.by_lane.values_mut().filter(|lock| !lock.recovering);
+        let mut active = state.by_owner.values_mut().filter(|lock| !lock.recovering);
         let heir = active.find(|lock| lock.restarts && lock.holds(node));
         let Some(heir) = heir else { return false };
         if !heir.inherited.iter().any(|name| name == node) {
@@ -175,64 +170,62 @@ impl TargetLocks {
         true
     }
 
-    /// Returns the nodes whose restart was handed over to the fault of `lane`.
-    pub(super) fn inherited_restarts(&self, lane: u32) -> Vec<String> {
-        self.state().by_lane.get(&lane).map(|lock| lock.inherited.clone()).unwrap_or_default()
+    /// Returns the nodes whose restart was handed over to the fault of `owner`.
+    pub(super) fn inherited_restarts(&self, owner: u32) -> Vec<String> {
+        self.state().by_owner.get(&owner).map(|lock| lock.inherited.clone()).unwrap_or_default()
     }
 
-    /// Returns whether an active fault of a scenario, other than that of `lane`, stops `node`.
-    pub(super) fn is_stopped_by_another(&self, lane: u32, node: &str) -> bool {
+    /// Returns whether an active fault, other than that of `owner`, stops `node`.
+    pub(super) fn is_stopped_by_another(&self, owner: u32, node: &str) -> bool {
         let stops = |lock: &Lock| lock.restarts && !lock.recovering && lock.holds(node);
-        self.state().by_lane.iter().any(|(other, lock)| *other != lane && stops(lock))
+        self.state().by_owner.iter().any(|(other, lock)| *other != owner && stops(lock))
     }
 
     /// Returns whether a fault that has been healed is still waiting for `node` to start.
     pub(super) fn is_restarting(&self, node: &str) -> bool {
         let restarts = |lock: &Lock| lock.restarts && lock.recovering && lock.holds(node);
-        self.state().by_lane.values().any(restarts)
+        self.state().by_owner.values().any(restarts)
     }
 
     pub(super) fn count_stop(&self, nodes: &[String]) {
         self.state().stops.extend_from_slice(nodes);
     }
 
-    /// Counts how often a scenario has stopped the services on any of `nodes`.
+    /// Counts how often faults have stopped the services on any of `nodes`.
     pub(super) fn stops(&self, nodes: &[String]) -> usize {
         self.state().stops.iter().filter(|node| nodes.contains(node)).count()
     }
 
-    pub(super) fn begin_healing(&self, lane: u32) {
-        self.state().by_lane.entry(lane).and_modify(|lock| lock.healing = true);
+    pub(super) fn begin_healing(&self, owner: u32) {
+        self.state().by_owner.entry(owner).and_modify(|lock| lock.healing = true);
     }
 
-    pub(super) fn begin_recovery(&self, lane: u32) {
-        self.state().by_lane.entry(lane).and_modify(|lock| lock.recovering = true);
+    pub(super) fn begin_recovery(&self, owner: u32) {
+        self.state().by_owner.entry(owner).and_modify(|lock| lock.recovering = true);
     }
 
-    pub(super) fn unlock_node(&self, lane: u32, node: &str) {
-        self.state().by_lane.entry(lane).and_modify(|lock| lock.nodes.retain(|name| name != node));
+    pub(super) fn unlock_node(&self, owner: u32, node: &str) {
+        self.state()
+            .by_owner
+            .entry(owner)
+            .and_modify(|lock| lock.nodes.retain(|name| name != node));
     }
 
-    pub(super) fn unlock(&self, lane: u32) {
-        self.state().by_lane.remove(&lane);
+    pub(super) fn unlock(&self, owner: u32) {
+        self.state().by_owner.remove(&owner);
     }
 
     /// Identifies the current fault-free period, or returns `None` while any fault is active.
     pub(super) fn quiet_period(&self) -> Option<u64> {
         let state = self.state();
-        state.by_lane.values().all(|lock| lock.recovering).then_some(state.generation)
+        state.by_owner.values().all(|lock| lock.recovering).then_some(state.generation)
     }
 
     /// Like [`Self::quiet_period`], but faults that are being healed do not count either.
     pub(super) fn healing_period(&self) -> Option<u64> {
         let state = self.state();
         let is_over = |lock: &Lock| lock.healing || lock.recovering;
-        state.by_lane.values().all(is_over).then_some(state.generation)
-    }
-
-    /// Counts how often any of `nodes` has been powered off.
-    pub(super) fn outages(&self, nodes: &[String]) -> usize {
-        self.state().outages.iter().filter(|node| nodes.contains(node)).count()
+        state.by_owner.values().all(is_over).then_some(state.generation)
     }
 }
 
@@ -256,7 +249,6 @@ mod tests {
         assert!(locks.try_lock(2, kind("partition"), &nodes[1..]));
         assert!(locks.available(kind("partition"), &nodes).is_empty());
         assert_eq!(locks.available(kind("kill"), &nodes), nodes[2..]);
-        assert_eq!((locks.outages(&nodes), locks.outages(&nodes[1..])), (1, 0));
     }
 
     #[test]
@@ -266,7 +258,7 @@ mod tests {
         assert!(locks.try_nest(1, kind("kill"), &nodes[..1]));
         locks.begin_recovery(0);
         assert_eq!(nodes.each_ref().map(|node| locks.hand_over_restart(node)), [true, false]);
-        assert_eq!([0, 1].map(|lane| locks.nested_within(lane)), [1, 0]);
+        assert_eq!([0, 1].map(|owner| locks.nested_within(owner)), [1, 0]);
         assert!(locks.try_nest(2, kind("partition"), &nodes));
         assert!(!locks.try_nest(3, kind("reject"), &nodes));
         assert!(locks.try_nest(3, kind("power-off"), &nodes[..1]));

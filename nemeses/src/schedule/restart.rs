@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::locks::TargetLocks;
 use crate::Result;
 
-/// The time for which a lane keeps waiting for readiness after the workload has ended.
+/// The time for which readiness is still awaited after the workload has ended.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
 const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -19,7 +19,7 @@ pub(super) enum Restart {
     Failed(String),
     /// The run ended first. The runner's final readiness check decides.
     Undecided,
-    /// A later fault of the scenario may stop the node again, and will restart it.
+    /// A later fault may stop the node again, and will restart it.
     TakenOver,
 }
 

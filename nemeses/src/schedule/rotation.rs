@@ -4,7 +4,7 @@ use deposed_core::TargetBias::{self, Followers, Leader, Majority};
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
-/// The targets of one lane. They are dealt in shuffled rounds rather than drawn independently, so
+/// The targets of one fault. They are dealt in shuffled rounds rather than drawn independently, so
 /// that a run with only a few injections does not repeat one target and miss the others.
 ///
 /// Each round begins with the leader, because a short run has time for nothing else.

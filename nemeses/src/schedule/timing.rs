@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use deposed_core::{FaultPlan, Series};
+use deposed_core::FaultPlan;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
@@ -17,39 +17,39 @@ const PATIENT_FAILOVERS: u32 = 10;
 /// The time that a majority stays down in its turn: so short that nothing has timed out by then.
 pub(super) const QUICK_RESTART: Duration = Duration::from_millis(200);
 
-/// The timing of all lanes of a run. Times are measured from the start of the workload.
+/// The timing of a run's faults. Times are measured from the start of the workload.
 #[derive(Debug, Clone)]
 pub(crate) struct Timing {
-    /// The mean time between starts in one lane. Without it, the lanes take turns.
+    /// The mean time between starts of one fault. Without it, the faults take turns.
     interval: Option<Duration>,
     /// The mean duration, or the exact one if `exact_duration` is set.
-    duration: Duration,
+    pub(super) duration: Duration,
     pub(crate) exact_duration: bool,
     /// The time that a fault must last for the store to notice it. Zero if that is unknown, or if
     /// the duration is not a default.
     detection: Duration,
     /// The fault-free time at the start.
-    warm_up: Duration,
+    pub(super) warm_up: Duration,
     /// The fault-free time between turns.
     pub(crate) rest: Duration,
     /// The usual limit of a wait for a new leader.
     pub(crate) failover_limit: Duration,
     /// The limit that allows for several failed elections.
     patient_failover_limit: Duration,
-    lanes: u32,
-    end: Duration,
+    faults: u32,
+    pub(super) end: Duration,
     overtime: Duration,
 }
 
 impl Timing {
     pub(crate) fn new(
         plan: &FaultPlan,
-        lanes: u32,
+        faults: u32,
         end: Duration,
         failover_time: Option<Duration>,
     ) -> Self {
-        let lanes = lanes.max(1);
-        let comfortable = SECOND * 10 * lanes;
+        let faults = faults.max(1);
+        let comfortable = SECOND * 10 * faults;
         let scaled =
             |default: Duration| default.mul_f64(end.div_duration_f64(comfortable).min(1.0));
         let duration = plan.duration.unwrap_or_else(|| {
@@ -57,7 +57,7 @@ impl Timing {
             plan.interval.map_or(default, |interval| default.min(interval / 2))
         });
         let interval = plan.interval;
-        let turns = if interval.is_some() { 1 } else { lanes };
+        let turns = if interval.is_some() { 1 } else { faults };
         let slack = end.saturating_sub((duration + OVERHEAD).saturating_mul(turns)) / (turns + 1);
         let detection = failover_time
             .filter(|_| plan.duration.is_none())
@@ -73,13 +73,13 @@ impl Timing {
             rest: scaled(SECOND * 4).min(slack),
             failover_limit,
             patient_failover_limit: failover_limit.max(failed_elections),
-            lanes,
+            faults,
             end,
             overtime: plan.overtime.unwrap_or_default(),
         }
     }
 
-    /// Returns the timing of a lane's first turn, for which the run is prolonged if the plan allows.
+    /// Returns the timing of a fault's first turn, for which the run is prolonged if the plan allows.
     pub(crate) fn with_overtime(&self) -> Self {
         Self { end: self.latest_end(), overtime: Duration::ZERO, ..self.clone() }
     }
@@ -87,10 +87,6 @@ impl Timing {
     /// Returns the timing under which a wait for a new leader allows for several failed elections.
     pub(crate) fn patient(&self) -> Self {
         Self { failover_limit: self.patient_failover_limit, ..self.clone() }
-    }
-
-    pub(crate) fn has_overtime(&self) -> bool {
-        !self.overtime.is_zero()
     }
 
     /// Returns the time at which a prolonged run ends at the latest.
@@ -104,7 +100,7 @@ impl Timing {
         if duration.is_zero() || self.interval == Some(Duration::ZERO) {
             return Err("--fault-duration and --fault-interval must be greater than zero".into());
         }
-        let turns = if self.takes_turns() { self.lanes } else { 1 };
+        let turns = if self.takes_turns() { self.faults } else { 1 };
         let needed = (duration + OVERHEAD).saturating_mul(turns);
         if self.exact_duration && needed > end {
             return Err(format!(
@@ -129,20 +125,30 @@ impl Timing {
         self.interval.is_none()
     }
 
-    /// Returns how long a trigger stays armed, or `None` if that keeps no other fault waiting.
-    pub(crate) fn trigger_wait(&self) -> Option<Duration> {
-        (self.takes_turns() && self.lanes > 1).then(|| self.end / (self.lanes * 2))
+    /// Returns how long a trigger stays armed: so long that the other faults still get their turns.
+    pub(crate) fn trigger_wait(&self) -> Duration {
+        if self.takes_turns() && self.faults > 1 { self.end / (self.faults * 2) } else { self.end }
     }
 
-    /// Returns the time of a lane's first injection. Lanes are staggered in the order listed.
-    pub(crate) fn first_start(&self, lane: u32) -> Duration {
+    /// Returns the time that a turn is expected to take, with the rest after it.
+    pub(crate) fn usual_turn(&self) -> Duration {
+        self.duration.max(self.detection) + OVERHEAD + self.rest
+    }
+
+    /// Returns a time that no turn undercuts on average.
+    pub(crate) fn shortest_turn(&self) -> Duration {
+        self.rest + (self.duration / 3).min(OVERHEAD)
+    }
+
+    /// Returns the time of a fault's first injection. Faults are staggered in the order listed.
+    pub(crate) fn first_start(&self, fault: u32) -> Duration {
         let room = self.end.saturating_sub(self.warm_up + self.duration + OVERHEAD);
-        self.warm_up + self.interval.unwrap_or(OVERHEAD).min(room) * lane / self.lanes
+        self.warm_up + self.interval.unwrap_or(OVERHEAD).min(room) * fault / self.faults
     }
 
-    /// Returns the time at which the next injection of a series is due. The series takes up the first
+    /// Returns the time at which the injection of a series after `done` others is due. The series takes up the first
     /// two thirds of the run, so that other faults strike both during it and after it.
-    pub(crate) fn next_in_series(&self, Series { done, length }: Series) -> Duration {
+    pub(crate) fn next_in_series(&self, done: usize, length: usize) -> Duration {
         self.first_start(0) + self.end.mul_f64(2.0 / 3.0 * done as f64 / length as f64)
     }
 
@@ -154,13 +160,13 @@ impl Timing {
     }
 
     /// Returns how long a fault must last for every node to notice it. Like
-    /// [`Self::failover_wait`], this leaves a turn for the lanes that have had none.
-    pub(crate) fn detection_wait(&self, now: Duration, injections_so_far: u64) -> Duration {
-        self.detection.min(self.failover_wait(now, injections_so_far))
+    /// [`Self::failover_wait`], this leaves a turn for the faults that have had none.
+    pub(crate) fn detection_wait(&self, now: Duration, turns_so_far: u64) -> Duration {
+        self.detection.min(self.failover_wait(now, turns_so_far))
     }
 
-    /// Draws the time from the planned end of an injection to the next start in the same lane. The
-    /// jitter keeps lanes out of phase with each other and with the store's timers.
+    /// Draws the time from the planned end of an injection to the fault's next start. The
+    /// jitter keeps faults out of phase with each other and with the store's timers.
     pub(crate) fn draw_gap(&self, rng: &mut ChaCha8Rng) -> Duration {
         let mean = self.interval.unwrap_or_default().saturating_sub(self.duration);
         mean.mul_f64(rng.random_range(0.5..1.5))
@@ -171,9 +177,9 @@ impl Timing {
         now + self.duration / if self.exact_duration { 1 } else { 2 } <= self.end
     }
 
-    /// Returns how long to wait for a failover, leaving a turn for the lanes that have had none.
-    pub(crate) fn failover_wait(&self, now: Duration, injections_so_far: u64) -> Duration {
-        let waiting = u64::from(self.lanes).saturating_sub(injections_so_far) as u32;
+    /// Returns how long to wait for a failover, leaving a turn for the faults that have had none.
+    pub(crate) fn failover_wait(&self, now: Duration, turns_so_far: u64) -> Duration {
+        let waiting = u64::from(self.faults).saturating_sub(turns_so_far) as u32;
         let reserved = (self.duration + self.rest + SECOND * 2) * waiting;
         self.failover_limit.min(self.end.saturating_sub(now + reserved))
     }
@@ -185,10 +191,10 @@ mod tests {
 
     use super::*;
 
-    fn timing(interval: Option<u32>, duration: Option<u32>, lanes: u32, end: u32) -> Timing {
+    fn timing(interval: Option<u32>, duration: Option<u32>, faults: u32, end: u32) -> Timing {
         let [interval, duration] = [interval, duration].map(|value| value.map(|s| SECOND * s));
         let plan = FaultPlan { interval, duration, ..FaultPlan::default() };
-        Timing::new(&plan, lanes, SECOND * end, None)
+        Timing::new(&plan, faults, SECOND * end, None)
     }
 
     #[test]

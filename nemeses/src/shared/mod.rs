@@ -22,6 +22,4 @@ pub struct SharedState {
     pub damage: DamageLog,
     /// The steps of the run's upgrade so far: each node, and the build that it moved to.
     pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
-    /// Whether the faults are those of a walk.
-    pub is_walk: bool,
 }

@@ -6,7 +6,7 @@ mod agents;
 mod clock;
 mod crash_points;
 mod disks;
-mod lanes;
+mod executor;
 mod machines;
 mod namespaces;
 mod network;

@@ -8,16 +8,29 @@ use serde_json::json;
 
 use crate::assert_fails;
 use crate::store::Store;
+use deposed_core::plan::Plan;
 
 fn validate_with(registry: &Nemeses, store: &Store, faults: &str) -> Result<Vec<String>, String> {
     let nodes = Vec::from_iter(
         (1..=store.peers as u8).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())),
     );
     let faults = faults.split(',').map(|spec| spec.parse().unwrap()).collect();
-    let plan = FaultPlan { faults, ..FaultPlan::default() };
-    registry
-        .validate(&plan, &nodes, store, Duration::from_secs(60))
-        .map_err(|error| error.messages().join("\n"))
+    let plan = resolve(registry, store, nodes, FaultPlan { faults, ..FaultPlan::default() })?;
+    let specs = plan.faults.faults.iter().filter(|spec| !spec.is_none());
+    Ok(specs.map(|spec| spec.kind.clone()).collect())
+}
+
+fn resolve(
+    registry: &Nemeses,
+    store: &Store,
+    nodes: Vec<Node>,
+    faults: FaultPlan,
+) -> Result<Plan, String> {
+    let mut plan = Plan { faults, ..Plan::default() };
+    plan.cluster.nodes = nodes;
+    plan.limits.time = Duration::from_secs(60);
+    registry.resolve(&mut plan, store).map_err(|error| error.messages().join("\n"))?;
+    Ok(plan)
 }
 
 fn validate(faults: &str, nodes: usize) -> Result<Vec<String>, String> {
@@ -133,9 +146,7 @@ fn a_scenario_is_refused_if_its_faults_are_sure_to_conflict() {
         let steps = Vec::from_iter(steps.iter().map(|&(key, value)| json!({ key: value })));
         let scenario = serde_json::from_value(json!({ "steps": steps })).unwrap();
         let plan = FaultPlan { scenario: Some(scenario), ..FaultPlan::default() };
-        let limit = Duration::from_secs(60);
-        let validated = Nemeses::builtin().validate(&plan, &nodes, &Store::new(3), limit);
-        validated.map_err(|error| error.messages().join("\n"))
+        resolve(&Nemeses::builtin(), &Store::new(3), nodes.clone(), plan).map(drop)
     };
     for (first, second, do_conflict) in [
         ("partition:n1@tcp/7000", "reject:n2", true),

@@ -36,6 +36,8 @@ pub struct SystemSummary {
     pub faults: Vec<CustomFault>,
     /// The way in which nodes leave and join, if it is declared. Loading adds its scripts.
     pub membership: Option<Membership>,
+    /// What an operator does when the store does not recover, if it is declared. Loading adds its scripts.
+    pub recovery_procedure: Option<deposed_core::RecoveryProcedure>,
 }
 
 /// A `system.toml` rendered for the nodes of a cluster.
@@ -347,6 +349,10 @@ impl System for DescribedSystem {
 
     fn state_probe(&self) -> Option<&dyn deposed_core::StateProbe> {
         self.nodes.iter().any(|config| config.state.is_some()).then_some(self)
+    }
+
+    fn recovery_procedure(&self) -> Option<&deposed_core::RecoveryProcedure> {
+        self.summary.recovery_procedure.as_ref()
     }
 
     fn membership(&self) -> Option<&Membership> {

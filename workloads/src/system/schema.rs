@@ -113,6 +113,8 @@ pub(super) struct SystemFile {
     pub(super) state: Option<StateSection>,
     /// The way in which nodes leave and join a running cluster.
     pub(super) membership: Option<MembershipSection>,
+    /// What the store's manual tells an operator to do when the store does not recover by itself.
+    pub(super) recover: Option<RecoverSection>,
     /// The client that performs the operations.
     pub(super) client: Spanned<ClientSection>,
     /// The store's own faults and administrative operations, by name.
@@ -364,6 +366,17 @@ pub(super) struct StateSection {
     pub(super) linearizable: bool,
     /// The role whose nodes this applies to. The default is all nodes.
     pub(super) role: Option<Spanned<String>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RecoverSection {
+    /// A command that runs on one replica after another, once the healed store has not served for the recovery time.
+    pub(super) run: Template,
+    /// The time limit on each node. The default is `30s`.
+    #[serde(default, with = "humantime_serde")]
+    #[schemars(with = "Option<String>")]
+    pub(super) timeout: Option<Duration>,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -339,7 +339,7 @@ mod tests {
         let event = |action, figures: Option<TraceFigures>| FaultEvent {
             fault: "kill".into(),
             id: 1,
-            lane: "kill".into(),
+            spec: "kill".into(),
             disturbances: Default::default(),
             action,
             choice: Value::Nil,

@@ -58,7 +58,7 @@ impl Effect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, EnumString, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum FaultAction {
-    /// A lane announces that it will try to inject this fault.
+    /// The run announces that it will try to inject this fault.
     Plan,
     /// The fault is applied.
     Inject,
@@ -94,7 +94,7 @@ pub struct FaultEvent {
     /// The injection's number within the run, from 1; 0 for [`FaultAction::Plan`].
     pub id: u64,
     /// The fault specification as the user wrote it, such as `partition:one`.
-    pub lane: String,
+    pub spec: String,
     /// The step that this event records.
     pub action: FaultAction,
     /// The fault-specific parameters; nil for [`FaultAction::Plan`].
@@ -114,7 +114,7 @@ impl FaultEvent {
         let kind = if begins && self.evidence.is_none() { OpType::Invoke } else { OpType::Info };
         let mut pairs: Vec<(Value, Value)> = vec![
             ("id".into(), Value::Int(self.id as i64)),
-            ("lane".into(), self.lane.as_str().into()),
+            ("spec".into(), self.spec.as_str().into()),
             ("action".into(), self.action.as_str().into()),
         ];
         if self.action != FaultAction::Plan {
@@ -153,7 +153,8 @@ impl FaultEvent {
                 .unwrap_or_default(),
             fault: op.f().to_owned(),
             id: u64::try_from(map.get("id")?.as_int()?).ok()?,
-            lane: text("lane")?,
+            // Earlier releases wrote it under the second name.
+            spec: text("spec").or_else(|| text("lane"))?,
             action: text("action")?.parse().ok()?,
             choice: owned("choice"),
             nodes: nodes.map_or_else(Vec::new, |list| {
@@ -181,7 +182,7 @@ pub struct Injection {
     /// The injection's number within the run, from 1.
     pub id: u64,
     /// The fault specification as the user wrote it.
-    pub lane: String,
+    pub spec: String,
     /// The fault-specific parameters.
     pub choice: Value,
     /// The affected nodes, sorted by name.
@@ -211,20 +212,10 @@ impl Injection {
         self.nodes.iter().filter_map(|node| Some((node.as_str(), reason(node)?))).collect()
     }
 
-    /// Returns how a replayed injection differed from the recorded one, if it did.
-    pub fn deviation(&self) -> Option<&str> {
-        self.choice.get("deviation")?.as_str()
-    }
-
-    /// Returns the node whose store brought this outage about, by fencing a peer or by exiting on purpose.
-    /// `None` for a fault that deposed injected.
+    /// Returns who brought about an outage that no plan asked for: the node whose store fenced a peer or
+    /// exited on purpose, or `deposed` for a repair. `None` for a planned fault.
     pub fn caused_by(&self) -> Option<&str> {
         self.choice.get("by")?.as_str()
-    }
-
-    /// Returns the position of the scenario's step that made the injection, from 0.
-    pub fn step(&self) -> Option<usize> {
-        self.choice.get("step")?.as_int()?.try_into().ok()
     }
 
     /// Returns the fault's effect on a node.
@@ -279,7 +270,7 @@ pub fn injections(history: &History) -> Vec<Injection> {
             injections.push(Injection {
                 fault: event.fault,
                 id: event.id,
-                lane: event.lane,
+                spec: event.spec,
                 choice: event.choice,
                 nodes: event.nodes,
                 disturbances: event.disturbances,
@@ -335,7 +326,7 @@ impl InjectionCounts {
 }
 
 /// Counts injections by fault. A fault that was planned but never injected has zero counts. The outages
-/// that the store [caused](Injection::caused_by) are not counted.
+/// that [no plan asked for](Injection::caused_by) are not counted.
 pub fn coverage(history: &History) -> BTreeMap<String, InjectionCounts> {
     let mut faults: BTreeMap<String, InjectionCounts> = BTreeMap::new();
     for (_, event) in fault_events(history).filter(|(_, event)| event.action == FaultAction::Plan) {
@@ -370,7 +361,7 @@ mod tests {
         FaultEvent {
             fault: "partition".into(),
             id,
-            lane: "partition:one".into(),
+            spec: "partition:one".into(),
             action,
             choice: Value::Map(vec![("shape".into(), "one".into())]),
             nodes: vec!["n1".into(), "n2".into()],

@@ -250,14 +250,14 @@ mod tests {
                     figures: Value::Nil,
                 };
                 ops.extend([None, Some(proven)].map(|evidence| {
-                    let (fault, lane) = ("pause".into(), "pause".into());
+                    let (fault, spec) = ("pause".into(), "pause".into());
                     let action = if begins { FaultAction::Inject } else { FaultAction::Heal };
                     let (choice, nodes) = (Value::Nil, vec![node.into()]);
                     FaultEvent {
                         disturbances: Default::default(),
                         fault,
                         id: 1,
-                        lane,
+                        spec,
                         action,
                         choice,
                         nodes,

@@ -43,7 +43,7 @@ fn injection(name: &str, from: u64, effect: Effect, healed: Option<(u64, Effect)
             disturbances: Default::default(),
             fault: name.into(),
             id: from + 1,
-            lane: name.into(),
+            spec: name.into(),
             action,
             choice: Value::Nil,
             nodes: vec![],

@@ -26,7 +26,7 @@ fn fault_of(name: &str, id: u64, action: FaultAction, seen: Option<Effect>) -> O
         disturbances: Default::default(),
         fault: name.into(),
         id,
-        lane: "kill:one".into(),
+        spec: "kill:one".into(),
         action,
         choice: Value::Nil,
         nodes: vec!["n1".into()],

@@ -24,9 +24,10 @@ impl Assessment<'_> {
     /// Returns the failed injections of each fault that had any.
     pub fn failed_injections(&self) -> Vec<FailedInjections<'_>> {
         let all = self.faults.iter().chain(&self.skipped_faults);
-        // A walk is planned with more moves than will turn out to be possible.
-        let is_expected =
-            |it: &Injection| self.run.plan.faults.is_walk() && it.effect() == Effect::Skipped;
+        // A search plans more moves than will turn out to be possible.
+        let is_expected = |it: &Injection| {
+            self.run.plan.faults.faults_are_optional() && it.effect() == Effect::Skipped
+        };
         let all = all.filter(|injection| !is_expected(injection));
         let failed = all.clone().filter(|injection| injection.effect() != Effect::Proven);
         let of_fault = |fault: &String| {

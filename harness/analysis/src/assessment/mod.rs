@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use deposed_checkers::{Analysis, Guarantee, Verdict};
 use deposed_core::Span;
+use deposed_core::scenario::ExperimentRecord;
 use deposed_history::{Effect, Injection, InjectionCounts, coverage, injections};
 
 use crate::counts::Counts;
@@ -47,6 +48,8 @@ pub struct Assessment<'a> {
     pub gaps: Vec<Gap>,
     /// The state of each node and kind of operation after all faults were healed.
     pub recovery: Recovery,
+    /// The experiments that were begun, in order.
+    pub experiments: Vec<ExperimentRecord>,
     /// The injections that were not skipped, in order.
     pub faults: Vec<Injection>,
     /// The symptoms that those injections explain.
@@ -99,6 +102,7 @@ impl<'a> Assessment<'a> {
             guarantees: Vec::new(),
             gaps: Vec::new(),
             recovery,
+            experiments: ExperimentRecord::all(run.history),
             upgrade: Upgrade::new(&faults),
             faults,
             excuses,

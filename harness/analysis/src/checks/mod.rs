@@ -32,7 +32,7 @@ pub fn checkers<'a>(
     let mut checkers: Vec<Box<dyn Checker>> = vec![
         Box::new(Stats {
             excused: refused_actions(plan, history),
-            faults_are_optional: plan.faults.is_walk(),
+            faults_are_optional: plan.faults.faults_are_optional(),
         }),
         Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),

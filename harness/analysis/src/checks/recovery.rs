@@ -3,12 +3,13 @@
 use deposed_checkers::{
     Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, introduction,
 };
+use deposed_core::scenario::Duty;
 use deposed_history::History;
 
 use crate::SECOND;
 use crate::recovery::{Failure, Recovery, RecoveryResult, Subject};
 
-/// The checker for `no-recovery` and `unreadable-data`.
+/// The checker for `no-recovery`, `unreadable-data`, and the other failures at a checkpoint.
 pub(super) struct Violations<'a> {
     pub(super) recovery: Recovery,
     pub(super) guarantees: &'a Guarantees,
@@ -32,15 +33,21 @@ fn anomaly(history: &History, result: &RecoveryResult, failure: &Failure) -> Ano
     let (kind, key) = match &result.subject {
         Subject::Keys { node: None, keys } => (AnomalyKind::UnreadableData, keys.first()),
         Subject::Keys { keys, .. } => (AnomalyKind::NoRecovery, keys.first()),
+        Subject::Checkpoint { duty: Duty::Agree, .. } => (AnomalyKind::ReplicaDivergence, None),
+        Subject::Checkpoint { duty: Duty::CatchUp { .. }, .. } => (AnomalyKind::NoCatchUp, None),
+        Subject::Checkpoint { duty: Duty::Grant { lock }, .. } => {
+            (AnomalyKind::NoRecovery, Some(lock))
+        }
         _ => (AnomalyKind::NoRecovery, None),
     };
     let mut sentences = Vec::new();
-    for (number, &invocation) in (1..).zip(&failure.witness) {
+    let calls = Vec::from_iter(failure.witness.iter().filter(|&&at| history.call_at(at).is_some()));
+    for (number, &&invocation) in (1..).zip(&calls) {
         let op = history.op(invocation);
         let did = format!("tried to {} through {}", op.f(), op.node().unwrap_or("a node"));
         sentences.push(introduction(history, number, invocation, &did));
     }
-    if failure.attempts > 0 {
+    if !calls.is_empty() && kind != AnomalyKind::ReplicaDivergence {
         let attempts = failure.attempts;
         sentences.push(format!("Every such attempt from T1 on failed, {attempts} in all."));
     }

@@ -24,7 +24,7 @@ pub(super) fn is_doing_of_fault(death: &Death, excuses: &Excuses) -> bool {
         return true;
     }
     causes(Symptom::Kill).any(|fault| {
-        // An undo starts all services at once. The lane then starts them in order.
+        // An undo starts all services at once. The executor then starts them in order.
         let was_too_early = death.dependent && !failed_on(fault, node);
         let is_joining = fault.disturbance_on(node).is_removed;
         let symptom = if is_joining { Symptom::FailedJoin } else { Symptom::FailedStart };

@@ -235,6 +235,16 @@ impl Judge<'_> {
             }
             let failed = excuses.restarts(node).rfind(|injection| failed_on(injection, node));
             let is_excused = excuses.explain(Symptom::Outage, node, END);
+            // Only the store's declared procedure makes a fault explain a failed start beyond its healing.
+            let awaited_operator = |injection: &Injection| {
+                let after_ns = active(injection).to_ns.saturating_add(1);
+                let mut causes = excuses.causes(
+                    Symptom::FailedStart,
+                    Some(node),
+                    Span { from_ns: after_ns, to_ns: after_ns },
+                );
+                causes.any(|cause| cause.id == injection.id)
+            };
             match (failed, record.not_recovered.get(node)) {
                 (Some(injection), Some(_)) if has_quorum && !is_excused => {
                     let at = active(injection);
@@ -248,7 +258,10 @@ impl Judge<'_> {
                     let (kind, restart_after) = (AnomalyKind::CannotRestart, Some(injection.id));
                     self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
                 }
-                (Some(injection), None) if !injection.disturbance_on(node).excuses_crashes() => {
+                (Some(injection), None)
+                    if !injection.disturbance_on(node).excuses_crashes()
+                        && !awaited_operator(injection) =>
+                {
                     let reason = format!("{node} was not ready in time after {}", injection.fault);
                     self.doubt(
                         node,

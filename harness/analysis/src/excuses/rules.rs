@@ -22,6 +22,7 @@
 //! | restarts a leader, or is followed by a failover | `Rollback` | all | the recovery time after healed |
 //! | disturbs peers: any but a clock fault or an operation | `FailedStart` | all | healing |
 //! | | `FailedJoin` | all | healed |
+//! | and is followed by a `[recover]` that helped | `FailedStart`, `FailedJoin` | all | that begins |
 //! | and is followed by a loss | `Rollback` | all | the recovery time after healed |
 //! | may leave something behind | `Stall` | all | healed |
 //! | was followed by a failed restart | `Unhealthy` | own | the next restart |
@@ -31,6 +32,7 @@
 //! is in [`deposed_history::leaderless`].
 
 use deposed_core::plan::Plan;
+use deposed_core::scenario::{Place, Repair};
 use deposed_core::{DamageOutcome, Death, FaultFamily, Span, wrong_times};
 use deposed_history::disturbance::{Clock, Disk, Processes};
 use deposed_history::{
@@ -151,6 +153,12 @@ impl<'a> Rules<'a> {
             fault.has(Disturbance::restarts_store) || !matches!(family, Clock | Operation);
         if disturbs_peers {
             until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
+            if let Some(operator_ns) = self.operator_after(fault) {
+                until.extend([
+                    (Symptom::FailedStart, operator_ns),
+                    (Symptom::FailedJoin, operator_ns),
+                ]);
+            }
         }
         if !matches!(family, Partition | Crash | Pause | Suspend | PowerLoss | Packets) {
             until.push((Symptom::Stall, healed));
@@ -190,6 +198,22 @@ impl<'a> Rules<'a> {
         self.polls.is_empty()
             && self.faults.iter().any(took_peer_away)
             && state_samples(self.history).unwrap_or_default().is_empty()
+    }
+
+    /// Returns the time at which the store's declared procedure began, if that came before the next experiment's
+    /// faults and got all nodes going.
+    fn operator_after(&self, fault: &Injection) -> Option<i64> {
+        let experiment = Place::of(fault)?.experiment;
+        let later = self.faults.iter().filter(|other| other.begin.time > fault.begin.time);
+        let mut own = later.take_while(|other| {
+            Place::of(other).is_none_or(|place| place.experiment == experiment)
+        });
+        let procedure = own.find(|other| {
+            other.caused_by().is_some() && other.fault == Repair::Operator.fault_name()
+        })?;
+        let has_helped =
+            procedure.effect() == Effect::Proven && procedure.failed_restarts().is_empty();
+        has_helped.then_some(procedure.begin.time as i64)
     }
 
     fn recovery_ns(&self) -> i64 {

@@ -5,8 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::figure::Figure;
-use crate::FindingRecord;
+use crate::{FindingRecord, RunSummary};
 
 /// The outcome of a cell, from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -111,53 +110,6 @@ pub struct CellResult {
     pub attempts: usize,
     /// The checked runs among the attempts, oldest first.
     pub runs: Vec<RunSummary>,
-}
-
-/// The part of a run's results that suites use.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RunSummary {
-    /// The run's seed.
-    pub seed: u64,
-    /// The version of the store.
-    pub version: Option<String>,
-    /// The version to which the run upgraded the store.
-    pub upgraded_to: Option<String>,
-    /// A checksum of the store's files or of its packages' versions, which tells builds apart.
-    pub build: Option<String>,
-    /// The headline of the run's report.
-    pub reason: String,
-    /// Whether the run reached its planned end.
-    pub complete: bool,
-    /// Whether it was a validation, which tries other crash points every time.
-    pub is_validation: bool,
-    /// The first reason why a check was inconclusive, if any was.
-    pub gap: Option<String>,
-    /// The anomalies by signature, whether or not they are permitted.
-    pub findings: Vec<FindingRecord>,
-    /// The longest duration of each measure and anomaly, in seconds.
-    pub longest: BTreeMap<String, f64>,
-    /// The figures that the run measured, each in its own unit.
-    pub figures: BTreeMap<Figure, f64>,
-    /// The faults that a validation left out because they do not work on its nodes.
-    pub unsupported_faults: Vec<String>,
-}
-
-impl RunSummary {
-    /// Names the version and the build: `3.4.23 (build 5d41402a)`, or `3.4.23 to 3.5.16 (build …)`.
-    pub fn tested(&self) -> Option<String> {
-        let versions = self.versions().collect::<Vec<_>>().join(" to ");
-        match (Some(versions).filter(|versions| !versions.is_empty()), &self.build) {
-            (Some(version), Some(build)) => Some(format!("{version} (build {build})")),
-            (None, Some(build)) => Some(format!("build {build}")),
-            (version, None) => version,
-        }
-    }
-
-    /// Lists the versions that ran: the first, and the target of an upgrade.
-    pub fn versions(&self) -> impl Iterator<Item = &str> {
-        self.version.iter().chain(&self.upgraded_to).map(String::as_str)
-    }
 }
 
 impl CellResult {

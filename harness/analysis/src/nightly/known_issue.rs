@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use chrono::NaiveDate;
 use serde::{Deserialize, Serialize};
 
-use super::cell::{RunSummary, TestedConfig};
+use super::cell::TestedConfig;
+use crate::RunSummary;
 use crate::{FindingRecord, Signature};
 
 /// An entry of a known-issues file. Optional fields narrow it.

@@ -13,7 +13,7 @@ mod tests;
 mod trend;
 mod triage;
 
-pub use cell::{CellResult, CellStatus, RunSummary, TestedConfig};
+pub use cell::{CellResult, CellStatus, TestedConfig};
 pub use figure::Figure;
 pub use known_issue::{KnownIssue, Occurrence};
 pub use night::Night;

@@ -63,7 +63,7 @@ impl Night {
     /// The faults that a validation wanted to inject, and that do not work on its nodes.
     pub fn unsupported_faults(&self) -> BTreeSet<&str> {
         let runs = self.cells.iter().filter_map(|cell| cell.runs.last());
-        runs.flat_map(|run| &run.unsupported_faults).map(String::as_str).collect()
+        runs.flat_map(|run| run.unsupported.keys()).map(String::as_str).collect()
     }
 
     /// Counts the cells that have a status.

@@ -3,6 +3,7 @@
 use chrono::{DateTime, TimeDelta};
 
 use super::*;
+use crate::RunSummary;
 use crate::{FindingRecord, Severity, Signature};
 
 fn found(anomaly: &str, count: u64, faults: &[&str]) -> FindingRecord {

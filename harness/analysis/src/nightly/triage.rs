@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cell::{CellResult, CellStatus, RunSummary};
+use super::cell::{CellResult, CellStatus};
 use super::known_issue::{KnownIssue, Occurrence};
 use super::night::Night;
 use super::reopen::{first_without_faults, growth};
 use super::trend::{LastingChange, Trend};
+use crate::RunSummary;
 use crate::{FindingRecord, HitRate, Impact, Signature};
 
 /// The state of a finding after a night, most urgent first.
@@ -241,7 +242,7 @@ fn clean_runs<'a>(
     let may_need_point = signature.crash_point.is_some() || signature.message.is_some();
     let (runs, id) = (cells.flat_map(|cell| &cell.runs), signature.id());
     runs.filter(move |run| !(run.is_validation && may_need_point)).filter(move |run| {
-        run.complete && run.gap.is_none() && run.findings.iter().all(|f| f.signature.id() != id)
+        run.is_conclusive(None) && run.findings.iter().all(|f| f.signature.id() != id)
     })
 }
 

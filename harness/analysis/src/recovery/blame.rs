@@ -86,7 +86,7 @@ impl<'a> Calls<'a> {
         if self.has_death() {
             Some(Doubt::Died)
         } else if self.is_outage_explained(node) {
-            Some(Doubt::DiskFault)
+            Some(Doubt::Fault)
         } else if !self.faults.iter().all(Injection::is_healed)
             || !self.record.missing.is_empty()
             || failure.error.starts_with("no client")

@@ -1,6 +1,7 @@
-//! Decides whether the store came back after all faults were healed.
+//! Decides whether the store came back after its faults: at the [checkpoints] of the experiments, and in the
+//! final phase, which also follows a run without faults.
 //!
-//! The question is put to several [`Subject`]s, such as a node or a kind of operation. Each selects
+//! In the final phase, the question is put to several [`Subject`]s, such as a node or a kind of operation. Each selects
 //! some of the clients' calls, and is failing if those ended in a streak of failures. Only calls
 //! count, so a time in which the load was idle, or went elsewhere, shows nothing either way.
 //!
@@ -11,6 +12,7 @@
 
 mod blame;
 mod calls;
+mod checkpoints;
 mod progress;
 mod subjects;
 #[cfg(test)]
@@ -19,11 +21,13 @@ mod tests;
 use std::fmt;
 
 use deposed_core::plan::Plan;
+use deposed_core::scenario::Duty;
 use deposed_history::{History, Position};
 use serde::{Deserialize, Serialize};
 
 use crate::{Crashes, Ending, RunRecord};
 use calls::Calls;
+use checkpoints::Checkpoints;
 pub use progress::{Excuse, Stall};
 
 /// The most keys that a description names.
@@ -33,8 +37,8 @@ const NAMED_KEYS_MAX: usize = 3;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Recovery {
-    /// One result for each subject that must serve, the widest first. Empty if the run did not
-    /// reach the end of its final phase.
+    /// One result for each checkpoint that the store failed. If the run reached the end of its final
+    /// phase, these are preceded by one for each subject that must serve, the widest first.
     pub results: Vec<RecoveryResult>,
 }
 
@@ -89,6 +93,13 @@ pub enum Subject {
     CatchUp,
     /// The activity of the store at any time at which no fault and no client was active.
     Idle,
+    /// One duty at the checkpoint of an experiment.
+    Checkpoint {
+        /// The position of the experiment, from 0.
+        experiment: usize,
+        /// The duty.
+        duty: Duty,
+    },
 }
 
 /// The state of a [`Subject`].
@@ -137,8 +148,14 @@ pub enum Doubt {
     /// A process ended, which is judged with the crashes.
     Died,
     /// A fault damaged the data, or failed the disk of a process that has not been restarted since.
-    /// It is correct to refuse service then, and so it is after a removal that took effect late.
-    DiskFault,
+    /// It is correct to refuse service then, and so it is after a removal that took effect late, or after
+    /// a clock was beyond its declared bound.
+    #[serde(alias = "disk-fault")]
+    Fault,
+    /// The store served again after the procedure that it declares as `[recover]`.
+    Operator,
+    /// A clock had been wrong by more than the failure outlasted the recovery time.
+    WrongClock,
     /// A fault may still be active, a client could not start, or records of the run are missing.
     Harness,
     /// The failure lasted less than the recovery time.
@@ -154,8 +171,23 @@ impl Recovery {
     pub fn new(plan: &Plan, record: &RunRecord, history: &History, crashes: &Crashes) -> Self {
         let calls = Calls::new(plan, record, history, crashes);
         let calls = calls.filter(|_| record.ending == Ending::Normal);
-        let results = calls.map(|calls| [calls.results(), progress::results(&calls)].concat());
-        Self { results: results.unwrap_or_default() }
+        let checkpoints = Checkpoints::new(plan, record, history);
+        let mut results = Vec::new();
+        if let Some(calls) = calls {
+            results.extend(calls.results());
+            results.extend(progress::results(&calls, &checkpoints.failed_times()));
+        }
+        results.extend(checkpoints.results());
+        Self { results }
+    }
+
+    /// Returns whether the store failed a checkpoint of an experiment for a reason that is no defect.
+    pub(crate) fn was_excused_in(&self, experiment: usize) -> bool {
+        self.results.iter().any(|result| {
+            let doubt = result.failure().and_then(|failure| failure.doubt);
+            matches!(result.subject, Subject::Checkpoint { experiment: own, .. } if own == experiment)
+                && matches!(doubt, Some(Doubt::Fault | Doubt::Operator))
+        })
     }
 
     /// Returns every stall of progress with its subject, whether or not it is a violation.
@@ -174,15 +206,18 @@ impl Recovery {
         self.stalls().map(|(_, stall)| stall).filter(|stall| stall.excuse.is_some())
     }
 
-    /// Returns whether the store as a whole, or some kind of operation, ended the run out of service.
+    /// Returns whether the store as a whole, or some kind of operation, stayed out of service.
     pub(crate) fn stayed_down(&self) -> bool {
-        let mut failing = self.results.iter().filter(|result| result.failure().is_some());
-        failing.any(|result| {
-            use Subject::{Keys, LoadWrites, Operation, Store};
-            matches!(
-                result.subject,
-                Store | Operation { .. } | LoadWrites | Keys { node: None, .. }
-            )
+        use Subject::{Checkpoint, Keys, LoadWrites, Operation, Store};
+        self.results.iter().any(|result| {
+            let Some(failure) = result.failure() else { return false };
+            match &result.subject {
+                Store | Operation { .. } | LoadWrites | Keys { node: None, .. } => true,
+                Checkpoint { duty, .. } => {
+                    duty.node().is_none() && !failure.doubt.is_some_and(Doubt::is_explanation)
+                }
+                _ => false,
+            }
         })
     }
 
@@ -194,12 +229,21 @@ impl Recovery {
     /// Returns the failures that are violations. If the whole store is down, its parts are not listed.
     pub(crate) fn violations(&self) -> Vec<(&RecoveryResult, &Failure)> {
         let failing = self.results.iter().filter_map(|result| Some((result, result.failure()?)));
-        let mut failing = Vec::from_iter(failing);
-        if failing.iter().any(|(result, _)| result.subject == Subject::Store) {
-            failing.truncate(1);
+        let (mut violations, mut at_end): (Vec<_>, Vec<_>) =
+            failing.partition(|(result, _)| matches!(result.subject, Subject::Checkpoint { .. }));
+        if at_end.iter().any(|(result, _)| result.subject == Subject::Store) {
+            at_end.truncate(1);
         }
-        failing.retain(|(_, failure)| failure.doubt.is_none());
-        failing
+        violations.extend(at_end);
+        violations.retain(|(_, failure)| failure.doubt.is_none());
+        violations
+    }
+}
+
+impl Doubt {
+    /// Returns whether it settles the matter of a checkpoint. A death is judged with the crashes.
+    const fn is_explanation(self) -> bool {
+        matches!(self, Self::Died | Self::Fault | Self::Operator)
     }
 }
 
@@ -212,9 +256,15 @@ impl RecoveryResult {
         }
     }
 
-    /// Returns whether the result prevents `valid`.
-    pub const fn is_problem(&self) -> bool {
-        matches!(self.state, RecoveryState::NotAsked | RecoveryState::Failing(_))
+    /// Returns whether the result leaves something open. At a checkpoint, a violation does not, because the
+    /// run goes on after the repair.
+    pub fn is_problem(&self) -> bool {
+        match (&self.subject, &self.state) {
+            (Subject::Checkpoint { .. }, RecoveryState::Failing(failure)) => {
+                failure.doubt.is_some_and(|doubt| !doubt.is_explanation())
+            }
+            (_, state) => matches!(state, RecoveryState::NotAsked | RecoveryState::Failing(_)),
+        }
     }
 }
 
@@ -233,6 +283,7 @@ impl fmt::Display for RecoveryResult {
             RecoveryState::Failing(failure) => failure,
         };
         match subject {
+            Subject::Checkpoint { duty, .. } => write!(out, "{duty} at {subject}"),
             Subject::Store if *attempts == 0 => write!(out, "no node was ready"),
             Subject::Store => write!(out, "no operation succeeded again"),
             Subject::Operation { f, .. } => write!(out, "no {f} succeeded again"),
@@ -267,6 +318,9 @@ impl fmt::Display for Subject {
             Self::MajorityReads => write!(out, "reads from a healthy majority"),
             Self::CatchUp => write!(out, "replication"),
             Self::Idle => write!(out, "the idle store"),
+            Self::Checkpoint { experiment, .. } => {
+                write!(out, "the checkpoint of experiment {}", experiment + 1)
+            }
         }
     }
 }

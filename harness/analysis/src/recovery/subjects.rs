@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_core::Function;
-use deposed_core::recovery::{BASELINE_WRITES_MIN, FAILING_WRITES_TIME, STEADY_WRITES_NS};
+use deposed_core::recovery::{BASELINE_WRITES_MIN, STEADY_WRITES_NS};
 use deposed_history::{Call, Outcome};
 
 use super::blame::Streak;
@@ -15,6 +15,8 @@ use crate::{Interval, is_write};
 
 /// The number of failures in a row that are more than bad luck.
 const FAILURES_MIN: usize = 3;
+/// The least time for which writes must keep failing in a run that is shorter than the recovery time.
+const FAILING_WRITES_TIME: Duration = Duration::from_secs(5);
 
 impl<'a> Calls<'a> {
     /// Returns the result of every subject, the widest first.

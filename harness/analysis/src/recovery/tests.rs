@@ -1,4 +1,5 @@
 use deposed_checkers::{Budget, Verdict};
+use deposed_core::scenario::{Attempt, ExperimentEvent, ExperimentPart, Repair, Shortfall};
 use deposed_core::{Death, Node, Span};
 use deposed_history::{HarnessStall, Header, Op, OpType, StallCause, Value};
 
@@ -169,8 +170,8 @@ fn a_hung_node_is_a_violation_only_if_nothing_else_explains_it() {
         (hung(healed, 7), record(0.5), Some(Doubt::Brief)),
         (hung("partition:n2", 16), record(0.5), Some(Doubt::Harness)),
         (hung(healed, 16) + "unreachable:n2", record(0.5), Some(Doubt::Harness)),
-        (hung("corrupt:n2 heal:n2", 16), record(0.5), Some(Doubt::DiskFault)),
-        (hung("disk-full:n2 heal:n2", 16), record(0.5), Some(Doubt::DiskFault)),
+        (hung("corrupt:n2 heal:n2", 16), record(0.5), Some(Doubt::Fault)),
+        (hung("disk-full:n2 heal:n2", 16), record(0.5), Some(Doubt::Fault)),
         (hung("corrupt:n1 heal:n1", 16), record(0.5), None),
         (hung(healed, 16), RunRecord { deaths: vec![death], ..record(0.5) }, Some(Doubt::Died)),
     ] {
@@ -251,4 +252,74 @@ fn a_store_that_reports_damage_cannot_plead_a_busy_machine() {
     assert_eq!(violations(&record(40.0), &with_error("damaged: no stream")), ["unreadable-data"]);
     assert_eq!(violations(&record(40.0), &with_error("timeout")), [""; 0]);
     assert_eq!(violations(&record(0.5), &with_error("timeout")), ["no-recovery"]);
+}
+
+/// Returns a history that has a fault, and then a checkpoint whose first attempt has one shortfall.
+fn failed_checkpoint(script: &str, shortfall: Shortfall, repair: Repair) -> History {
+    edited(script, Header::default(), |ops| {
+        let attempt = |after, shortfalls| {
+            let attempt = Attempt {
+                after,
+                took_ns: 60 * SECOND,
+                ended_ns: 0,
+                shortfalls,
+                has_served: true,
+                has_converged: false,
+            };
+            ExperimentEvent::Checked { part: ExperimentPart::Checkpoint, attempt }
+        };
+        let began = ExperimentEvent::Began { experiment: 0, name: String::new() };
+        for event in [began, attempt(None, vec![shortfall]), attempt(Some(repair), Vec::new())] {
+            let last = ops.last().unwrap();
+            ops.push(Op { index: last.index + 1, time: last.time + 60 * SECOND, ..event.to_op() });
+        }
+    })
+}
+
+#[test]
+fn a_failed_checkpoint_is_a_violation_the_first_time_unless_something_explains_it() {
+    let refusal = Shortfall::new(Duty::Read { node: Some("n2".into()) }, "refused");
+    let stuck = Shortfall { attempts: 9, lasted_ns: 60 * SECOND, ..refusal };
+    let down = Shortfall::new(Duty::Run { node: "n2".into() }, "no process");
+    let healed = "ok:n2 partition:n2 heal:n2";
+    for (script, shortfall, repair, runnable, doubt, is_problem) in [
+        (healed, stuck.clone(), Repair::Restart, 0.5, None, false),
+        (healed, stuck.clone(), Repair::Operator, 0.5, Some(Doubt::Operator), false),
+        (healed, down, Repair::Start, 0.5, Some(Doubt::Died), false),
+        (
+            "ok:n2 disk-full:n2 heal:n2",
+            stuck.clone(),
+            Repair::Restart,
+            0.5,
+            Some(Doubt::Fault),
+            false,
+        ),
+        (healed, stuck.clone(), Repair::Restart, 50.0, Some(Doubt::BusyMachine), true),
+        (
+            healed,
+            Shortfall { lasted_ns: SECOND, ..stuck.clone() },
+            Repair::Restart,
+            0.5,
+            Some(Doubt::Brief),
+            true,
+        ),
+        (
+            healed,
+            Shortfall { has_worked: false, ..stuck },
+            Repair::Restart,
+            0.5,
+            Some(Doubt::Partial),
+            true,
+        ),
+    ] {
+        let history = failed_checkpoint(script, shortfall, repair);
+        let recovery = Recovery::new(&three_nodes(), &record(runnable), &history, &NO_CRASHES);
+        let [result] = &recovery.results[..] else { panic!("{recovery:?}") };
+        assert_eq!(
+            (result.failure().unwrap().doubt, result.is_problem()),
+            (doubt, is_problem),
+            "{result}"
+        );
+        assert_eq!(recovery.violations().len(), usize::from(doubt.is_none()));
+    }
 }

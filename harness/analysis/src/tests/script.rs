@@ -68,7 +68,7 @@ pub(crate) fn history(script: &str) -> History {
                 FaultEvent {
                     fault: name.into(),
                     id,
-                    lane: word.into(),
+                    spec: word.into(),
                     action,
                     choice: choice.clone().into(),
                     disturbances: injected.iter().map(|&it| (node.into(), it)).collect(),

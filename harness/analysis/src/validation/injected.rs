@@ -1,22 +1,23 @@
-//! The summary of one injection that a validation keeps after its trial.
+//! The summary of one planned injection, which is kept with the results of its run.
 
 use std::collections::BTreeSet;
 
 use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily;
+use deposed_core::scenario::Place;
 use deposed_history::{CrashPoint, Effect, Injection, Trigger};
 use serde::{Deserialize, Serialize};
 
 use super::Column;
-use crate::GuaranteeResult;
+use crate::{FindingRecord, GuaranteeResult};
 
 const NS_PER_MS: u64 = 1_000_000;
 
 /// One injection of a trial.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Injected {
-    /// The position of its step in the trial's scenario.
-    pub step: usize,
+    /// The place of its step in the scenario.
+    pub place: Place,
     /// The name of the fault, such as `kill`.
     pub fault: String,
     /// The family of the fault.
@@ -26,6 +27,9 @@ pub struct Injected {
     /// The crash point at which it struck, if it waited for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hit: Option<Trigger>,
+    /// The crash points that the store passed meanwhile, if it was traced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listed: Option<Vec<CrashPoint>>,
     /// The option with which `corrupt` would damage the same kind of file again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub corruption: Option<String>,
@@ -39,13 +43,8 @@ pub struct Injected {
 }
 
 impl Injected {
-    /// Summarizes the injections of a scenario. `family` looks up a fault by its name, and `results`
-    /// are those of the run.
-    pub fn all(
-        injections: &[Injection],
-        family: impl Fn(&str) -> FaultFamily,
-        results: &[GuaranteeResult],
-    ) -> Vec<Self> {
+    /// Summarizes those injections that steps of a scenario made. `results` are those of the run.
+    pub fn all(injections: &[Injection], results: &[GuaranteeResult]) -> Vec<Self> {
         let proven = injections.iter().filter(|injection| injection.effect() == Effect::Proven);
         let spans = Vec::from_iter(proven.map(|injection| (injection.id, span(injection))));
         let summarize = |injection: &Injection| {
@@ -53,9 +52,11 @@ impl Injected {
             let overlaps = |&(id, (start, end))| id != injection.id && start < to && from < end;
             let withstood = results.iter().filter(|it| it.status.withstood(injection));
             Some(Self {
-                step: injection.step()?,
+                place: Place::of(injection)?,
                 fault: injection.fault.clone(),
-                family: family(&injection.fault),
+                family: FaultFamily::of_injection(injection),
+                listed: (injection.crash_points().pop())
+                    .map(|(_, seen)| seen.into_iter().map(|seen| seen.point).collect()),
                 effect,
                 hit: injection.hits().pop().map(|(_, hit)| hit.trigger()),
                 corruption: deposed_core::corruption_of(injection).map(String::from),
@@ -65,6 +66,12 @@ impl Injected {
             })
         };
         injections.iter().filter_map(summarize).collect()
+    }
+
+    /// Returns whether it can have caused a finding: it was not skipped, and began before that was observed.
+    pub fn precedes(&self, finding: &FindingRecord) -> bool {
+        self.effect != Effect::Skipped
+            && finding.observed_ms.is_none_or(|observed| self.begin_ms <= observed)
     }
 
     /// Returns the crash point at which the fault struck, on whichever side.

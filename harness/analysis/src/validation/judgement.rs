@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{CellResult, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
-use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, Unjudged};
+use crate::{
+    FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary, Unjudged,
+};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
 #[derive(Debug, Clone, Default)]
@@ -75,18 +77,10 @@ pub struct TrialResult<'a> {
     pub verdict: Verdict,
     /// Whether it ran a replicated store on one node. That can break a guarantee, but shows none to hold.
     pub is_unreplicated: bool,
-    /// Its result for each guarantee.
-    pub guarantees: &'a [GuaranteeResult],
-    /// Its anomalies, each with the id by which the scorecard refers to it.
-    pub findings: Vec<(&'a FindingRecord, String)>,
-    /// The reasons why it is not `valid`.
-    pub gaps: &'a [Gap],
-    /// The guarantees that it could not judge.
-    pub unjudged: &'a [Unjudged],
-    /// Its stalls of progress that are no violations, each as a clause.
-    pub stalls: &'a [String],
-    /// Its faults.
-    pub injections: &'a [Injected],
+    /// The summary of its run.
+    pub run: &'a RunSummary,
+    /// The id by which the scorecard refers to each of that run's findings.
+    pub finding_ids: Vec<String>,
 }
 
 /// Something suspicious that the store did in a trial, short of a violation.
@@ -213,39 +207,44 @@ impl TrialResult<'_> {
     /// them, or a frequent one would leave every cell empty.
     fn is_evidence(&self) -> bool {
         let is_mild = |it: &FindingRecord| !it.is_violation() || it.impact != Impact::Safety;
-        self.findings.iter().all(|it| is_mild(it.0))
-            && self.gaps.iter().all(is_local)
+        self.run.findings.iter().all(is_mild)
+            && self.run.gaps.iter().all(is_local)
             && !self.is_unreplicated
     }
 
     /// Records the guarantees that the trial broke.
     fn record_bad_news(&self, table: &mut GuaranteeTable) {
-        let column = self.blamed_column();
-        for GuaranteeResult { guarantee, status } in self.guarantees {
-            let outcome = match status {
-                GuaranteeStatus::Violated { anomalies } => {
-                    let violations = self.among(anomalies).filter(|(it, _)| it.is_violation());
-                    CellResult::Violated {
-                        findings: violations.map(|(_, id)| id.clone()).collect(),
-                    }
-                }
-                GuaranteeStatus::Waived { anomalies } if !anomalies.is_empty() => {
-                    let count: u64 = self.among(anomalies).map(|(found, _)| found.count).sum();
-                    CellResult::Waived { anomalies: count.max(1) }
-                }
-                _ => continue,
+        for GuaranteeResult { guarantee, status } in &self.run.guarantees {
+            let (GuaranteeStatus::Violated { anomalies } | GuaranteeStatus::Waived { anomalies }) =
+                status
+            else {
+                continue;
             };
-            table.record(*guarantee, column, outcome);
+            if anomalies.is_empty() {
+                continue;
+            }
+            let is_violated = matches!(status, GuaranteeStatus::Violated { .. });
+            let mut own = Vec::from_iter(self.among(anomalies));
+            own.retain(|(found, _)| found.is_violation() || !is_violated);
+            let is_cause = |injection: &Injected| {
+                own.is_empty() || own.iter().any(|(found, _)| injection.precedes(found))
+            };
+            let outcome = if is_violated {
+                CellResult::Violated { findings: own.iter().map(|(_, id)| (*id).clone()).collect() }
+            } else {
+                let count: u64 = own.iter().map(|(found, _)| found.count).sum();
+                CellResult::Waived { anomalies: count.max(1) }
+            };
+            table.record(*guarantee, self.column_of(is_cause), outcome);
         }
     }
 
     /// Records the guarantees that the trial could not judge, under each of its faults.
     fn record_doubts(&self, table: &mut GuaranteeTable, scope: &Scope) {
-        for Unjudged { guarantee, .. } in self.unjudged {
-            let applied = self.injections.iter().filter(|it| it.effect != Effect::Skipped);
-            let mut columns = BTreeSet::from_iter(applied.flat_map(Injected::columns));
-            columns.insert(self.blamed_column());
-            let rows = self.guarantees.iter().map(|result| result.guarantee);
+        for Unjudged { guarantee, .. } in &self.run.unjudged {
+            let mut columns = BTreeSet::from_iter(self.run.applied().flat_map(Injected::columns));
+            columns.insert(self.column_of(|_| true));
+            let rows = self.run.guarantees.iter().map(|result| result.guarantee);
             let rows = guarantee.map_or(Vec::from_iter(rows), |only| vec![only]);
             for row in rows.into_iter().filter(|row| !scope.waived.contains(row)) {
                 for &column in columns.iter().filter(|&&column| scope.applies(row, column)) {
@@ -263,7 +262,7 @@ impl TrialResult<'_> {
         column: Column,
         injections: &[&Injected],
     ) {
-        for GuaranteeResult { guarantee, status } in self.guarantees {
+        for GuaranteeResult { guarantee, status } in &self.run.guarantees {
             let mut challenges = BTreeMap::new();
             for injection in injections.iter().filter(|it| it.challenged.contains(guarantee)) {
                 *challenges.entry(injection.fault.clone()).or_default() += 1;
@@ -300,10 +299,10 @@ impl TrialResult<'_> {
     /// Returns the proven injections in each column that the trial had.
     fn proven_by_column(&self) -> BTreeMap<Column, Vec<&Injected>> {
         let mut columns = BTreeMap::<_, Vec<_>>::new();
-        if self.blamed_column() == Column::NoFaults {
+        if self.run.applied().next().is_none() {
             columns.insert(Column::NoFaults, Vec::new());
         }
-        for injection in self.injections.iter().filter(|it| it.effect == Effect::Proven) {
+        for injection in self.run.applied().filter(|it| it.effect == Effect::Proven) {
             injection
                 .columns()
                 .for_each(|column| columns.entry(column).or_default().push(injection));
@@ -311,11 +310,11 @@ impl TrialResult<'_> {
         columns
     }
 
-    /// Returns the column in which the trial's bad news goes. A trial with several families of faults
-    /// does not show which of them is to blame; the reduction trials that leave some out do.
-    fn blamed_column(&self) -> Column {
-        let applied = self.injections.iter().filter(|it| it.effect != Effect::Skipped);
-        let mut columns = BTreeSet::from_iter(applied.map(Injected::column));
+    /// Returns the column for bad news that some of the injections may have caused. Several families of
+    /// faults do not show which of them is to blame; the reduction trials that leave some out do.
+    fn column_of(&self, is_cause: impl Fn(&Injected) -> bool) -> Column {
+        let causes = self.run.applied().filter(|injection| is_cause(injection));
+        let mut columns = BTreeSet::from_iter(causes.map(Injected::column));
         match (columns.pop_first(), columns.is_empty()) {
             (None, _) => Column::NoFaults,
             (Some(only), true) => only,
@@ -323,18 +322,23 @@ impl TrialResult<'_> {
         }
     }
 
-    fn among(&self, kinds: &[AnomalyKind]) -> impl Iterator<Item = &(&FindingRecord, String)> {
+    fn among(&self, kinds: &[AnomalyKind]) -> impl Iterator<Item = (&FindingRecord, &String)> {
         let names = Vec::from_iter(kinds.iter().map(ToString::to_string));
-        self.findings.iter().filter(move |(found, _)| names.contains(&found.signature.anomaly))
+        self.run
+            .findings
+            .iter()
+            .zip(&self.finding_ids)
+            .filter(move |(found, _)| names.contains(&found.signature.anomaly))
     }
 
     fn stalls(&self) -> impl Iterator<Item = Suspicion> {
         let (trial, impact) = (self.number, Impact::Availability);
-        self.stalls.iter().map(move |stall| Suspicion { trial, reason: stall.clone(), impact })
+        self.run.stalls.iter().map(move |stall| Suspicion { trial, reason: stall.clone(), impact })
     }
 
     fn doubt(&self) -> Option<Suspicion> {
-        let Unjudged { reason, impact, .. } = self.unjudged.iter().min_by_key(|it| it.impact)?;
+        let Unjudged { reason, impact, .. } =
+            self.run.unjudged.iter().min_by_key(|it| it.impact)?;
         Some(Suspicion { trial: self.number, reason: reason.clone(), impact: *impact })
     }
 }

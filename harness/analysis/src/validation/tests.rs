@@ -28,11 +28,7 @@ enum News {
 struct Trial {
     verdict: Verdict,
     is_unreplicated: bool,
-    guarantees: Vec<GuaranteeResult>,
-    finding: FindingRecord,
-    gaps: Vec<Gap>,
-    unjudged: Vec<Unjudged>,
-    injections: Vec<Injected>,
+    run: crate::RunSummary,
 }
 
 fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
@@ -60,8 +56,9 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         let (reason, impact) = ("no final read".into(), Impact::Safety);
         unjudged.push(Unjudged { reason, guarantee: Some(guarantee), impact });
     }
-    let inject = |(step, &family): (usize, &FaultFamily)| Injected {
-        step,
+    let inject = |(position, &family): (usize, &FaultFamily)| Injected {
+        place: deposed_core::scenario::Place { position, ..Default::default() },
+        listed: None,
         fault: format!("{family:?}").to_lowercase(),
         family,
         effect: Effect::Proven,
@@ -77,18 +74,18 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         News::WaivedAndBroken => Severity::Waived,
         _ => Severity::Permitted,
     };
-    Trial {
-        verdict,
-        is_unreplicated: false,
+    let run = crate::RunSummary {
         guarantees: vec![
             GuaranteeResult { guarantee, status },
             GuaranteeResult { guarantee: Guarantee::NoCrash, status: held },
         ],
-        finding: FindingRecord::new(signature, severity),
+        findings: vec![FindingRecord::new(signature, severity)],
         gaps,
         unjudged,
         injections: families.iter().enumerate().map(inject).collect(),
-    }
+        ..Default::default()
+    };
+    Trial { verdict, is_unreplicated: false, run }
 }
 
 fn judge(trials: &[Trial]) -> Judgement {
@@ -99,12 +96,8 @@ fn judge(trials: &[Trial]) -> Judgement {
         number,
         verdict: trial.verdict,
         is_unreplicated: trial.is_unreplicated,
-        guarantees: &trial.guarantees,
-        findings: vec![(&trial.finding, "id".into())],
-        gaps: &trial.gaps,
-        unjudged: &trial.unjudged,
-        stalls: &[],
-        injections: &trial.injections,
+        run: &trial.run,
+        finding_ids: vec!["id".into()],
     });
     Judgement::new(&scope, &Vec::from_iter(results), None)
 }
@@ -158,16 +151,17 @@ fn an_excused_anomaly_leaves_the_cells_of_a_promised_guarantee_open() {
 fn a_crash_voids_the_challenges_of_its_trial_only_if_it_spoiled_the_checks() {
     let mut crashed = trial(Durability, News::Held, &[Crash]);
     crashed.verdict = Verdict::Invalid;
-    crashed.finding = FindingRecord::new(Signature::new("toy", "crash"), Severity::Violation);
+    crashed.run.findings[0] =
+        FindingRecord::new(Signature::new("toy", "crash"), Severity::Violation);
     assert_eq!(label(&judge(std::slice::from_ref(&crashed)), Durability, "crashes"), "held");
-    crashed.gaps.push(Gap::new("the run was stopped early"));
+    crashed.run.gaps.push(Gap::new("the run was stopped early"));
     assert_eq!(label(&judge(&[crashed]), Durability, "crashes"), "not challenged");
 }
 
 #[test]
 fn every_family_and_every_guarantee_needs_a_valid_trial() {
     let mut trials = complete();
-    trials[1].injections[0].effect = Effect::Indeterminate;
+    trials[1].run.injections[0].effect = Effect::Indeterminate;
     trials.push(trial(Durability, News::Unknown(GapCause::TooLittleTested), &[Partition]));
     let judgement = judge(&trials);
     assert_eq!(judgement.untested_families, ["partitions"]);
@@ -181,7 +175,7 @@ fn every_family_and_every_guarantee_needs_a_valid_trial() {
 #[test]
 fn a_fault_counts_only_for_the_guarantees_that_it_challenged() {
     let mut trials = complete();
-    trials[1].injections[0].challenged.remove(&Durability);
+    trials[1].run.injections[0].challenged.remove(&Durability);
     let judgement = judge(&trials);
     let open = Vec::from_iter(judgement.unchallenged());
     assert_eq!(open, [(Durability, "partitions", Some("too short"))]);
@@ -300,12 +294,13 @@ fn only_a_gap_in_the_test_of_one_guarantee_leaves_a_trial_its_other_evidence() {
 fn data_that_was_not_read_back_is_in_doubt_whatever_else_the_trial_found() {
     let judged = |families: &[FaultFamily], guarantee, impact| {
         let mut crashed = trial(Guarantee::NoCrash, News::Violated, families);
-        crashed.finding.impact = Impact::Operations;
-        crashed.guarantees.push(GuaranteeResult {
+        crashed.run.findings[0].impact = Impact::Operations;
+        crashed.run.guarantees.push(GuaranteeResult {
             guarantee: Durability,
             status: GuaranteeStatus::not_tested(Gap::new("no node was ready"), true),
         });
-        crashed.unjudged = vec![Unjudged { reason: "no node was ready".into(), guarantee, impact }];
+        crashed.run.unjudged =
+            vec![Unjudged { reason: "no node was ready".into(), guarantee, impact }];
         let judgement = judge(&[complete(), vec![crashed]].concat());
         let cells = ["partitions", "crashes"].map(|family| label(&judgement, Durability, family));
         (judgement.verdict_apart_from_findings(FailOn::Safety), cells)
@@ -329,4 +324,14 @@ fn nothing_has_held_under_a_fault_that_an_unreduced_finding_may_need() {
     let label = |guarantee, column: Column| table.cell(guarantee, column.title()).unwrap().label();
     assert_eq!(label(Fencing, pauses), "in doubt");
     assert_eq!([label(Fencing, crashes), label(Durability, pauses)], ["held"; 2]);
+}
+
+#[test]
+fn a_fault_that_came_after_a_violation_is_not_blamed_for_it() {
+    let mut violated = trial(Durability, News::Violated, &[Partition, Crash]);
+    violated.run.findings[0].observed_ms = Some(500);
+    violated.run.injections[1].begin_ms = 501;
+    let judgement = judge(&[violated]);
+    let cell = judgement.guarantees.cell(Durability, "partitions");
+    assert!(matches!(cell, Some(CellResult::Violated { .. })), "{cell:?}");
 }

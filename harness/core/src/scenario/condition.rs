@@ -14,6 +14,8 @@ use crate::InputError;
 pub enum Condition {
     /// `2s`: this time has passed since the step began.
     Time(Duration),
+    /// `at:30s`: this time has passed since the run's first step began.
+    At(Duration),
     /// `writes:N`: this many writes were invoked and acknowledged since the step began.
     Writes(usize),
     /// `snapshot`: as many writes were acknowledged since the step began as it takes for a replica
@@ -41,6 +43,12 @@ pub enum Condition {
     Fired(String),
     /// `done:NAME`: the named administrative operation has ended, or the named member is back.
     Done(String),
+    /// `noticed:NAME`: the store has had to react to the named fault. A leader that it holds has a
+    /// successor, through which clients have written, and the store's failover time has passed.
+    Noticed(String),
+    /// `turn:NAME`: the node of the named fault has had its turn. Its only peers were those that have
+    /// been away since before that fault, and they served writes or had the time for an election.
+    Turn(String),
 }
 
 impl Condition {
@@ -55,7 +63,9 @@ impl Condition {
     /// Returns the name of the injection that the condition is about, if it is about one.
     pub fn injection(&self) -> Option<&str> {
         match self {
-            Self::Fired(name) | Self::Done(name) => Some(name),
+            Self::Fired(name) | Self::Done(name) | Self::Noticed(name) | Self::Turn(name) => {
+                Some(name)
+            }
             _ => None,
         }
     }
@@ -71,6 +81,9 @@ impl FromStr for Condition {
             Some(("caught-up", role)) => Some(Self::CaughtUp(role.parse()?)),
             Some(("fired", name)) => Some(Self::Fired(name.to_owned())),
             Some(("done", name)) => Some(Self::Done(name.to_owned())),
+            Some(("noticed", name)) => Some(Self::Noticed(name.to_owned())),
+            Some(("turn", name)) => Some(Self::Turn(name.to_owned())),
+            Some(("at", time)) => parse_duration(time).ok().map(Self::At),
             None if text == "failover" => Some(Self::Failover),
             None if text == "snapshot" => Some(Self::Snapshot),
             None if text == "progress" => Some(Self::Progress),
@@ -82,8 +95,8 @@ impl FromStr for Condition {
         parsed.ok_or_else(|| {
             format!(
                 "unknown condition `{text}`; expected failover, writes:N, snapshot, drained, \
-                 progress, compared, quiet, ready:ROLE, caught-up:ROLE, fired:NAME, done:NAME or a duration \
-                 such as 2s"
+                 progress, compared, quiet, ready:ROLE, caught-up:ROLE, fired:NAME, done:NAME, \
+                 noticed:NAME, turn:NAME, at:TIME or a duration such as 2s"
             )
             .into()
         })
@@ -94,6 +107,9 @@ impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Time(time) => format_duration(*time).fmt(f),
+            Self::At(time) => write!(f, "at:{}", format_duration(*time)),
+            Self::Noticed(name) => write!(f, "noticed:{name}"),
+            Self::Turn(name) => write!(f, "turn:{name}"),
             Self::Writes(count) => write!(f, "writes:{count}"),
             Self::Snapshot => f.write_str("snapshot"),
             Self::Drained => f.write_str("drained"),

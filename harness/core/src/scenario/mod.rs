@@ -1,107 +1,136 @@
-//! Scenarios: faults that are injected and healed in a given order, on nodes named by role, with
-//! waits for conditions in between. The user's reference is `harness/docs/scenarios.md`.
+//! Scenarios: lists of [experiments](Experiment), which inject and heal faults in a given order, on nodes
+//! named by role, with waits for conditions in between. `--faults`, scenario files and the search of
+//! `deposed validate` all produce them. The user's reference is `harness/docs/scenarios.md`.
 
+mod checkpoint;
 mod condition;
+mod experiment;
 mod load;
-mod parts;
-mod role;
+mod record;
 mod rounds;
 mod simplify;
 mod step;
 
 use serde::{Deserialize, Serialize};
 
-use crate::FaultSpec;
+pub use crate::role::{Role, Roles, Victim};
+use crate::{FaultSpec, InputError};
+pub use checkpoint::{Attempt, Checkpoint, Duty, Repair, Shortfall};
 pub use condition::Condition;
+pub use experiment::{Experiment, ExperimentPart};
 pub use load::Load;
-pub use role::{Role, Roles, Victim};
+pub use record::{ExperimentEvent, ExperimentRecord, Place, StepRecord, StepResult};
 pub use step::Step;
 
-/// A sequence of steps that takes the place of a fault schedule. The workload ends with the last
-/// step, and the faults that are then still active are healed.
+/// The experiments of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "Written")]
 pub struct Scenario {
     /// A short name for reports, such as `catch-up`.
-    #[serde(default)]
     pub name: String,
     /// A one-line description.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub about: String,
     /// The rule that selects the node of [`Role::Victim`], until a [`Step::Victim`] selects another.
-    #[serde(default)]
     pub victim: Victim,
-    /// Whether this is a walk, which explores rather than tests one thing. It skips the steps that
-    /// cannot be taken, goes on when a wait runs out, and may end at the run's time limit.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub walk: bool,
     /// Whether the data directories are synced before the first step, as those of a cluster that has
     /// run for a while are. Otherwise a power loss can also take what the store wrote during its setup.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sync_first: bool,
-    /// The steps in order.
-    pub steps: Vec<Step>,
+    /// The experiments in order.
+    pub experiments: Vec<Experiment>,
+}
+
+/// A scenario in a file, where `steps` is short for a single experiment.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Written {
+    name: String,
+    about: String,
+    victim: Victim,
+    sync_first: bool,
+    experiments: Vec<Experiment>,
+    steps: Vec<Step>,
+    /// Plans of schema 2 say with this that every step is optional.
+    walk: bool,
+}
+
+impl TryFrom<Written> for Scenario {
+    type Error = InputError;
+
+    fn try_from(written: Written) -> Result<Self, InputError> {
+        let Written { name, about, victim, sync_first, mut experiments, mut steps, walk } = written;
+        if !steps.is_empty() && !experiments.is_empty() {
+            return Err(
+                "a scenario has either `steps` or `experiments`; move the steps into one".into()
+            );
+        }
+        if walk {
+            steps = steps.into_iter().map(Step::optional).collect();
+        }
+        if !steps.is_empty() {
+            experiments.push(Experiment { is_optional: walk, ..Experiment::of_steps(steps) });
+        }
+        Ok(Self { name, about, victim, sync_first, experiments })
+    }
 }
 
 impl Scenario {
-    /// Returns the fault specification of each [`Step::Inject`], in order.
-    pub fn faults(&self) -> impl Iterator<Item = &FaultSpec> {
-        self.steps.iter().filter_map(|step| match step {
-            Step::Inject { fault, .. } => Some(fault),
-            _ => None,
-        })
+    /// Creates the scenario of a single experiment.
+    pub fn of_steps(steps: Vec<Step>) -> Self {
+        Self { experiments: vec![Experiment::of_steps(steps)], ..Self::default() }
     }
 
-    /// Returns the position of the latest step before `position` that injects a fault as `name`.
-    pub fn injection(&self, name: &str, position: usize) -> Option<usize> {
-        let is_named = |step: &Step| matches!(step, Step::Inject { name: n, .. } if n == name);
-        self.steps[..position].iter().rposition(is_named)
+    /// Returns this scenario with other experiments.
+    #[must_use]
+    pub fn with_experiments(&self, experiments: Vec<Experiment>) -> Self {
+        let (name, about) = (self.name.clone(), self.about.clone());
+        Self { name, about, victim: self.victim, sync_first: self.sync_first, experiments }
+    }
+
+    /// Returns the steps of all experiments, in order.
+    pub fn steps(&self) -> impl Iterator<Item = &Step> + Clone {
+        self.experiments.iter().flat_map(Experiment::steps)
+    }
+
+    /// Returns the fault of each [`Step::Inject`], in order.
+    pub fn faults(&self) -> impl Iterator<Item = &FaultSpec> {
+        self.steps().filter_map(Step::fault)
+    }
+
+    /// Returns the steps without which the run cannot be `valid`.
+    pub fn demanded_steps(&self) -> impl Iterator<Item = &Step> {
+        let demanded = self.experiments.iter().filter(|experiment| !experiment.is_optional);
+        demanded.flat_map(Experiment::steps).filter(|step| step.is_required())
+    }
+
+    pub(crate) fn demanded_faults(&self) -> impl Iterator<Item = &FaultSpec> {
+        self.demanded_steps().filter_map(Step::fault)
+    }
+
+    /// Returns whether the workloads take turns, so that not all clients work at once.
+    pub fn selects_workloads(&self) -> bool {
+        self.steps().any(|step| matches!(step, Step::Workloads(_)))
+    }
+
+    /// Returns the words that say which experiment a message is about, if there are several.
+    pub fn prefix_for(&self, experiment: usize) -> String {
+        if self.experiments.len() > 1 {
+            format!("experiment {}, ", experiment + 1)
+        } else {
+            String::new()
+        }
     }
 
     /// Returns one message for each step that cannot work in its place. Fault specifications are
     /// not checked, because they depend on the system.
     pub fn errors(&self) -> Vec<String> {
-        let (mut errors, mut active, mut load) = (Vec::new(), Vec::new(), Load::Normal);
-        if self.steps.is_empty() {
+        let mut errors = Vec::new();
+        if self.steps().next().is_none() {
             errors.push("the scenario has no steps".to_owned());
         }
-        for (number, step) in (1..).zip(&self.steps) {
-            let mut report = |error| errors.push(format!("step {number} ({step}): {error}"));
-            let inactive = |name: &str, active: &[&str]| {
-                let known = if active.is_empty() { "none".into() } else { active.join(", ") };
-                format!("no active fault is named `{name}`; active here: {known}")
-            };
-            match step {
-                Step::Inject { name, .. } => active.push(&**name),
-                Step::Heal { name } if active.contains(&&**name) => active.retain(|n| n != name),
-                Step::Heal { name } => report(inactive(name, &active)),
-                Step::Wait { any, .. } => {
-                    for condition in any {
-                        match condition {
-                            // The return of a member goes on after the step that heals it.
-                            Condition::Done(name) if self.injection(name, number).is_some() => {}
-                            Condition::Fired(name) | Condition::Done(name)
-                                if !active.contains(&&**name) =>
-                            {
-                                report(inactive(name, &active));
-                            }
-                            // A walk goes on when such a wait runs out.
-                            _ if self.walk => {}
-                            Condition::Writes(_) | Condition::Snapshot
-                                if matches!(load, Load::Idle | Load::Reads | Load::Writes(_)) =>
-                            {
-                                report(format!("the load is `{load}`; make it `normal` first"));
-                            }
-                            Condition::Drained if !matches!(load, Load::Idle | Load::Writes(_)) => {
-                                report("only an `idle` or `writes:N` load is ever drained".into());
-                            }
-                            _ => {}
-                        }
-                    }
-                }
-                Step::Load(new) => load = *new,
-                Step::Victim(_) | Step::Lead { .. } => {}
-            }
+        for (index, experiment) in self.experiments.iter().enumerate() {
+            errors.extend(experiment.errors().iter().map(|error| self.prefix_for(index) + error));
         }
         errors
     }
@@ -130,12 +159,24 @@ mod tests {
             { "victim": "furthest-behind" },
             { "lead": "victim", "within": "5s" },
             { "load": "burst:former-leader" },
-            { "wait": "snapshot" },
+            { "wait": "snapshot", "optional": true },
+            { "inject": "pause", "prefer": "followers", "optional": true },
+            { "wait": ["noticed:pause", "turn:crash", "at:1m"] },
+            { "workloads": ["set"] },
             { "wait": ["progress", "caught-up:returned", "compared", "quiet"] },
         ]);
         let scenario = scenario(steps.clone());
         assert_eq!(scenario.errors(), [""; 0]);
-        assert_eq!(json!(scenario.steps), steps);
+        assert_eq!(json!(Vec::from_iter(scenario.steps())), steps);
+        assert_eq!(Scenario::deserialize(json!(scenario)).unwrap(), scenario);
+    }
+
+    #[test]
+    fn an_ending_cannot_refer_to_faults_that_the_checkpoint_has_healed() {
+        let experiment =
+            json!({ "strike": [{ "inject": "kill" }], "ending": [{ "heal": "kill" }] });
+        let scenario = Scenario::deserialize(json!({ "experiments": [{}, experiment] })).unwrap();
+        assert!(scenario.errors()[0].starts_with("experiment 2, step 2 (heal kill): no active"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Condition, Scenario, Step};
+use super::{Condition, Experiment, Scenario, Step};
 
 /// Shorter waits and smaller counts than these are not worth a trial.
 const MIN_TIME: Duration = Duration::from_millis(500);
@@ -10,74 +10,109 @@ const MIN_WRITES: usize = 20;
 
 impl Scenario {
     /// Returns the scenarios that are one simplification away, the largest simplifications first:
-    /// without the earlier or the later half of its [stretches](Self::stretches), without one
-    /// stretch, without one fault, without one trigger, under an even load, with all waits at their
-    /// shortest, and with one wait halved. None has [errors](Self::errors), and repeating it ends. All
-    /// [rounds](Self::round) are simplified alike.
+    /// without half of its experiments, without one, without an ending, with only that, without half of an experiment's
+    /// faults, without one fault or trigger, under an even load, with all waits at their shortest, and with
+    /// one wait halved. None has [errors](Self::errors), and repeating it ends. All [rounds](Self::round) are
+    /// simplified alike. The halves make this delta debugging (Zeller and Hildebrandt, 2002).
     pub fn simpler(&self) -> Vec<Self> {
         let (round, rounds) = self.round();
         round.simpler_round().iter().map(|simpler| simpler.times(rounds)).collect()
     }
 
     fn simpler_round(&self) -> Vec<Self> {
-        let (positions, stretches) = (|| 0..self.steps.len(), self.stretches());
-        let middle = stretches[stretches.len() / 2].start;
-        let halves = [0..middle, middle..self.steps.len()].into_iter();
-        let is_fault =
-            |at: &usize| matches!(self.steps[*at], Step::Inject { .. } | Step::Lead { .. });
-        let parts =
-            halves.chain(stretches).chain(positions().filter(is_fault).map(|at| at..at + 1));
-        let mut variants = Vec::new();
-        for part in parts {
-            variants.push(self.keeping(|at| !part.contains(&at)).steps);
+        let all = &self.experiments;
+        let (earlier, later) = all.split_at(all.len() / 2);
+        let mut variants = vec![later.to_vec(), earlier.to_vec()];
+        variants.extend((0..all.len()).map(|index| [&all[..index], &all[index + 1..]].concat()));
+        for simplify in [with_fewer_faults, with_simpler_steps] {
+            for (index, experiment) in all.iter().enumerate() {
+                for simpler in simplify(experiment) {
+                    variants.push([&all[..index], &[simpler], &all[index + 1..]].concat());
+                }
+            }
         }
-        variants.extend(positions().filter_map(|at| self.replacing(at, untriggered)));
-        let changes_load = |step: &Step| match step {
-            Step::Wait { any, .. } => any.contains(&Condition::Drained),
-            step => matches!(step, Step::Load(_)),
-        };
-        variants.push(self.keeping(|at| !changes_load(&self.steps[at])).steps);
-        variants.push(self.steps.iter().map(shortest).collect());
-        variants.extend(positions().filter_map(|at| self.replacing(at, halved)));
         let mut distinct: Vec<Self> = Vec::new();
-        for variant in variants.into_iter().map(|steps| Self { steps, ..self.clone() }) {
+        for variant in variants.into_iter().map(|experiments| self.with_experiments(experiments)) {
             if variant != *self && variant.errors().is_empty() && !distinct.contains(&variant) {
                 distinct.push(variant);
             }
         }
         distinct
     }
-
-    fn replacing(&self, position: usize, change: fn(&Step) -> Option<Step>) -> Option<Vec<Step>> {
-        let mut steps = self.steps.clone();
-        steps[position] = change(&steps[position])?;
-        Some(steps)
-    }
 }
 
-fn untriggered(step: &Step) -> Option<Step> {
-    let Step::Inject { fault, name } = step else { return None };
+fn with_fewer_faults(experiment: &Experiment) -> Vec<Experiment> {
+    let mut faults = Vec::new();
+    for (position, step) in experiment.steps().enumerate() {
+        if matches!(step, Step::Inject { .. } | Step::Lead { .. }) {
+            faults.push(position);
+        }
+    }
+    let mut variants = vec![Experiment { ending: Vec::new(), ..experiment.clone() }];
+    if !experiment.ending.is_empty() {
+        // The set-up lets the clients write something, which the ending may need too.
+        let is_warm_up =
+            |position| position < experiment.setup.len() && !faults.contains(&position);
+        variants.push(
+            experiment
+                .keeping(|position| is_warm_up(position) || position >= experiment.ending_start()),
+        );
+    }
+    // The faults of a short experiment depend on each other, so half of them rarely do.
+    let halves = faults.chunks(faults.len().div_ceil(2).max(1)).filter(|half| half.len() > 3);
+    for removed in halves.chain(faults.chunks(1)) {
+        variants.push(experiment.keeping(|position| !removed.contains(&position)));
+    }
+    variants
+}
+
+fn with_simpler_steps(experiment: &Experiment) -> Vec<Experiment> {
+    let one_at_a_time = |change: fn(&Step) -> Step| {
+        (0..experiment.step_count()).map(move |changed| {
+            experiment
+                .map_steps(|at, step| Some(if at == changed { change(step) } else { step.clone() }))
+        })
+    };
+    let changes_load = |step: &Step| {
+        matches!(step, Step::Load(_)) || step.conditions().contains(&Condition::Drained)
+    };
+    let mut variants = Vec::from_iter(one_at_a_time(untriggered));
+    variants.push(experiment.map_steps(|_, step| (!changes_load(step)).then(|| step.clone())));
+    variants.push(experiment.map_steps(|_, step| Some(shortest(step))));
+    variants.extend(one_at_a_time(halved));
+    variants
+}
+
+fn untriggered(step: &Step) -> Step {
+    let mut step = step.clone();
     // These exist only at a crash point.
-    let needs_trigger =
-        ["hold", "torn-write", "failed-call"].contains(&&*fault.kind) || fault.is_at_first_start();
-    (!needs_trigger).then(|| Step::Inject { fault: fault.without_trigger(), name: name.clone() })
+    if let Step::Inject { fault, .. } = &mut step
+        && !["hold", "torn-write", "failed-call"].contains(&fault.kind.as_str())
+        && !fault.is_at_first_start()
+    {
+        fault.trigger = None;
+    }
+    step
 }
 
 fn shortest(step: &Step) -> Step {
-    match halved(step) {
-        Some(shorter) if shorter != *step => shortest(&shorter),
-        _ => step.clone(),
-    }
+    let shorter = halved(step);
+    if shorter == *step { shorter } else { shortest(&shorter) }
 }
 
-fn halved(step: &Step) -> Option<Step> {
-    let Step::Wait { any, within } = step else { return None };
-    let halve = |condition: &Condition| match *condition {
-        Condition::Time(time) if time >= MIN_TIME * 2 => Condition::Time(time / 2),
-        Condition::Writes(count) if count >= MIN_WRITES * 2 => Condition::Writes(count / 2),
-        _ => condition.clone(),
-    };
-    Some(Step::Wait { any: any.iter().map(halve).collect(), within: *within })
+fn halved(step: &Step) -> Step {
+    let mut step = step.clone();
+    if let Step::Wait { any, .. } = &mut step {
+        for condition in any {
+            match condition {
+                Condition::Time(time) | Condition::At(time) if *time >= MIN_TIME * 2 => *time /= 2,
+                Condition::Writes(count) if *count >= MIN_WRITES * 2 => *count /= 2,
+                Condition::Noticed(_) => *condition = Condition::Time(MIN_TIME),
+                _ => {}
+            }
+        }
+    }
+    step
 }
 
 #[cfg(test)]
@@ -98,10 +133,10 @@ mod tests {
         ]));
         let simpler = original.simpler();
         assert_eq!(simpler.len(), 3);
-        assert_eq!(simpler[0].steps, original.steps[2..]);
+        assert!(simpler[0].steps().eq(original.steps().skip(2)));
         let expected =
             json!([{ "inject": "kill:victim" }, { "heal": "kill:victim" }, { "wait": "writes:5" }]);
-        assert_eq!(json!(simpler[1].steps), expected);
+        assert_eq!(json!(Vec::from_iter(simpler[1].steps())), expected);
         assert_eq!(
             Vec::from_iter(simpler[2].faults().map(ToString::to_string)),
             ["kill:victim"; 2]

@@ -1,7 +1,8 @@
 //! The formats of a suite's report, on scripted nights.
 
 use chrono::DateTime;
-use deposed_analysis::nightly::{CellResult, CellStatus, Figure, Night, RunSummary, Triage};
+use deposed_analysis::RunSummary;
+use deposed_analysis::nightly::{CellResult, CellStatus, Figure, Night, Triage};
 use deposed_analysis::{FindingRecord, Severity, Signature};
 
 use super::*;

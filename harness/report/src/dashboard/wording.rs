@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::Impact;
 use deposed_analysis::nightly::{
-    CellResult, CellStatus, LastingChange, Night, RunSummary, Sighting, TrackedFinding, Trend,
+    CellResult, CellStatus, LastingChange, Night, Sighting, TrackedFinding, Trend,
 };
+use deposed_analysis::{Impact, RunSummary};
 
 use crate::text::counted;
 

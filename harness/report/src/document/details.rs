@@ -66,9 +66,8 @@ fn faults(report: &Report<'_>) -> Block {
     let mut all: Vec<_> = report.faults.iter().chain(&report.skipped_faults).collect();
     all.sort_by_key(|injection| injection.begin.time);
     let row = |injection: &Injection| {
-        let deviation = injection.deviation().map_or(String::new(), |text| format!(" ({text})"));
         [
-            format!("#{} {}{deviation}", injection.id, fault::name(injection)),
+            format!("#{} {}", injection.id, fault::name(injection)),
             text::timestamp(injection.begin.time),
             injection.healed.map_or("–".into(), |healed| text::timestamp(healed.time)),
             fault::evidence(injection.evidence.as_ref()),

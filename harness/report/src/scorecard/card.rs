@@ -142,8 +142,11 @@ pub struct Depth {
     pub moves: u64,
     /// The number of those that were tried.
     pub moves_tried: u64,
-    /// The experiments that were played to the end of their endings.
+    /// The experiments whose required steps were all done.
     pub experiments: u64,
+    /// The times that the store needed its `[recover]` procedure.
+    #[serde(default)]
+    pub operator_calls: u64,
     /// The progress in the table of crash points.
     pub crash_points: CrashPointTable,
     /// The numbers of nodes that trials had.

@@ -21,7 +21,7 @@ impl ScorecardFinding {
         family: impl Fn(&str) -> Option<FaultFamily>,
     ) -> String {
         let (mut rule, mut clauses, mut families) = (scenario.victim, Vec::new(), Vec::new());
-        for step in &scenario.steps {
+        for step in scenario.steps() {
             match step {
                 Step::Victim(next) => rule = *next,
                 Step::Inject { fault: spec, .. } => {

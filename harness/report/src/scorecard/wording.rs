@@ -143,11 +143,15 @@ impl Scorecard {
         }
         let earlier =
             if self.depth.continues_earlier { ", counting earlier validations" } else { "" };
-        let faults = format!(
+        let mut faults = format!(
             "{}, {}; {moves_tried} of {moves} combinations of a fault and a target{earlier}",
             counted(self.depth.experiments, "finished experiment"),
             counted(injections, "proven injection"),
         );
+        if self.depth.operator_calls > 0 {
+            faults +=
+                &format!("; an operator was needed {}", counted(self.depth.operator_calls, "time"));
+        }
         let points = self.depth.crash_points.describe(earlier);
         [("Trials", trials), ("Faults", faults), ("Crash points", points)]
     }

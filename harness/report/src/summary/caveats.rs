@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use deposed_analysis::{Caveat, FailedInjections};
 use deposed_checkers::Verdict;
+use deposed_core::scenario::Repair;
 use deposed_history::Injection;
 
 use super::Report;
@@ -28,6 +29,7 @@ impl Report<'_> {
                 text::cut(reason, 300)
             )));
         }
+        sentences.extend(self.repair_sentences());
         let killed: Vec<_> = self.faults.iter().flat_map(Injection::needed_sigkill).collect();
         if !killed.is_empty() {
             let nodes =
@@ -58,6 +60,25 @@ impl Report<'_> {
                 crash.event,
                 quote.unwrap_or_default()
             )));
+        }
+        sentences
+    }
+
+    /// Says how often the store did not get through a checkpoint without help.
+    fn repair_sentences(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for (repair, what) in [
+            (Repair::Operator, "The store needed an operator, for whom deposed ran [recover],"),
+            (Repair::Start, "A service was down at a checkpoint, and deposed started it,"),
+            (Repair::Restart, "A node was stuck at a checkpoint, and deposed restarted it,"),
+        ] {
+            let count: usize =
+                self.experiments.iter().map(|record| record.count_repairs(repair)).sum();
+            if count > 0 {
+                let experiments = counted(self.experiments.len() as u64, "experiment");
+                sentences
+                    .push(format!("{what} {} in {experiments}.", counted(count as u64, "time")));
+            }
         }
         sentences
     }

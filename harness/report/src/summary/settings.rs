@@ -87,8 +87,8 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
 
 fn faults(plan: &Plan) -> String {
     let mut specs = Vec::from_iter(plan.fault_specs().iter().map(ToString::to_string));
-    if plan.faults.is_walk() {
-        // A walk has dozens, which differ only in their targets.
+    if plan.faults.faults_are_optional() {
+        // A trial of a search has dozens, which differ only in their targets.
         specs = plan.fault_specs().iter().map(|spec| spec.kind.clone()).collect();
         specs.sort_unstable();
         specs.dedup();

@@ -30,7 +30,7 @@ pub(crate) fn name(injection: &Injection) -> String {
 
 /// Returns the specification of an injection, without a target that merely names its nodes.
 pub(crate) fn spec_without_nodes(injection: &Injection) -> FaultSpec {
-    let mut spec = injection.lane.parse().unwrap_or_else(|_| FaultSpec::new(&injection.fault));
+    let mut spec = injection.spec.parse().unwrap_or_else(|_| FaultSpec::new(&injection.fault));
     spec.target.take_if(|target| *target == Target::Nodes(injection.nodes.clone()));
     spec
 }

@@ -1,9 +1,7 @@
 //! The suite dashboard in a browser.
 
-use deposed_analysis::nightly::{
-    CellResult, CellStatus, KnownIssue, Night, RunSummary, TestedConfig, Triage,
-};
-use deposed_analysis::{FindingRecord, Severity, Signature};
+use deposed_analysis::nightly::{CellResult, CellStatus, KnownIssue, Night, TestedConfig, Triage};
+use deposed_analysis::{FindingRecord, RunSummary, Severity, Signature};
 use deposed_report::dashboard::dashboard;
 use serde_json::json;
 

@@ -89,7 +89,7 @@ impl Script {
             _ => json!({ "processes": "unknown" }),
         };
         for (action, at) in [("inject", from), ("heal", to)] {
-            let mut event = json!({ "id": from, "lane": name, "action": action, "nodes": [node] });
+            let mut event = json!({ "id": from, "spec": name, "action": action, "nodes": [node] });
             event["choice"] = json!({ "target": "primaries" });
             event["disturbances"][node] = disturbance.clone();
             self.nemesis(at, OpType::Invoke, name, event.clone());

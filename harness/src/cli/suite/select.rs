@@ -152,7 +152,7 @@ impl SelectArgs {
             for hosts in Hosts::places(&pool) {
                 let text = if cell.task == Task::Validate {
                     let target: TargetArgs = parse("validate", &args)?;
-                    target.dry_run(hosts, registry, self.consent())?
+                    target.dry_run(hosts, registry, self.consent())?.0
                 } else {
                     let nodes = hosts.map_or(&[][..], |hosts| &hosts.nodes);
                     plan::dry_run(&self.test(&args, hosts, registry)?, nodes)

@@ -43,7 +43,7 @@ const DEFAULT_JOBS_MAX: usize = 8;
 
 /// Search for a store's bugs, knowing nothing but its description.
 ///
-/// Runs all workloads at once through a baseline of faults that outlast the store's timers, through a
+/// Runs each workload alone, and then all at once through a baseline of faults that outlast the store's timers, through a
 /// table of the store's crash points, and through walks of faults in quick succession or overlapping.
 /// Findings are repeated and reduced, and the result is a scorecard on one page.
 ///
@@ -117,7 +117,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     // The options are stored with their variables, which `shrink` expands only for this user.
     crate::plan::remember(&args.target.plan()?, registry);
     let clusters = Hosts::files(&pool);
-    let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
+    let jobs = args.jobs(&clusters);
     let baseline = baseline::estimate(&store, jobs);
     let mut dir = args.open(&test, baseline.default_budget())?;
     // The validation to resume is found by its plan, so only now is it known where it ran.
@@ -264,7 +264,7 @@ fn execute(
                 && card.verdict_for(args.fail_on) == Verdict::Invalid
                 && interrupt.by().is_none()
             {
-                interrupt.raise(runner::FAIL_FAST);
+                interrupt.raise(deposed_analysis::FAIL_FAST);
             }
             Ok(card)
         },
@@ -306,10 +306,31 @@ impl Args {
     }
 
     fn print_dry_run(&self, pool: &[Hosts], registry: &Registry) -> Result<u8, Failure> {
-        for hosts in Hosts::places(pool) {
-            out(&self.target.dry_run(hosts, registry, self.consent())?)?;
+        for (position, hosts) in Hosts::places(pool).into_iter().enumerate() {
+            let (text, store) = self.target.dry_run(hosts, registry, self.consent())?;
+            if position == 0 {
+                out(&self
+                    .describe_time(&baseline::estimate(&store, self.jobs(&Hosts::files(pool)))))?;
+            }
+            out(&text)?;
         }
         Ok(exit::VALID)
+    }
+
+    /// Says in one line how long the validation takes.
+    fn describe_time(&self, baseline: &baseline::Estimate) -> String {
+        let time = progress::clock(self.time().unwrap_or(baseline.default_budget()));
+        let more = if self.budget == Some(Budget::Full) {
+            ", and then as long as its crash points need"
+        } else {
+            ""
+        };
+        let first = progress::clock(baseline.time);
+        format!("The validation takes {time} minutes{more}. Its baseline needs about {first}.\n")
+    }
+
+    fn jobs(&self, clusters: &[PathBuf]) -> usize {
+        self.executor.jobs(clusters.len()).unwrap_or_else(|| self.default_jobs(clusters))
     }
 
     /// Checks the user's choices against every cluster, and fetches the store and what a lab needs.

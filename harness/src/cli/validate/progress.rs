@@ -14,7 +14,7 @@ use crate::cli::note;
 use crate::validate::dir::ValidationDir;
 use crate::validate::findings::{FindingGroup, group};
 use crate::validate::store::Store;
-use crate::validate::trial::{FindingKey, Purpose, Trial};
+use crate::validate::trial::{FindingKey, Purpose, Tally, Trial};
 
 /// The time between updates of the scorecard, and between status lines if there is no terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(30);
@@ -91,17 +91,21 @@ impl Progress {
     }
 }
 
-/// The time, the numbers of trials and faults, and the latest trial that is running.
+/// The time, the numbers of trials, finished experiments and proven faults, and the latest trial that is running.
 fn status(dir: &ValidationDir) -> String {
     let ended = dir.records.iter().filter(|record| record.verdict().is_some()).count();
-    let faults: usize = dir.records.iter().map(|record| record.applied().count()).sum();
+    let Tally { finished_experiments, proven_faults } = dir.tally();
     let running = dir.records.iter().rfind(|record| record.outcome.is_none());
     let running = running.map(|record| describe(&record.trial)).unwrap_or_default();
-    format!("{} trials: {ended}  faults: {faults}  {running}", clock(dir.manifest.elapsed()))
+    format!(
+        "{} trials: {ended}  experiments: {finished_experiments}  faults: {proven_faults}  {running}",
+        clock(dir.manifest.elapsed())
+    )
 }
 
 fn describe(Trial { purpose, config, .. }: &Trial) -> String {
     match purpose {
+        Purpose::Contention => "each workload alone".into(),
         Purpose::FullLoad => "full load".into(),
         Purpose::Baseline => "baseline".into(),
         Purpose::Timers => "leases and locks without faults".into(),

@@ -92,16 +92,16 @@ impl TargetArgs {
         self.target(base, test, consent)
     }
 
-    /// Lists what a validation on `hosts`, or else in a lab, may do.
+    /// Lists what a validation on `hosts`, or else in a lab, may do. Also returns its store.
     pub(in crate::cli) fn dry_run(
         &self,
         hosts: Option<&Hosts>,
         registry: &Registry,
         consent: Consent,
-    ) -> Result<String, Failure> {
+    ) -> Result<(String, Store), Failure> {
         let ResolvedTarget { test, store, .. } = self.validate(hosts, registry, consent)?;
         let nodes = hosts.map_or(&[][..], |hosts| &hosts.nodes);
-        Ok(plan::dry_run_of_search(&test, nodes, &store.search()))
+        Ok((plan::dry_run_of_search(&test, nodes, &store.search()), store))
     }
 
     /// Returns the unresolved plan of these flags on `hosts`, or else in a lab.
@@ -150,6 +150,8 @@ impl TargetArgs {
         for one in &base.system.guarantee_overrides {
             test.plan.system.guarantees.apply(one).map_err(|why| refuse(one, &why.to_string()))?;
         }
+        deposed_nemeses::Nemeses::check_consent(&*test.system)
+            .map_err(|error| Failure::usage(anyhow!("{error}")))?;
         let may_grow = base.cluster.is_embedded() && self.lab_nodes.is_none();
         let store = Store::new(&test, &base, consent, may_grow);
         match base.system.guarantee_overrides.iter().find(|one| !store.can_check(one)) {

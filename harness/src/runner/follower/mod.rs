@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use deposed_analysis::CpuWait;
-use deposed_core::{CollectedLog, Death, EventSender, FaultError, Lane, Span, Stop};
-use deposed_history::{FaultAction, FaultEvent, Header, History, Op, OpType, Position, Process};
+use deposed_core::scenario::ExperimentEvent;
+use deposed_core::{CollectedLog, Death, EventSender, Span};
+use deposed_history::{FaultAction, FaultEvent, Header, History, OpType, Position};
 use deposed_nemeses::AnnouncedExits;
 use futures_util::future::join_all;
 use regex::bytes::RegexSet;
@@ -190,11 +191,6 @@ impl Follower {
         all.shift(-*self.start_ns.get_or_insert(self.epoch.elapsed().as_nanos() as i64));
         all
     }
-
-    /// Wraps a lane so that logs are read before those of its steps that need it.
-    pub(super) fn watch(&self, lane: Box<dyn Lane>) -> Box<dyn Lane> {
-        Box::new(Watched { lane, nodes: Arc::clone(&self.nodes) })
-    }
 }
 
 impl Observed {
@@ -214,39 +210,29 @@ impl Observed {
     }
 }
 
-/// A lane whose events pass through the follower. A lane takes a step only after its invocation has
-/// been acknowledged, so delaying the acknowledgement orders the reading first.
-struct Watched {
-    lane: Box<dyn Lane>,
-    nodes: Nodes,
-}
-
-#[async_trait::async_trait]
-impl Lane for Watched {
-    fn name(&self) -> String {
-        self.lane.name()
-    }
-
-    fn load_control(&self) -> Option<deposed_core::LoadControl> {
-        self.lane.load_control()
-    }
-
-    async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
-        let Self { lane, nodes } = *self;
+impl FollowedNodes {
+    /// Returns a sender that reads the logs before the events that need it. The executor takes a step only
+    /// after its invocation has been acknowledged, so delaying the acknowledgement orders the reading first.
+    pub(super) fn intercept(self, events: EventSender) -> EventSender {
         let activity = events.activity().clone();
-        let intercept = EventSender::new(move |event| {
-            let op = Op::new(event.kind, Process::Nemesis, &event.f, event.value.clone());
+        let intercepting = EventSender::new(move |event| {
+            let op = event.op.clone();
             let step =
                 FaultEvent::parse(History::from_ops(Header::default(), [&op]).op(Position::FIRST));
-            let (events, nodes) = (events.clone(), Arc::clone(&nodes));
+            let (events, nodes) = (events.clone(), Arc::clone(&self.0));
             tokio::spawn(async move {
                 if let Some(step) = step.filter(|_| op.kind == OpType::Invoke) {
                     read_before(&step, &nodes).await;
                 }
-                event.answer(events.record_nemesis(&op.f, op.kind, op.value).await);
+                if let Some(ExperimentEvent::Checked { attempt, .. }) = ExperimentEvent::parse(&op)
+                    && attempt.needs_repair()
+                {
+                    Self(nodes).catch_up().await;
+                }
+                event.answer(events.record(op).await);
             });
         });
-        lane.drive(intercept.with_activity(activity), stop).await
+        intercepting.with_activity(activity)
     }
 }
 

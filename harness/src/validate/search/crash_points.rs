@@ -11,7 +11,7 @@ use crate::validate::avoidance::Avoidance;
 use crate::validate::cluster::SizedCluster;
 use crate::validate::coverage::Coverage;
 use crate::validate::crash_points::{self, Row, Site};
-use crate::validate::trial::{Entry, Focus, Purpose, Trial};
+use crate::validate::trial::{Focus, Goal, Purpose, Trial};
 use crate::validate::walk;
 
 /// The longest trial, unless one row takes longer. Many short ones divide evenly among the workers, and
@@ -44,16 +44,16 @@ impl Search<'_> {
         };
         let walk = walk::table(cluster, timers, (&surveys, &rows), &avoided.families, rng);
         let config = TrialConfig { faults: walk.faults, ..config };
-        Some(Trial { entries: walk.entries, ..Trial::new(Purpose::CrashPoints, config, estimate) })
+        Some(Trial { credits: walk.credits, ..Trial::new(Purpose::CrashPoints, config, estimate) })
     }
 
     /// Returns the sites that no trial has surveyed or is surveying, with the first start first.
     fn missing_surveys<'c>(&self, cluster: &'c SizedCluster, coverage: &Coverage) -> Vec<Site<'c>> {
         let mut sites = Site::all(cluster);
         sites.retain(|site| {
-            let entry = Entry::Survey { site: site.name() };
+            let goal = Goal::Survey { site: site.name() };
             coverage.attempts(&site.name()).is_open()
-                && self.running_entries().all(|it| *it != entry)
+                && self.running_goals().all(|running| *running != goal)
         });
         sites.sort_by_key(|site| !site.is_first_start());
         sites
@@ -68,9 +68,8 @@ impl Search<'_> {
         avoided: &Avoidance,
     ) -> Vec<Row<'c>> {
         let is_running = |row: &Row<'_>| {
-            let is_row =
-                |entry: &Entry| matches!(entry, Entry::Row { name, .. } if *name == row.name);
-            self.running_entries().any(is_row)
+            let is_row = |goal: &Goal| matches!(goal, Goal::Row { name, .. } if *name == row.name);
+            self.running_goals().any(is_row)
         };
         let is_open = |row: &Row<'_>| coverage.attempts(&row.name).is_open();
         let mut rows = crash_points::rows(cluster, coverage, self.store.timers);

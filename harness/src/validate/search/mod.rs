@@ -3,6 +3,7 @@
 //! The [baseline] comes first. After it, each [kind](Kind) of trial gets its [share](SHARES) of the time.
 
 mod crash_points;
+mod load;
 mod walks;
 
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ use super::findings::{FindingGroup, group};
 use super::reduction::{REPEATS, investigate};
 use super::scorecard;
 use super::store::{Store, StoreWorkload};
-use super::trial::{End, Entry, Focus, Purpose, Record, Topic, Trial};
+use super::trial::{End, Focus, Goal, Purpose, Record, Topic, Trial};
 use super::walk::{self, log_uniform};
 use crate::shrink::TrialConfig;
 
@@ -49,7 +50,9 @@ const SHARES: [(Kind, f64); 6] = [
 ];
 /// The part of the budget after which reduction trials come before everything else.
 const SEARCH_UNTIL: f64 = 0.8;
-/// The number of times that the steps which led to a stall are played again.
+/// The number of times that an experiment of the baseline is tried without an answer.
+const BASELINE_TRIES: usize = 2;
+/// The number of times that the experiments which led to a stall are played again.
 const STALL_ROUNDS: usize = 8;
 /// The length of the trial without faults, in long faults, each of which outlasts a lease; and its least.
 const TIMERS_TIME: (u32, Duration) = (10, Duration::from_secs(60));
@@ -65,7 +68,7 @@ const OVERHEAD: Duration = Duration::from_secs(4);
 impl Purpose {
     const fn kind(self) -> Kind {
         match self {
-            Self::Baseline | Self::Timers => Kind::Baseline,
+            Self::Contention | Self::Baseline | Self::Timers => Kind::Baseline,
             Self::Reduction { .. } => Kind::Reduction,
             Self::Stall { .. } => Kind::Stall,
             Self::FullLoad => Kind::FullLoad,
@@ -103,7 +106,7 @@ impl<'a> Search<'a> {
         let goes_on = findings.iter().any(|finding| finding.occurrences_in_search() > 1);
         let time_left = self.remaining.saturating_sub(self.overhead());
         self.kinds_in_turn().into_iter().find_map(|kind| {
-            let trial = match kind {
+            let mut trial = match kind {
                 Kind::Reduction => return self.reduction(&findings),
                 _ if time_left < FULL_LOAD_TIME.0 => return None,
                 Kind::Stall => return self.repeat_stall(time_left),
@@ -111,8 +114,11 @@ impl<'a> Search<'a> {
                 Kind::Baseline => self.baseline(avoided, time_left, rng),
                 Kind::CrashPoints => self.crash_points(avoided, time_left, rng),
                 Kind::Walk => Some(self.walk(avoided, time_left, rng)),
-            };
-            trial.map(|trial| Trial { goes_on, ..trial })
+            }?;
+            if trial.purpose != Purpose::Contention {
+                self.share_load(&mut trial.config);
+            }
+            Some(Trial { goes_on, ..trial })
         })
     }
 
@@ -147,15 +153,31 @@ impl<'a> Search<'a> {
         part + outcomes.map(|outcome| outcome.took).sum::<Duration>().min(part / 2)
     }
 
-    /// The next part of the baseline. An experiment is done once it has taken effect or been tried twice.
+    /// Whether an experiment of the baseline is still to be played. It is done once it has given an answer or
+    /// been tried twice.
+    fn is_open(&self, coverage: &Coverage, name: &str) -> bool {
+        let count = coverage.count(Topic::Baseline, name);
+        let goal = Goal::Choice { topic: Topic::Baseline, name: name.into() };
+        let is_planned_in = |record: &&Record| {
+            record.trial.credits.iter().flatten().any(|credit| credit.goal == goal)
+        };
+        let has_failed = |record: &&Record| {
+            matches!(record.end(), Some(End::Failed { .. } | End::Unsupported { .. }))
+        };
+        let failures = self.records.iter().filter(has_failed).filter(is_planned_in).count();
+        count.answered == 0
+            && count.tried as usize + failures < BASELINE_TRIES
+            && self.running_goals().all(|running| *running != goal)
+    }
+
+    /// The next part of the baseline.
     fn baseline(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Option<Trial> {
         let (cluster, timers) = (&self.store.clusters[0].usable(self.records), self.store.timers);
         let coverage = Coverage::default().with(self.records);
-        let is_open = |name: &String| {
-            let count = coverage.count(Topic::Baseline, name);
-            let entry = Entry::Choice { topic: Topic::Baseline, name: name.clone() };
-            count.proven == 0 && count.tried < 2 && self.running_entries().all(|it| *it != entry)
-        };
+        if let Some(trial) = self.contention(&coverage, most, rng) {
+            return Some(trial);
+        }
+        let is_open = |name: &String| self.is_open(&coverage, name);
         let open = baseline::trials(self.store, cluster).into_iter().find_map(|(variant, all)| {
             let named = all.into_iter().map(|it| (format!("{}: {}", variant.name, it.name()), it));
             let open = Vec::from_iter(named.filter(|(name, _)| is_open(name)));
@@ -164,14 +186,21 @@ impl<'a> Search<'a> {
         let Some((variant, mut experiments)) = open else { return self.timers(avoided, most, rng) };
         let room = most.min(self.budget / BASELINE_PARTS);
         let estimate = fit(&mut experiments, |(_, it)| it.time(timers), room, most)?;
-        let walk = walk::baseline(cluster, timers, &experiments, &avoided.families, rng);
+        let sized = self
+            .store
+            .clusters
+            .iter()
+            .find(|other| other.nodes == variant.nodes)?
+            .usable(self.records);
+        let walk = walk::baseline(&sized, timers, &experiments, &avoided.families, rng);
         let config = TrialConfig {
             workloads: self.filtered(variant.workloads, &avoided.workloads, rng),
             settings: variant.settings,
+            nodes: variant.nodes,
             faults: walk.faults,
             ..self.fixed_steps(estimate, most, rng)
         };
-        Some(Trial { entries: walk.entries, ..Trial::new(Purpose::Baseline, config, estimate) })
+        Some(Trial { credits: walk.credits, ..Trial::new(Purpose::Baseline, config, estimate) })
     }
 
     /// The last part of the baseline: one long trial without faults, of the workloads with leases and
@@ -229,7 +258,7 @@ impl<'a> Search<'a> {
     }
 
     /// A stall of progress is a violation only if it recurs, and a walk rarely does the same twice.
-    /// So this one plays the steps that led to a single stall again and again.
+    /// So this one plays the experiments that led to a single stall again and again.
     fn repeat_stall(&self, most: Duration) -> Option<Trial> {
         let is_open = |record: &&Record| {
             let again = Purpose::Stall { trial: record.number };
@@ -238,8 +267,11 @@ impl<'a> Search<'a> {
                 && self.trials().all(|trial| trial.purpose != again)
         };
         self.records.iter().filter(is_open).find_map(|record| {
-            let (played, time_ms) = (record.played()?, record.outcome.as_ref()?.single_stall_ms?);
-            let scenario = played.within(played.steps_at(time_ms, 2, 0))?.repeated(STALL_ROUNDS)?;
+            let (played, time_ms) = (record.played()?, record.checked_run()?.single_stall_ms?);
+            let stalled = played.experiment_at(time_ms);
+            let scenario = played
+                .within(stalled.saturating_sub(1)..stalled + 1, None)?
+                .repeated(STALL_ROUNDS)?;
             let mut config = record.trial.config.clone();
             config.faults.scenario = Some(scenario);
             config.time = Duration::from_secs((config.time * 2).min(most).as_secs());
@@ -303,9 +335,8 @@ impl<'a> Search<'a> {
     fn was_undecided(&self, workload: &StoreWorkload) -> bool {
         let with_it =
             self.records.iter().filter(|it| it.trial.config.workloads.contains(&workload.name));
-        let checked = with_it.filter(|it| matches!(it.end(), Some(End::Checked { .. })));
-        let last = checked.filter_map(|it| it.outcome.as_ref()).next_back();
-        last.is_some_and(|outcome| outcome.undecided.contains_key(&workload.name))
+        let last = with_it.filter_map(Record::checked_run).next_back();
+        last.is_some_and(|run| run.undecided.contains_key(&workload.name))
     }
 
     /// Draws a workload that has run alone in the fewest trials of one purpose, and a number of clients. On
@@ -340,10 +371,10 @@ impl<'a> Search<'a> {
         self.records.iter().map(|record| &record.trial)
     }
 
-    /// The entries of the trials that are running.
-    fn running_entries(&self) -> impl Iterator<Item = &'a Entry> {
+    /// The goals of the trials that are running.
+    fn running_goals(&self) -> impl Iterator<Item = &'a Goal> {
         let running = self.records.iter().filter(|record| record.outcome.is_none());
-        running.flat_map(|record| &record.trial.entries).map(|(_, entry)| entry)
+        running.flat_map(|record| &record.trial.credits).flatten().map(|credit| &credit.goal)
     }
 
     fn spent(&self, on: impl Fn(&Trial) -> bool) -> Duration {

@@ -94,7 +94,7 @@ impl<'a> Search<'a> {
             rate: Some(log_uniform(rng, RATE.0, RATE.1).round()),
             time: time_limit,
         };
-        Trial { entries: walk.entries, ..Trial::new(Purpose::Walk, config, time) }
+        Trial { credits: walk.credits, ..Trial::new(Purpose::Walk, config, time) }
     }
 
     /// Draws the length of a walk, in whole seconds.

@@ -2,38 +2,41 @@
 //! that play one of its rows.
 
 use deposed_core::FaultFamily::{Crash, Disk, Pause};
-use deposed_core::scenario::{Condition, Load, Role};
+use deposed_core::scenario::{Condition, ExperimentPart, Load, Role};
 use deposed_core::{CrashPoint, PointCall, Trigger, When};
 use rand::seq::IndexedRandom;
 
 use super::ending;
 use super::phase::Phase;
 use super::planner::{PlannedFault, Planner};
-use crate::validate::cluster::{TargetRule, UsableFault};
+use crate::validate::cluster::TargetRule;
 use crate::validate::crash_points::{self, Row, Site};
-use crate::validate::trial::{Entry, Topic};
+use crate::validate::trial::{Goal, Topic};
 
 /// Lists the points of a site.
 pub(super) fn survey<'a>(p: &mut Planner<'a>, site: Site<'a>) {
     let Some(kill) = p.cluster.plain(Crash) else { return };
     // This never fires, since nothing can be renamed to the root. Its tracer lists the points.
     let never = CrashPoint { call: PointCall::Rename, subject: "/".into() };
-    let tracer = arm(p, site, kill, never.trigger(When::Before, 1), false);
-    p.entries.push((tracer.step, Entry::Survey { site: site.name() }));
-    p.recover();
+    let goal = Goal::Survey { site: site.name() };
+    let trigger = never.trigger(When::Before, 1);
+    arm(p, site, false, |p, target| {
+        p.pending.push(goal);
+        p.optionally(|p| p.inject_with(kill, target, None, Some(trigger)))
+    });
+    p.restore();
+    p.finish();
 }
 
 /// Plays a row, and counts it for the table.
 pub(super) fn play_row<'a>(p: &mut Planner<'a>, row: &Row<'a>) {
-    let step = play(p, row);
-    let (site, name, last_step) = (row.site.name(), row.name.clone(), p.steps.len() - 1);
-    p.entries.push((step, Entry::Row { site, name, last_step }));
+    play(p, row, Some(Goal::Row { site: row.site.name(), name: row.name.clone() }));
 }
 
 /// The situation of any row in a walk, where it meets other sizes of cluster, settings and histories.
 pub(super) fn any_row(p: &mut Planner<'_>) {
     if let Some(row) = draw_row(p, |row| !row.site.is_first_start()) {
-        play(p, &row);
+        play(p, &row, None);
     }
 }
 
@@ -59,18 +62,21 @@ fn draw_row<'a>(p: &mut Planner<'a>, suits: impl Fn(&Row<'_>) -> bool) -> Option
     rows.choose(p.rng).cloned()
 }
 
-/// Plays a row with its ending, and returns the position of the step that arms its trigger.
-fn play<'a>(p: &mut Planner<'a>, row: &Row<'a>) -> usize {
+/// Plays the experiment of a row. The step that arms its trigger gets the `goal`.
+fn play<'a>(p: &mut Planner<'a>, row: &Row<'a>, goal: Option<Goal>) {
     let Row { site, action, .. } = *row;
     // A node that stands still loses nothing, and the others must be able to replace it.
     let may_lose_data = action.fault.family != Pause;
-    let struck = arm(p, site, action.fault, trigger(row), may_lose_data);
+    let struck = arm(p, site, may_lose_data, |p, target| {
+        p.pending.extend(goal);
+        p.inject_with(action.fault, target, None, Some(trigger(row)))
+    });
     if site.is_first_start() {
         // The setup chose that node, and no role names it.
         p.recover();
+        p.enter(ExperimentPart::Ending);
         p.inject(p.cluster.plain(Crash).expect("there is a table"), TargetRule::All);
-        p.recover();
-        p.entries.push((struck.step, Entry::Experiment { last_step: p.steps.len() - 1 }));
+        p.finish();
     } else if may_lose_data {
         if action.fault.family == Disk {
             // The store may go on as if the call had succeeded.
@@ -89,27 +95,23 @@ fn play<'a>(p: &mut Planner<'a>, row: &Row<'a>) -> usize {
         p.last = Some(struck.clone());
         ending::after_fault(p);
     }
-    struck.step
 }
 
-/// Arms a fault on a new victim and takes that through the phase of a site, whose time is measured.
+/// Takes a new victim through the phase of a site, whose time is measured. `inject` arms a fault on a target.
 fn arm<'a>(
     p: &mut Planner<'a>,
     site: Site<'a>,
-    fault: &'a UsableFault,
-    trigger: Trigger,
     needs_victim: bool,
+    inject: impl FnOnce(&mut Planner<'a>, TargetRule) -> PlannedFault<'a>,
 ) -> PlannedFault<'a> {
-    p.entries.push((p.steps.len(), Entry::Choice { topic: Topic::Situation, name: site.name() }));
+    p.count_for(Topic::Situation, &site.name());
     if site.is_first_start() {
-        let armed = p.inject_with(fault, TargetRule::Role(Role::FirstStart), None, Some(trigger));
+        let armed = inject(p, TargetRule::Role(Role::FirstStart));
         // The setup heals it too.
         p.active.clear();
         return armed;
     }
-    let strike =
-        |p: &mut Planner<'a>| p.inject_with(fault, TargetRule::FOLLOWER, None, Some(trigger));
-    site.phase.bring_about(p, site.role, needs_victim, strike)
+    site.phase.bring_about(p, site.role, needs_victim, |p| inject(p, TargetRule::FOLLOWER))
 }
 
 fn trigger(row: &Row<'_>) -> Trigger {

@@ -8,10 +8,9 @@ use deposed_core::FaultFamily::{Crash, Damage};
 use deposed_core::scenario::{Condition, Load, Role};
 use deposed_nemeses::{DamageLog, WIPE_AT_ONCE};
 
-use super::ending;
 use super::planner::{PlannedFault, Planner};
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::{Entry, Topic};
+use crate::validate::trial::Topic;
 
 /// Damages one node after another in each way, since surviving a wipe says nothing about corruption.
 pub(super) fn of_a_minority(p: &mut Planner<'_>) {
@@ -29,13 +28,11 @@ fn play<'a>(p: &mut Planner<'a>, fault: &'a UsableFault) {
         let damage = damage(p, fault, target, kill);
         // The choice is credited to the damage itself, and not to a kill before it.
         p.pending.append(&mut choice);
-        p.credit(damage.step);
-        rely_on_victim(p, target, kill);
-        p.recover();
-        // The victim has been relied on, and healing has restarted it.
-        ending::compare(p);
-        p.entries.push((damage.step, Entry::Experiment { last_step: p.steps.len() - 1 }));
-        p.last = None;
+        p.credit(&damage);
+        p.optionally(|p| rely_on_victim(p, target, kill));
+        // There is no ending: the victim has been relied on, and healing restarts it.
+        p.restore();
+        p.finish();
     }
 }
 
@@ -51,12 +48,14 @@ fn damage<'a>(
     let may_forget = p.cluster.survives_amnesia && target == TargetRule::FOLLOWER;
     let (mut lag, mut option) = (None, None);
     if let Some(kill) = kill.filter(|_| may_forget && fault.erases_data()) {
-        (lag, option) =
-            (Some(p.inject(kill, TargetRule::Role(Role::Spares))), Some(WIPE_AT_ONCE.into()));
+        (lag, option) = (
+            Some(p.prepare(|p| p.inject(kill, TargetRule::Role(Role::Spares)))),
+            Some(WIPE_AT_ONCE.into()),
+        );
         p.write(Load::Normal, 3, 100);
     }
     let kill = kill.filter(|_| lag.is_some() || p.sometimes());
-    let absence = kill.map(|kill| p.inject(kill, target));
+    let absence = kill.map(|kill| p.prepare(|p| p.inject(kill, target)));
     // The others write little, lest a snapshot replace the damage unseen.
     p.set_load(Load::Idle);
     let damage = p.inject_with(fault, target, option, None);
@@ -66,7 +65,7 @@ fn damage<'a>(
         p.wait([Condition::Fired(damage.name.clone())], p.patience());
     }
     if let Some((kill, absence)) = kill.zip(absence) {
-        p.inject(kill, TargetRule::Role(Role::Partners));
+        p.optionally(|p| p.inject(kill, TargetRule::Role(Role::Partners)));
         lag.iter().chain([&absence]).for_each(|it| p.heal(it));
         p.write(Load::Normal, 3, 30);
         p.heal_all_but(&damage);

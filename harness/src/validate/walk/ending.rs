@@ -1,17 +1,15 @@
-//! The endings of experiments: the fixed steps after a fault that bring its damage to light.
+//! The steps after a strike that bring its damage to light.
 //!
-//! Damage hides in three ways. A healthy peer repairs a node that returns. A restart repairs replication
-//! that has stopped. And a node serves from its memory what its disk has lost. So the node has to do without
-//! its peers, the replicas are compared before anything is restarted, and the node is restarted before the
-//! final reads. The analysis counts a fault only if these steps were taken.
+//! Damage hides in three ways. A healthy peer repairs a node that returns, so that node first has its turn
+//! without its peers. A restart repairs a store that is stuck, so the executor's checkpoint comes next. And a
+//! node serves from its memory what its disk has lost, so the ending restarts it.
 
-use deposed_core::FaultFamily::{self, Crash, Disk};
+use deposed_core::FaultFamily::{self, Crash, Disk, Membership, Partition};
 use deposed_core::Operation;
-use deposed_core::scenario::{Condition, Load, Role};
+use deposed_core::scenario::{Condition, ExperimentPart, Load, Role};
 
 use super::planner::{PlannedFault, Planner};
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::Entry;
 
 /// The writes that show a group of nodes to serve.
 const FEW_WRITES: usize = 10;
@@ -19,7 +17,7 @@ const FEW_WRITES: usize = 10;
 /// Takes the spares down, if there are any, so that every write needs the victim from now on.
 pub(super) fn need_victim(p: &mut Planner<'_>) {
     if let Some(kill) = kill(p).filter(|_| p.cluster.replicas > 2) {
-        p.inject(kill, TargetRule::Role(Role::Spares));
+        p.prepare(|p| p.inject(kill, TargetRule::Role(Role::Spares)));
     }
 }
 
@@ -38,15 +36,17 @@ pub(super) fn strike_storage<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, ta
     after_storage_fault(p, &struck);
 }
 
-/// Ends an experiment whose fault may have cost the victim data. It returns from its disk to the spares,
+/// Completes an experiment whose fault may have cost the victim data. It returns from its disk to the spares,
 /// which lack what it had, while its partners are down.
 pub(super) fn after_storage_fault<'a>(p: &mut Planner<'a>, struck: &PlannedFault<'a>) {
     let is_spares = |it: &&PlannedFault<'_>| it.target == TargetRule::Role(Role::Spares);
     let spares = p.active.iter().find(is_spares).cloned();
     let Some(kill) = kill(p) else { return after_fault(p) };
+    p.enter(ExperimentPart::Checkpoint);
     let partners = spares.as_ref().map(|_| p.inject(kill, TargetRule::Role(Role::Partners)));
-    // A store may run on with a disk that has failed.
-    let restart = (struck.fault.family == Disk).then(|| p.inject(kill, TargetRule::FOLLOWER));
+    // A store may run on with a disk that has failed. If it has not, there is nothing to kill.
+    let may_run_on = struck.fault.family == Disk;
+    let restart = may_run_on.then(|| p.optionally(|p| p.inject(kill, TargetRule::FOLLOWER)));
     for fault in spares.iter().chain([struck]).chain(&restart) {
         p.heal(fault);
     }
@@ -54,38 +54,57 @@ pub(super) fn after_storage_fault<'a>(p: &mut Planner<'a>, struck: &PlannedFault
         p.heal_all_but(partners);
         p.await_ready(Role::Victim);
         p.await_ready(Role::Spares);
-        await_writes(p);
+        p.set_load(Load::Normal);
+        p.await_progress();
+        p.require(Condition::Turn(struck.name.clone()), p.patience() * 2);
     }
-    p.recover();
-    compare(p);
-    maintain_and_restart(p, struck);
+    p.restore();
+    maintain_and_restart(p);
 }
 
-/// Ends the experiment of the last fault, unless that has had its ending.
+/// Completes the present experiment, if it has had a fault.
 pub(super) fn after_fault(p: &mut Planner<'_>) {
-    let Some(struck) = p.last.clone() else { return };
-    if !p.active.is_empty() || !p.running.is_empty() {
-        p.recover();
+    if p.last.is_none() {
+        return;
     }
-    compare(p);
+    if !p.active.is_empty() || !p.running.is_empty() {
+        p.restore();
+    }
+    if p.has_injected(Membership) {
+        test_quorum(p);
+    }
+    p.enter(ExperimentPart::Ending);
     if let Some(kill) = kill(p).filter(|_| p.cluster.replicas > 2) {
         p.inject(kill, TargetRule::Role(Role::Partners));
         await_writes(p);
         p.recover();
     }
-    maintain_and_restart(p, &struck);
+    maintain_and_restart(p);
 }
 
-/// Waits until the victim has caught up, and then compares the digests of all replicas.
-pub(super) fn compare(p: &mut Planner<'_>) {
-    if p.cluster.replicas > 1 {
-        p.wait([Condition::CaughtUp(Role::Victim)], p.stall_time().unwrap_or(p.patience()));
-        p.wait([Condition::Compared], p.failovers(3));
+/// Cuts off the largest minority, first with the leader and sometimes without, while the others write. A
+/// store that has lost count of its members then serves on both sides.
+fn test_quorum(p: &mut Planner<'_>) {
+    let is_possible = p.cluster.replicas > 2 && !p.avoided.contains(&Partition);
+    let Some(partition) = p.cluster.plain(Partition).filter(|_| is_possible) else { return };
+    p.enter(ExperimentPart::Checkpoint);
+    p.recover();
+    p.aim_at(TargetRule::FOLLOWER);
+    let mut minorities = vec![Role::Partners];
+    if p.sometimes() {
+        minorities.push(Role::Spares);
+    }
+    for minority in minorities {
+        p.inject(partition, TargetRule::Role(minority));
+        p.sleep(p.timers.long());
+        await_writes(p);
+        p.restore();
     }
 }
 
 /// Runs the victim's maintenance and restarts it. The leftovers of an interrupted operation may show only then.
-fn maintain_and_restart(p: &mut Planner<'_>, struck: &PlannedFault<'_>) {
+fn maintain_and_restart(p: &mut Planner<'_>) {
+    p.enter(ExperimentPart::Ending);
     if !p.avoided.contains(&FaultFamily::Operation) {
         p.run_operations(Operation::Delete, Role::Victim);
         p.run_operations(Operation::Maintenance, Role::Victim);
@@ -93,10 +112,7 @@ fn maintain_and_restart(p: &mut Planner<'_>, struck: &PlannedFault<'_>) {
     if let Some(kill) = kill(p) {
         p.inject(kill, TargetRule::FOLLOWER);
     }
-    p.recover();
-    compare(p);
-    p.entries.push((struck.step, Entry::Experiment { last_step: p.steps.len() - 1 }));
-    p.last = None;
+    p.finish();
 }
 
 /// Waits for a few writes, for which the nodes that are up may first have to elect a leader.

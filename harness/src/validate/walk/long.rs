@@ -43,7 +43,10 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
         let describe = |(fault, target): &(&UsableFault, _)| (fault.move_name(*target), 1.0);
         let Some((fault, target)) = p.pick(Topic::Move, moves, describe) else { continue };
         let option = skew.and_then(|skew| p.timers.option(skew));
-        let injection = p.inject_with(fault, target, option, None);
+        let injection = match option {
+            None if varies && family == FaultFamily::Membership => p.inject(fault, target),
+            option => p.inject_with(fault, target, option, None),
+        };
         // A removal and a return both go on in the background.
         if family == FaultFamily::Membership {
             p.wait([Condition::Fired(injection.name.clone())], p.failovers(4));
@@ -61,7 +64,7 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
     while let Some(latest) = p.active.last().cloned() {
         p.heal(&latest);
     }
-    p.recover();
+    p.restore();
     p.sleep(p.timers.calm());
 }
 

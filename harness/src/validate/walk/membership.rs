@@ -6,6 +6,7 @@
 use deposed_core::FaultFamily::Membership;
 use deposed_core::scenario::Condition;
 
+use super::ending;
 use super::moves::{self, Relation};
 use super::planner::{PlannedFault, Planner};
 use crate::validate::cluster::{TargetRule, UsableFault};
@@ -21,8 +22,10 @@ pub(super) fn change(p: &mut Planner<'_>) {
     let relation = if is_under_fault { Relation::Overlap } else { Relation::AfterRecovery };
     let mut removal = remove(p, fault, relation);
     // After two changes, the old and the new members need not have a majority in common.
-    if p.cluster.replicas >= 5 && p.coin() {
-        removal = remove(p, fault, Relation::Overlap);
+    for _ in 1..p.cluster.largest_minority() {
+        if p.coin() {
+            removal = p.optionally(|p| remove(p, fault, Relation::Overlap));
+        }
     }
     if !p.sometimes() {
         moves::keep_active(p, &removal, None, false);
@@ -34,6 +37,18 @@ pub(super) fn change(p: &mut Planner<'_>) {
         p.sleep(time);
         moves::make(p, Relation::Overlap, None, |other, _| other.family.is_disruptive());
     }
+}
+
+/// Takes as many nodes out at once as the cluster can spare, and lets the others work without them.
+pub(super) fn replace_minority(p: &mut Planner<'_>) {
+    let Some(fault) = p.cluster.membership() else { return };
+    for _ in 0..p.cluster.largest_minority() {
+        p.aim_at(TargetRule::FOLLOWER);
+        let removal = p.inject_with(fault, TargetRule::FOLLOWER, None, None);
+        p.require(Condition::Fired(removal.name.clone()), p.patience());
+        p.running.push(removal.name);
+    }
+    ending::await_writes(p);
 }
 
 /// Begins a removal, and mostly waits until the node is out.

@@ -1,9 +1,9 @@
 //! Plans a walk: a long scenario that takes a cluster through many faults.
 //!
-//! A walk is a series of [situations](SITUATIONS), each of which leads away from a healthy cluster and
-//! back to it. Those that are not about elections get a fixed [`ending`]. Wherever a situation leaves something open, the planner [picks](Planner::pick) the
-//! choice that the [`Coverage`] has least of. For example, these three moves show whether a stale log can
-//! win an election:
+//! A walk is a series of experiments, each of which plays one of the [situations](SITUATIONS). Those that are
+//! not about elections get a fixed [`ending`]. Wherever a situation leaves something open, the planner
+//! [picks](Planner::pick) the choice that the [`Coverage`] has least of. For example, these three moves show
+//! whether a stale log can win an election:
 //!
 //! ```text
 //! partition on leader             a burst of writes at it; a failover; one write at its successor
@@ -37,12 +37,12 @@ use self::moves::Relation;
 pub(super) use self::phase::Phase;
 use self::planner::Planner;
 pub(super) use self::planner::{Walk, log_uniform};
-use super::baseline::{Experiment, LongFault};
+use super::baseline::{LongFault, Subject};
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
 use super::crash_points::{Row, Site};
 use super::timers::Timers;
-use super::trial::{Entry, Topic};
+use super::trial::Topic;
 
 /// A situation's name in the coverage, its share of the time, and the function that adds its steps. That
 /// adds none if the walk lacks the faults or the nodes for it.
@@ -68,7 +68,9 @@ const SITUATIONS: [Situation; 7] = [
 const DAMAGE: Situation = ("damage", 12.0, damage::of_a_minority);
 
 /// The time for which every client works before the first fault, which gives the analysis its baseline.
-const WARM_UP: Duration = Duration::from_secs(2);
+pub(super) const WARM_UP: Duration = Duration::from_secs(2);
+/// The writes after which a workload has run alone for long enough. More would only keep its checker busy.
+const WRITES_ALONE: usize = 20_000;
 
 /// The inputs of a walk.
 pub(super) struct Request<'a> {
@@ -108,20 +110,26 @@ pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8R
         return_to_health(p, watches_quiet);
         // What a short fault has done to a timer shows only once that runs out. A long one has waited.
         let calm = Step::wait(Condition::Time(timers.calm()));
-        if !timers.longest.is_zero() && p.steps.last() != Some(&calm) {
-            p.steps.push(calm);
+        if !timers.longest.is_zero()
+            && p.last.is_some()
+            && p.steps().last() != Some(&calm.optional())
+        {
+            p.sleep(timers.calm());
         }
         ending::after_fault(p);
+        p.situation = None;
     }
     let fill = |p: &mut Planner<'_>, count| {
-        let is_fault = |step: &&Step| matches!(step, Step::Inject { .. });
-        while p.steps.iter().filter(is_fault).count() < count
+        while p.injections < count
             && let Some(name) = add_situation(p, &situations)
         {
             return_to_health(p, watches_quiet);
-            if QUORUM_SITUATIONS.iter().all(|situation| situation.0 != name) {
+            if QUORUM_SITUATIONS.iter().any(|situation| situation.0 == name) {
+                p.finish();
+            } else {
                 ending::after_fault(p);
             }
+            p.situation = None;
         }
     };
     // The steps of an upgrade are spread over the first half, so that the walk gets to all of them.
@@ -129,8 +137,8 @@ pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8R
         for done in 1..=cluster.replicas {
             p.aim_at(TargetRule::Default);
             p.inject(upgrade, TargetRule::Default);
-            p.recover();
-            ending::compare(p);
+            p.restore();
+            p.finish();
             fill(p, injections / 2 * done / cluster.replicas);
         }
     }
@@ -138,11 +146,34 @@ pub(super) fn plan(request: &Request<'_>, coverage: Coverage, rng: &mut ChaCha8R
     planner.into_walk("walk", tests_quorums)
 }
 
+/// The name in the coverage of the experiment in which a workload runs alone.
+pub(super) fn name_alone(workload: &str) -> String {
+    format!("{workload} alone")
+}
+
+/// Plans one experiment without faults for each workload, in which only that runs.
+pub(super) fn each_alone(
+    cluster: &SizedCluster,
+    workloads: &[String],
+    time: Duration,
+    rng: &mut ChaCha8Rng,
+) -> Walk {
+    let mut planner = Planner::new((cluster, &[]), Timers::default(), Coverage::default(), rng);
+    let p = &mut planner;
+    for workload in workloads {
+        p.count_for(Topic::Baseline, &name_alone(workload));
+        p.push(Step::Workloads(vec![workload.clone()]));
+        p.wait([Condition::Time(time), Condition::Writes(WRITES_ALONE)], time * 2);
+        p.finish();
+    }
+    planner.into_walk("contention", false)
+}
+
 /// Plans a part of the baseline. Each experiment comes with its name in the coverage.
 pub(super) fn baseline(
     cluster: &SizedCluster,
     timers: Timers,
-    experiments: &[(String, Experiment)],
+    experiments: &[(String, Subject)],
     avoided: &BTreeSet<FaultFamily>,
     rng: &mut ChaCha8Rng,
 ) -> Walk {
@@ -150,13 +181,18 @@ pub(super) fn baseline(
     let p = &mut planner;
     p.avoided.clone_from(avoided);
     for (name, experiment) in experiments {
-        p.pending.push(Entry::Choice { topic: Topic::Baseline, name: name.clone() });
+        p.count_for(Topic::Baseline, name);
         match experiment {
-            Experiment::Long(long) => {
+            Subject::Minority => {
+                p.sleep(WARM_UP);
+                membership::replace_minority(p);
+                ending::after_fault(p);
+            }
+            Subject::Long(long) => {
                 long::play(p, long, false);
                 ending::after_fault(p);
             }
-            Experiment::Storage { fault, target } => {
+            Subject::Storage { fault, target } => {
                 let fault = cluster.faults.iter().find(|usable| usable.name == *fault);
                 p.sleep(WARM_UP);
                 ending::strike_storage(p, fault.expect("it is one of the cluster's"), *target);
@@ -194,7 +230,7 @@ pub(super) fn only_operations(
         Planner::new((cluster, &cluster.faults), Timers::default(), Coverage::default(), rng);
     let p = &mut planner;
     operations::one_after_another(p, time);
-    if p.steps.is_empty() {
+    if p.injections == 0 {
         FaultPlan::default()
     } else {
         planner.into_walk("operations", true).faults
@@ -211,15 +247,17 @@ fn add_situation(p: &mut Planner<'_>, all: &[Situation]) -> Option<&'static str>
     while let Some((name, _, add)) =
         p.pick(Topic::Situation, open.clone(), |it| (it.0.into(), it.1))
     {
-        let (start, choice) = (p.steps.len(), std::mem::take(&mut p.pending));
+        // A situation is counted for whole experiments, and not for an injection.
+        p.pending.clear();
+        p.situation = Some(name);
+        let earlier = p.injections;
         add(p);
-        if p.steps.len() > start {
-            p.pending = choice;
-            p.credit(start);
+        if p.injections > earlier {
             return Some(name);
         }
         open.retain(|it| it.0 != name);
     }
+    p.situation = None;
     None
 }
 
@@ -241,6 +279,7 @@ fn challenge(p: &mut Planner<'_>, column: Column) {
                 moves::make(p, Relation::AfterRecovery, None, |fault, _| fault.family == family);
             } else if family == FaultFamily::Clock {
                 // Some guarantees depend on a clock only while its node is away.
+                p.finish();
                 play(p, family, 2);
             } else {
                 // What a node has stored is at stake only if every write needs that node.
@@ -264,7 +303,7 @@ fn strike_storage(p: &mut Planner<'_>, suits: impl Fn(&UsableFault) -> bool) {
     }
 }
 
-/// Ends a situation, unless it has done so itself, and sometimes looks at the nodes that return.
+/// Heals what a situation has left, and sometimes relies on the nodes that return.
 fn return_to_health(p: &mut Planner<'_>, watches_quiet: bool) {
     if p.active.is_empty() && p.running.is_empty() {
         return;
@@ -275,14 +314,9 @@ fn return_to_health(p: &mut Planner<'_>, watches_quiet: bool) {
         let role = if p.sometimes() { Role::FurthestBehind } else { Role::Returned };
         p.lead(role);
     }
-    p.recover();
-    if !has_returns {
-        return;
-    }
-    if let Some(within) = p.stall_time().filter(|_| p.cluster.replicas > 1 && p.sometimes()) {
-        p.wait([Condition::CaughtUp(Role::Returned)], within);
-    }
-    if watches_quiet && p.sometimes() {
+    p.restore();
+    if has_returns && watches_quiet && p.sometimes() {
+        p.recover();
         await_quiet(p);
     }
 }

@@ -111,12 +111,16 @@ pub(super) fn make(
         p.set_load(load);
     }
     p.heal_where(is_in_the_way);
-    let injection = p.inject(fault, target);
+    // What follows closely on another fault may find no node or no leader to strike.
+    let injection = match relation {
+        Relation::AfterRecovery => p.inject(fault, target),
+        _ => p.optionally(|p| p.inject(fault, target)),
+    };
     if has_burst {
         p.set_load(Load::Burst(Role::Victim));
     }
     if relation == Relation::Swap {
-        p.heal_where(|it| !it.fault.lingers() && it.step != injection.step);
+        p.heal_where(|it| !it.fault.lingers() && it.name != injection.name);
     }
     keep_active(p, &injection, work, has_burst);
     true
@@ -218,7 +222,7 @@ pub(super) fn keep_active(
     }
     let describe = |&(work, weight): &_| (format!("{:?}: {work:?}", fault.family), weight);
     let work = work.or_else(|| p.pick(Topic::Parameter, WORK, describe).map(|(work, _)| work));
-    p.credit(of.step);
+    p.credit(of);
     let deposes = fault.family.is_disruptive() && target == TargetRule::LEADER;
     if deposes && (has_burst || !matches!(work, Some(Work::Moment))) {
         p.wait([Condition::Failover], p.failovers(2));

@@ -25,9 +25,10 @@ pub(super) fn one_after_another(p: &mut Planner<'_>, time: Duration) {
         let target = p.any_node();
         p.aim_at(target);
         for &(operation, _) in &operations {
-            let running = p.inject(operation, target);
+            let running = p.optionally(|p| p.inject(operation, target));
             p.wait([Condition::Done(running.name)], time);
             p.sleep(INTERVAL);
         }
     }
+    p.finish();
 }

@@ -99,7 +99,7 @@ impl<'a> Phase<'a> {
         p.aim_at(target);
         let cluster = p.cluster;
         let plain = |family| cluster.plain(family).expect("the phase is possible");
-        let absence = self.prepare(p, target, needs_victim);
+        let absence = p.prepare(|p| self.prepare(p, target, needs_victim));
         let fault = strike(p);
         match (self, absence) {
             (_, Some(absence)) => {
@@ -108,16 +108,17 @@ impl<'a> Phase<'a> {
                 p.wait_unless_fired(&fault, Condition::CaughtUp(Role::Victim), p.failovers(3));
             }
             (Self::Election, _) => {
-                p.inject(plain(Crash), TargetRule::Role(Role::Successor));
+                p.optionally(|p| p.inject(plain(Crash), TargetRule::Role(Role::Successor)));
                 p.wait_unless_fired(&fault, Condition::Failover, p.failovers(3));
             }
             (Self::StepDown, _) => {
-                let cut = p.inject(plain(Partition), target);
+                let cut = p.optionally(|p| p.inject(plain(Partition), target));
                 p.wait_unless_fired(&fault, Condition::Failover, p.failovers(3));
                 p.heal(&cut);
             }
             (Self::Operation { fault: operation, .. }, _) => {
-                let running = p.inject(operation, target);
+                // The fault may well make the operation fail.
+                let running = p.optionally(|p| p.inject(operation, target));
                 p.wait_unless_fired(&fault, Condition::Done(running.name), p.failovers(2));
             }
             _ => {
@@ -164,7 +165,9 @@ impl<'a> Phase<'a> {
                     Some(Operation::Delete) => &[Operation::Load],
                     _ => &[],
                 };
-                earlier.iter().for_each(|&kind| p.run_operations(kind, Role::Victim));
+                earlier
+                    .iter()
+                    .for_each(|&kind| p.optionally(|p| p.run_operations(kind, Role::Victim)));
                 if idle {
                     p.idle();
                 }

@@ -3,26 +3,33 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_core::scenario::{Condition, Load, Role, Scenario, Step};
-use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan, FaultSpec, Operation, Trigger};
+use deposed_core::scenario::{Condition, Experiment, ExperimentPart, Load, Role, Scenario, Step};
+use deposed_core::{
+    ChaCha8Rng, FaultFamily, FaultPlan, FaultSpec, Operation, Termination, Trigger,
+};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use crate::validate::cluster::{SizedCluster, TargetRule, UsableFault};
 use crate::validate::coverage::Coverage;
 use crate::validate::timers::{Skew, Timers};
-use crate::validate::trial::{Entry, Topic};
+use crate::validate::trial::{Credit, Goal, Topic};
 
 /// The time that a store may need to start on a busy machine, besides its elections.
 const START_TIME: Duration = Duration::from_secs(20);
 /// The least time that a wait for the store allows, however quickly it fails over.
 const WAIT_MIN: Duration = Duration::from_secs(2);
 
+/// The least time for which a graceful stop waits. The store may wait for peers that return only after it.
+const GRACE_MIN: Duration = Duration::from_secs(5);
+/// The share of the removals in which the node is restarted once it is out, and in which its return is interrupted.
+const TROUBLED_REMOVALS: f64 = 0.3;
+
 /// A planned walk.
 pub(in crate::validate) struct Walk {
     pub(in crate::validate) faults: FaultPlan,
-    /// The coverage's entries, each with the position of its step.
-    pub(in crate::validate) entries: Vec<(usize, Entry)>,
+    /// The goals of each experiment.
+    pub(in crate::validate) credits: Vec<Vec<Credit>>,
 }
 
 /// A fault that has been injected.
@@ -30,9 +37,8 @@ pub(in crate::validate) struct Walk {
 pub(super) struct PlannedFault<'a> {
     pub(super) fault: &'a UsableFault,
     pub(super) target: TargetRule,
-    /// The name by which later steps refer to it.
+    /// The name by which later steps refer to it. No other injection of the walk has it.
     pub(super) name: String,
-    pub(super) step: usize,
     /// Whether it waits for a crash point.
     has_trigger: bool,
 }
@@ -47,10 +53,21 @@ pub(super) struct Planner<'a> {
     /// The coverage as it will be if all choices so far succeed.
     pub(super) coverage: Coverage,
     pub(super) rng: &'a mut ChaCha8Rng,
-    pub(super) steps: Vec<Step>,
-    pub(super) entries: Vec<(usize, Entry)>,
-    /// The entries that the next injection gets.
-    pub(super) pending: Vec<Entry>,
+    /// The experiments that are complete, each with its goals.
+    done: Vec<(Experiment, Vec<Credit>)>,
+    /// The experiment that is being planned, its goals, and the part to which steps are added.
+    experiment: Experiment,
+    credits: Vec<Credit>,
+    part: ExperimentPart,
+    /// Whether an injection only prepares the strike, and whether the experiment can do without one.
+    is_preparing: bool,
+    is_optional: bool,
+    /// The situation that the next experiments are counted for.
+    pub(super) situation: Option<&'static str>,
+    /// The number of injections so far.
+    pub(super) injections: usize,
+    /// The goals that the next injection gets.
+    pub(super) pending: Vec<Goal>,
     /// The families of faults that the endings leave out, because a known finding needs them.
     pub(super) avoided: BTreeSet<FaultFamily>,
     /// The faults that are active, the oldest first.
@@ -67,29 +84,101 @@ impl<'a> Planner<'a> {
         coverage: Coverage,
         rng: &'a mut ChaCha8Rng,
     ) -> Self {
-        let (steps, entries, pending, avoided, active, running, last) = Default::default();
         Self {
             cluster,
             faults,
             timers,
             coverage,
             rng,
-            steps,
-            entries,
-            pending,
-            avoided,
-            active,
-            running,
-            last,
+            done: Vec::new(),
+            experiment: Experiment::default(),
+            credits: Vec::new(),
+            part: ExperimentPart::Setup,
+            is_preparing: false,
+            is_optional: false,
+            situation: None,
+            injections: 0,
+            pending: Vec::new(),
+            avoided: BTreeSet::new(),
+            active: Vec::new(),
+            running: Vec::new(),
+            last: None,
         }
     }
 
     /// A setup that does not sync would end every trial at its first power loss. So most trials `sync_first`.
-    pub(super) fn into_walk(self, name: &str, sync_first: bool) -> Walk {
-        let (Self { steps, entries, coverage, .. }, name) = (self, name.into());
-        let scenario = Scenario { name, walk: true, sync_first, steps, ..Scenario::default() };
-        let (scenario, corruptions) = (Some(scenario), coverage.corruptions);
-        Walk { faults: FaultPlan { scenario, corruptions, ..FaultPlan::default() }, entries }
+    pub(super) fn into_walk(mut self, name: &str, sync_first: bool) -> Walk {
+        if self.experiment.step_count() > 0 {
+            self.finish();
+        }
+        let (experiments, credits) = self.done.into_iter().unzip();
+        let scenario =
+            Scenario { name: name.into(), sync_first, experiments, ..Scenario::default() };
+        Walk {
+            faults: FaultPlan { corruptions: self.coverage.corruptions, ..FaultPlan::of(scenario) },
+            credits,
+        }
+    }
+
+    /// Adds a step to the present experiment.
+    pub(super) fn push(&mut self, step: Step) {
+        self.experiment.part_mut(self.part).push(step);
+    }
+
+    /// Adds the further steps to a later part. Everything is healed and checked before the ending.
+    pub(super) fn enter(&mut self, part: ExperimentPart) {
+        self.part = self.part.max(part);
+    }
+
+    /// Completes the present experiment, which the executor heals and checks. A search plans more than a trial
+    /// has time for, so no experiment is demanded.
+    pub(super) fn finish(&mut self) {
+        if let Some(name) = self.situation {
+            self.count_for(Topic::Situation, name);
+        }
+        let experiment = Experiment { is_optional: true, ..std::mem::take(&mut self.experiment) };
+        self.done.push((experiment, std::mem::take(&mut self.credits)));
+        self.part = ExperimentPart::Setup;
+        self.active.clear();
+        self.running.clear();
+        self.last = None;
+    }
+
+    /// Counts the present experiment as a whole for a choice. It takes the name of the first one.
+    pub(super) fn count_for(&mut self, topic: Topic, name: &str) {
+        if self.experiment.name.is_empty() {
+            self.experiment.name = name.into();
+        }
+        self.coverage.count_mut(topic, name).tried += 1;
+        self.credits
+            .push(Credit { goal: Goal::Choice { topic, name: name.into() }, injection: None });
+    }
+
+    /// Adds steps whose faults bring about the state in which the strike is to find the cluster.
+    pub(super) fn prepare<T>(&mut self, add: impl FnOnce(&mut Self) -> T) -> T {
+        let earlier = std::mem::replace(&mut self.is_preparing, true);
+        let result = add(self);
+        self.is_preparing = earlier;
+        result
+    }
+
+    /// Adds steps whose faults may turn out to be impossible, without harm to the point of the experiment.
+    pub(super) fn optionally<T>(&mut self, add: impl FnOnce(&mut Self) -> T) -> T {
+        let earlier = std::mem::replace(&mut self.is_optional, true);
+        let result = add(self);
+        self.is_optional = earlier;
+        result
+    }
+
+    /// Returns the steps of the present experiment so far.
+    pub(super) fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.experiment.steps()
+    }
+
+    /// Returns whether the present experiment has a fault of a family.
+    pub(super) fn has_injected(&self, family: FaultFamily) -> bool {
+        let mut of_family = self.cluster.faults.iter().filter(|fault| fault.family == family);
+        of_family.any(|fault| self.experiment.faults().any(|spec| spec.kind == fault.name))
     }
 
     /// Chooses the option that has had the fewest turns for its weight, and credits the next injection
@@ -107,20 +196,19 @@ impl<'a> Planner<'a> {
             (turns / weight, name, option)
         };
         let (_, name, option) = options.into_iter().map(rank).min_by(|a, b| a.0.total_cmp(&b.0))?;
-        self.pending.push(Entry::Choice { topic, name });
+        self.pending.push(Goal::Choice { topic, name });
         Some(option)
     }
 
-    /// Gives the pending entries to a step, and expects the choices among them to succeed.
-    pub(super) fn credit(&mut self, step: usize) {
-        for entry in std::mem::take(&mut self.pending) {
-            if let Entry::Choice { topic, name } = &entry {
+    /// Gives the pending goals to an injection, and expects the choices among them to succeed.
+    pub(super) fn credit(&mut self, injection: &PlannedFault<'_>) {
+        for goal in std::mem::take(&mut self.pending) {
+            if let Goal::Choice { topic, name } = &goal {
                 let count = self.coverage.count_mut(*topic, name);
                 count.tried += 1;
-                // A situation is counted for its first step, which challenges nothing by itself.
-                count.challenges += u32::from(*topic != Topic::Situation);
+                count.challenges += 1;
             }
-            self.entries.push((step, entry));
+            self.credits.push(Credit { goal, injection: Some(injection.name.clone()) });
         }
     }
 
@@ -132,7 +220,23 @@ impl<'a> Planner<'a> {
     ) -> PlannedFault<'a> {
         let describe = |skew: &Skew| (format!("{}: {skew:?}", fault.move_name(target)), 1.0);
         let skew = self.pick(Topic::Parameter, fault.skews.clone(), describe);
-        self.inject_with(fault, target, skew.and_then(|skew| self.timers.option(skew)), None)
+        let mut option = skew.and_then(|skew| self.timers.option(skew));
+        if fault.family == FaultFamily::Membership {
+            option = self.removal_option();
+        }
+        self.inject_with(fault, target, option, None)
+    }
+
+    /// Draws what else happens to a node that is removed, if anything.
+    fn removal_option(&mut self) -> Option<String> {
+        let mut words = Vec::new();
+        if !self.cluster.stops_before_removal && self.rng.random_bool(TROUBLED_REMOVALS) {
+            words.push("restarted");
+        }
+        if self.rng.random_bool(TROUBLED_REMOVALS) {
+            words.push("interrupted");
+        }
+        (!words.is_empty()).then(|| words.join("+"))
     }
 
     /// Injects a fault with an option or a trigger.
@@ -143,13 +247,20 @@ impl<'a> Planner<'a> {
         option: Option<String>,
         trigger: Option<Trigger>,
     ) -> PlannedFault<'a> {
-        let step = self.steps.len();
-        let name = format!("{}-{}", fault.name, step + 1);
+        if !self.is_preparing {
+            self.enter(ExperimentPart::Strike);
+        }
+        self.injections += 1;
+        let name = format!("{}-{}", fault.name, self.injections);
         let has_trigger = trigger.is_some();
-        let spec = FaultSpec { option, trigger, ..target.spec(&fault.name) };
-        self.steps.push(Step::Inject { fault: spec, name: name.clone() });
-        self.credit(step);
-        let injection = PlannedFault { fault, target, name, step, has_trigger };
+        let grace = (self.timers.failover * 2).max(GRACE_MIN).min(Termination::GRACE_PERIOD);
+        let option =
+            option.or(fault.abilities.takes_grace.then(|| format!("grace={}s", grace.as_secs())));
+        let step =
+            Step::inject_as(&name, FaultSpec { option, trigger, ..target.spec(&fault.name) });
+        self.push(if self.is_optional { step.optional() } else { step });
+        let injection = PlannedFault { fault, target, name, has_trigger };
+        self.credit(&injection);
         if fault.is_event {
             self.running.push(injection.name.clone());
         } else {
@@ -161,22 +272,26 @@ impl<'a> Planner<'a> {
 
     /// Chooses a new victim, unless the target keeps the present one.
     pub(super) fn aim_at(&mut self, target: TargetRule) {
-        self.steps.extend(target.victim().map(Step::Victim));
+        if let Some(rule) = target.victim() {
+            self.push(Step::Victim(rule));
+        }
     }
 
     pub(super) fn heal(&mut self, injection: &PlannedFault<'_>) {
-        self.heal_where(|it| it.step == injection.step);
+        self.heal_where(|it| it.name == injection.name);
     }
 
     pub(super) fn heal_all_but(&mut self, injection: &PlannedFault<'_>) {
-        self.heal_where(|it| it.step != injection.step);
+        self.heal_where(|it| it.name != injection.name);
     }
 
     /// Heals some faults in a random order.
     pub(super) fn heal_where(&mut self, select: impl Fn(&PlannedFault<'a>) -> bool) {
         let mut healed = Vec::from_iter(self.active.extract_if(.., |it| select(it)));
         healed.shuffle(self.rng);
-        self.steps.extend(healed.into_iter().map(|it| Step::heal(it.name)));
+        for fault in healed {
+            self.push(Step::heal(fault.name));
+        }
     }
 
     /// Heals everything, and waits until all operations have ended and the victim is ready.
@@ -210,7 +325,11 @@ impl<'a> Planner<'a> {
                 if on_any_node { TargetRule::Role(role) } else { TargetRule::Default },
             );
             let name = self.running.pop().expect("an operation is an event");
-            self.wait([Condition::Done(name)], self.patience());
+            if self.is_optional {
+                self.wait([Condition::Done(name)], self.patience());
+            } else {
+                self.require(Condition::Done(name), self.patience());
+            }
         }
     }
 
@@ -219,7 +338,7 @@ impl<'a> Planner<'a> {
         self.set_load(Load::Full);
         let role = if self.cluster.replicas == 1 { Role::Victim } else { Role::Partners };
         let last = self.last.clone();
-        self.run_operations(Operation::Load, role);
+        self.optionally(|p| p.run_operations(Operation::Load, role));
         self.last = last;
         self.wait([Condition::Snapshot], self.failovers(2) + START_TIME * 2);
     }
@@ -227,19 +346,22 @@ impl<'a> Planner<'a> {
     /// Tries to make the node of a role lead. Most harm to a replica shows only then.
     pub(super) fn lead(&mut self, role: Role) {
         if self.cluster.can_move_leader {
-            self.steps.push(Step::Lead { role, within: Some(self.failovers(2)) });
+            self.push(Step::Lead { role, within: Some(self.failovers(2)) });
         }
     }
 
     /// Sets the load, unless it is that already. A counted load starts over each time.
     pub(super) fn set_load(&mut self, load: Load) {
         if self.load() != load || matches!(load, Load::Writes(_) | Load::Burst(_)) {
-            self.steps.push(Step::Load(load));
+            self.push(Step::Load(load));
         }
     }
 
+    /// The load is normal at the start of an experiment, and again at that of its ending.
     fn load(&self) -> Load {
-        let last = self.steps.iter().rfind(|step| matches!(step, Step::Load(_)));
+        let since =
+            if self.part == ExperimentPart::Ending { self.experiment.ending_start() } else { 0 };
+        let last = self.steps().skip(since).filter(|step| matches!(step, Step::Load(_))).last();
         if let Some(&Step::Load(load)) = last { load } else { Load::Normal }
     }
 
@@ -271,8 +393,14 @@ impl<'a> Planner<'a> {
         self.wait([Condition::Ready(role)], self.patience());
     }
 
+    /// Waits for the first of some conditions, and goes on without them if the time runs out.
     pub(super) fn wait<const N: usize>(&mut self, any: [Condition; N], within: Duration) {
-        self.steps.push(Step::Wait { any: any.into(), within: Some(within) });
+        self.push(Step::Wait { any: any.into(), within: Some(within), is_optional: true });
+    }
+
+    /// Waits for a condition without which the experiment is not finished.
+    pub(super) fn require(&mut self, condition: Condition, within: Duration) {
+        self.push(Step::Wait { any: vec![condition], within: Some(within), is_optional: false });
     }
 
     /// Waits for a condition, or until a fault that waits for a crash point has struck.
@@ -290,7 +418,7 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn sleep(&mut self, time: Duration) {
-        self.steps.push(Step::wait(Condition::Time(time)));
+        self.push(Step::wait(Condition::Time(time)).optional());
     }
 
     /// Waits for less time than an election takes.

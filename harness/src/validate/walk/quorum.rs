@@ -32,7 +32,7 @@ pub(super) fn succession(p: &mut Planner<'_>) {
         // There is only one partition at a time, so a crash keeps its victim away until the next.
         let is_cut_off = p.active.iter().any(|it| it.fault.holds_network());
         if let Some(kill) = p.plain(Crash).filter(|_| family == Partition && is_cut_off) {
-            p.inject(kill, TargetRule::LEADER);
+            p.optionally(|p| p.inject(kill, TargetRule::LEADER));
             p.heal_where(|it| it.fault.holds_network());
         }
         moves::make(p, relation, work, |fault, target| {
@@ -83,7 +83,7 @@ pub(super) fn outage(p: &mut Planner<'_>) {
     let mut swaps = moves::on(p, TargetRule::Majority, |it| it.family.is_disruptive());
     swaps.retain(|_| p.away() < p.cluster.replicas);
     if let Some(&(fault, _)) = swaps.choose(p.rng).filter(|_| !p.sometimes()) {
-        let last = p.inject(fault, TargetRule::FOLLOWER);
+        let last = p.optionally(|p| p.inject(fault, TargetRule::FOLLOWER));
         p.heal_all_but(&last);
         moves::keep_active(p, &last, None, false);
     }
@@ -104,16 +104,15 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     // With all spares down, every write needs the victim. With one, the victim can miss some too.
     let is_bare_quorum = p.cluster.replicas < 5 || p.coin();
     p.aim_at(TargetRule::FOLLOWER);
-    let lag = p.inject(
-        kill,
-        if is_bare_quorum { TargetRule::Role(Role::Spares) } else { TargetRule::FOLLOWER },
-    );
+    let laggards =
+        if is_bare_quorum { TargetRule::Role(Role::Spares) } else { TargetRule::FOLLOWER };
+    let lag = p.prepare(|p| p.inject(kill, laggards));
     if !is_bare_quorum {
         p.aim_at(TargetRule::FOLLOWER);
     }
     p.write(Load::Normal, 3, 100);
     for _ in 0..p.count(1, 4) {
-        if !(p.sometimes() && crash_points::strike_at_work(p)) {
+        if !(p.sometimes() && p.optionally(crash_points::strike_at_work)) {
             trouble_victim(p, is_bare_quorum, |it| it.leaves_machine_up() || it.is_event);
         }
         p.heal_all_but(&lag);
@@ -135,10 +134,12 @@ pub(super) fn relay(p: &mut Planner<'_>) {
             p.write(Load::Full, 3, 50);
             let any_sync = CrashPoint { call: PointCall::Sync, subject: "*".into() };
             let trigger = any_sync.trigger(When::Before, 1);
-            let cut = p.inject_with(power_loss, TargetRule::FOLLOWER, None, Some(trigger));
+            let cut = p.optionally(|p| {
+                p.inject_with(power_loss, TargetRule::FOLLOWER, None, Some(trigger))
+            });
             p.wait([Condition::Fired(cut.name)], p.failovers(2));
         } else {
-            p.inject(power_loss, TargetRule::FOLLOWER);
+            p.optionally(|p| p.inject(power_loss, TargetRule::FOLLOWER));
         }
     }
     let partners = p.inject(kill, TargetRule::Role(Role::Partners));
@@ -152,7 +153,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
 fn trouble_victim(p: &mut Planner<'_>, is_bare_quorum: bool, suits: fn(&UsableFault) -> bool) {
     let troubles = moves::on(p, TargetRule::FOLLOWER, suits);
     let Some((fault, target)) = moves::pick(p, Relation::Overlap, troubles) else { return };
-    let trouble = p.inject(fault, target);
+    let trouble = p.optionally(|p| p.inject(fault, target));
     if fault.is_event {
         p.wait([Condition::Done(trouble.name)], p.failovers(2));
     } else if is_bare_quorum && fault.family.is_disruptive() {

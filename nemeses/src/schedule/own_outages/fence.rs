@@ -50,7 +50,12 @@ impl OwnOutages {
                 &"a power cut can destroy its data; pass --allow-data-loss to consent",
             ));
         }
-        self.fault(machine::fence())?.nemesis.prepare(cx).await.map_err(|error| refuse(&error))?;
+        self.run
+            .unplanned_fault(machine::fence())?
+            .nemesis
+            .prepare(cx)
+            .await
+            .map_err(|error| refuse(&error))?;
         let connect = |remote: &Arc<dyn Remote>| {
             let mut switch = SwitchConnection { remote: remote.clone(), channel: None };
             async move {
@@ -95,7 +100,7 @@ impl OwnOutages {
         if machine::control(&**self.run.cx.remote(node)?)?.look().await?.is_off {
             return Ok(());
         }
-        let fault = self.fault(machine::fence())?;
+        let fault = self.run.unplanned_fault(machine::fence())?;
         let outage = self.begin(node, &requester.node().name, context);
         self.run.locks.seize_machine(outage.index, fault.footprint(), node);
         let (sender, is_off) = oneshot::channel();
@@ -123,9 +128,9 @@ impl Outage {
     /// A boot would remove the faults that are active on the node, such as its half of a partition. So it
     /// stays off until they are being healed, as a real machine, which takes minutes, mostly would.
     async fn power_cycle(self, mut fault: Fault, is_off: oneshot::Sender<Result<()>>) {
-        let (run, choice) = (&self.owner.run, &self.planned.choice);
+        let (run, choice) = (&self.owner.run, &self.choice);
         let (mut driver, node) = (self.driver(&mut fault), &choice.nodes[0]);
-        let (event, name) = driver.announce(&self.planned).await;
+        let (event, name) = driver.announce(choice).await;
         let applied = driver.inject(choice, &name).await;
         let _ = is_off.send(applied.clone());
         let evidence = match applied {

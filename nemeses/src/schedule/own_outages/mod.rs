@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use deposed_core::{Choice, EventSender, Node, Stop};
+use deposed_core::{Choice, EventSender, Stop};
 use futures_util::future::{join, join_all};
 use serde_json::json;
 use tokio::sync::{Mutex, watch};
@@ -22,11 +22,9 @@ use tokio::time::sleep;
 
 use self::fence::SwitchConnection;
 use super::coordinator::Coordinator;
-use super::driver::{Driver, Planned};
+use super::driver::Driver;
 use super::fault::Fault;
 use crate::Result;
-use crate::kind::{FaultArgs, NemesisKind};
-use crate::shared::SharedState;
 
 /// The least time for which a node stays down, as with systemd's `RestartSec`.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -46,7 +44,6 @@ impl AnnouncedExits {
 /// The power switch and the service manager of one run.
 pub struct OwnOutages {
     run: Arc<Coordinator>,
-    shared: SharedState,
     exits: AnnouncedExits,
     /// The connections to the nodes' switches, until [`Self::serve`] takes them.
     switches: Mutex<Vec<SwitchConnection>>,
@@ -58,9 +55,9 @@ pub struct OwnOutages {
 
 impl OwnOutages {
     /// Installs the power switch on every node, if the store uses it.
-    pub(crate) async fn new(run: Arc<Coordinator>, shared: SharedState) -> Result<Self> {
+    pub(crate) async fn new(run: Arc<Coordinator>) -> Result<Self> {
         let (exits, switches, switching, begun, ended) = Default::default();
-        let outages = Self { run, shared, exits, switches, switching, begun, ended };
+        let outages = Self { run, exits, switches, switching, begun, ended };
         if outages.run.cx.system.info().uses_power_switch {
             *outages.switches.lock().await = outages.install_switches().await?;
         }
@@ -98,27 +95,13 @@ impl OwnOutages {
         }
     }
 
-    /// Builds the fault that records one outage.
-    fn fault(&self, kind: NemesisKind) -> Result<Fault> {
-        let cx = &self.run.cx;
-        let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
-        let spec = deposed_core::FaultSpec::new(&kind.name);
-        let args =
-            FaultArgs { spec: &spec, nodes: &nodes, system: &*cx.system, shared: &self.shared };
-        let nemesis = (kind.build)(&args)
-            .map_err(|error| deposed_core::FaultError::Unsupported(error.to_string()))?;
-        Ok(Fault { spec, kind, nemesis, is_partial: false })
-    }
-
     /// Counts an outage as begun, until the returned value is dropped.
     fn begin(self: &Arc<Self>, node: &str, by: &str, context: &Context<'_>) -> Outage {
-        // The lanes of a run count their locks from 0.
+        // The executor counts its locks from 0.
         let index = u32::MAX - 1 - self.begun.fetch_add(1, Ordering::SeqCst);
         let choice = Choice { nodes: vec![node.to_owned()], parameters: json!({ "by": by }) };
-        let planned =
-            Planned { at: Duration::ZERO, choice, primaries: Vec::new(), deviation: None };
         let (events, stop) = (context.events.clone(), context.stop.clone());
-        Outage { owner: Arc::clone(self), index, planned, events, stop }
+        Outage { owner: Arc::clone(self), index, choice, events, stop }
     }
 }
 
@@ -135,14 +118,14 @@ struct Outage {
     owner: Arc<OwnOutages>,
     /// The number of its lock.
     index: u32,
-    planned: Planned,
+    choice: Choice,
     events: EventSender,
     stop: Stop,
 }
 
 impl Outage {
     fn driver<'a>(&'a self, fault: &'a mut Fault) -> Driver<'a> {
-        Driver::new(fault, &self.owner.run, self.index, 0, self.events.clone(), self.stop.clone())
+        Driver::new(fault, &self.owner.run, self.index, self.events.clone(), self.stop.clone())
     }
 
     /// Waits for a condition, or for the end of the run.

@@ -44,7 +44,9 @@ impl OwnOutages {
     /// Returns the fault and the summary that record a shutdown, if a service of the node is down
     /// and is to be started again.
     async fn shutdown_on(&self, node: &str) -> Result<Option<(Fault, String)>> {
-        if self.run.locks.is_given_up(node) || self.run.removed.nodes().iter().any(|n| n == node) {
+        if self.run.locks.is_given_up(node)
+            || self.run.shared.removed.nodes().iter().any(|n| n == node)
+        {
             return Ok(None);
         }
         let remote = &**self.run.cx.remote(node)?;
@@ -60,7 +62,7 @@ impl OwnOutages {
         }
         let build = |args: &crate::FaultArgs<'_>| adapt(Shutdown, args);
         let kind = NemesisKind::new("shutdown", "the store exits on purpose", build);
-        let fault = self.fault(kind.causing(Processes::Stopped))?;
+        let fault = self.run.unplanned_fault(kind.causing(Processes::Stopped))?;
         let summary = format!("{} exited on purpose", down.join(" and "));
         Ok(Some((Fault { is_partial: down.len() < services.len(), ..fault }, summary)))
     }
@@ -68,8 +70,8 @@ impl OwnOutages {
 
 impl Outage {
     async fn restart(self, mut fault: Fault, summary: String) {
-        let (mut driver, choice) = (self.driver(&mut fault), &self.planned.choice);
-        let (event, name) = driver.announce(&self.planned).await;
+        let (mut driver, choice) = (self.driver(&mut fault), &self.choice);
+        let (event, name) = driver.announce(choice).await;
         let evidence = Evidence::new(Effect::Proven, summary);
         driver.record(&event, FaultAction::Inject, Some(evidence)).await;
         sleep(RESTART_DELAY).await;

@@ -1,10 +1,11 @@
-//! Rendering of the faults and the changes of membership that a `system.toml` defines.
+//! Rendering of the faults, the changes of membership and the recovery procedure that a `system.toml` defines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_core::{
-    CustomFault, FaultScripts, Membership, MembershipScripts, Node, NodeState, quote,
+    CustomFault, FaultScripts, Membership, MembershipScripts, Node, NodeState, RecoveryProcedure,
+    quote,
 };
 
 use super::template::Renderer;
@@ -41,13 +42,20 @@ pub(super) fn declare_membership(file: &SystemFile) -> Option<Membership> {
     })
 }
 
-/// Adds the node's scripts to `faults` and `membership`, and returns the path and contents of the
+/// Returns the recovery procedure of a file, without scripts.
+pub(super) fn declare_recovery(file: &SystemFile) -> Option<RecoveryProcedure> {
+    let timeout = file.recover.as_ref()?.timeout.unwrap_or(DEFAULT_TIMEOUT);
+    Some(RecoveryProcedure { scripts: BTreeMap::new(), timeout })
+}
+
+/// Adds the node's scripts to `faults`, `membership` and `recovery`, and returns the path and contents of the
 /// file that they call. The commands are kept on the node because they may contain secrets.
 pub(super) fn render(
     file: &SystemFile,
     nodes: &[Node],
     faults: &mut [CustomFault],
     membership: Option<&mut Membership>,
+    recovery: Option<&mut RecoveryProcedure>,
     r: &mut Renderer<'_>,
 ) -> Option<(String, String)> {
     let state = NodeState::new(file.name.get_ref(), r.node);
@@ -112,6 +120,10 @@ pub(super) fn render(
             }
         }
         membership.scripts.insert(this.name.to_string(), scripts);
+    }
+    if let Some((recovery, section)) = recovery.zip(file.recover.as_ref()) {
+        let script = add_case("recover/run", r.command("recover.run", &section.run));
+        recovery.scripts.insert(r.node.name.to_string(), script);
     }
     let services = quote(&state.path("services"));
     let helper = format!("deposed_service() {{ sh {services}/\"$1.sh\" \"$2\"; }}");

@@ -164,7 +164,8 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         allow_data_loss: options.allow_data_loss,
     };
     let (faults, membership) = (faults::declare(file), faults::declare_membership(file));
-    SystemSummary { info, options: file.options.clone(), faults, membership }
+    let recovery_procedure = faults::declare_recovery(file);
+    SystemSummary { info, options: file.options.clone(), faults, membership, recovery_procedure }
 }
 
 /// Renders and validates the fields that apply to the whole cluster.
@@ -271,7 +272,8 @@ fn render_node(
     let is_replica =
         r.has_role(file.replicas.as_ref()) && services.iter().any(|service| !service.auxiliary);
     let membership = summary.membership.as_mut().filter(|_| is_replica);
-    let fault_commands = faults::render(file, nodes, &mut summary.faults, membership, r);
+    let recovery = summary.recovery_procedure.as_mut().filter(|_| is_replica);
+    let fault_commands = faults::render(file, nodes, &mut summary.faults, membership, recovery, r);
     let serves_clients = r.has_role(file.client.get_ref().role.as_ref());
     let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
         let log = format!("{}/clients.log", service.log_dir);

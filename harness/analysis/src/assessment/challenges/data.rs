@@ -34,7 +34,7 @@ impl<'a> ReadBack<'a> {
 
     /// Durability is challenged if a fault struck the nodes that held a write which they had only
     /// just acknowledged, and that write was then read back. A fault of their storage needs its
-    /// [ending](super::ending) before that read.
+    /// [restart and its turn](super::checkpoint) before that read.
     pub(super) fn durability(&self, window: &FaultWindow<'_>) -> Challenged {
         require(window.strikes_storage || !window.spared_leader, SPARED_LEADER)?;
         let not_before = window.disk_decides_from?;

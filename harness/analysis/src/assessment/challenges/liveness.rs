@@ -5,6 +5,7 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Position, state_samples};
 
 use super::accesses::Accesses;
+use super::checkpoint::recovery_from;
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use crate::checks::{compared_digests, compared_reads};
 use crate::{Assessment, Gap, Interval};
@@ -15,10 +16,21 @@ pub(super) fn served_since(accesses: &Accesses<'_>, window: &FaultWindow<'_>) ->
     require(later.any(|it| it.succeeded()), "no operation succeeded")
 }
 
-/// Every fault challenges recovery, which the final phase shows.
-pub(super) fn recovery(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
-    if window.fault.is_some() {
-        return Ok(());
+/// A fault challenges convergence if the replicas agreed at the checkpoint after it.
+pub(super) fn convergence(assessment: &Assessment<'_>, window: &FaultWindow<'_>) -> Challenged {
+    let Some(fault) = window.fault else { return Ok(()) };
+    let passed = recovery_from(assessment, fault)?;
+    require(passed.has_converged, "the replicas were not seen to agree at the checkpoint after it")
+}
+
+/// A fault challenges recovery if the store passed the checkpoint after it. The run needs its final phase too.
+pub(super) fn recovery(
+    assessment: &Assessment<'_>,
+    accesses: &Accesses<'_>,
+    window: &FaultWindow<'_>,
+) -> Challenged {
+    if let Some(fault) = window.fault {
+        return recovery_from(assessment, fault).map(drop);
     }
     let start = final_phase(accesses.history).unwrap_or(Position::NEVER);
     let mut finals = accesses.all.iter().rev().take_while(|it| it.call.invocation() > start);

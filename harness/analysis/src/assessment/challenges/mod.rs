@@ -11,8 +11,8 @@
 //! short run cannot make every situation, and a validation must.
 
 mod accesses;
+mod checkpoint;
 mod data;
-mod ending;
 mod exclusion;
 mod liveness;
 #[cfg(test)]
@@ -30,7 +30,6 @@ use deposed_history::{Disturbance, Effect, Injection, Position};
 
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
-use self::ending::Endings;
 use self::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use super::status::{GuaranteeStatus, NOT_PROMISED};
 use crate::Symptom;
@@ -45,19 +44,17 @@ type Definition<'a> = Box<dyn Fn(&FaultWindow<'_>) -> Challenged + 'a>;
 pub(crate) struct Scene<'a> {
     assessment: &'a Assessment<'a>,
     accesses: Vec<Access<'a>>,
-    endings: Endings<'a>,
     windows: Vec<FaultWindow<'a>>,
 }
 
 impl<'a> Scene<'a> {
     pub(crate) fn new(assessment: &'a Assessment<'a>) -> Self {
         let proven = assessment.faults.iter().filter(|fault| fault.effect() == Effect::Proven);
-        // What the store does to itself is a part of its answer to a fault.
+        // What the store does to itself is a part of its answer to a fault, and so is a repair.
         let proven = proven.filter(|fault| fault.caused_by().is_none());
         let accesses = accesses::decode(assessment.run.history);
-        let endings = Endings::new(assessment, &accesses);
-        let windows = proven.map(|fault| FaultWindow::new(assessment, &endings, fault)).collect();
-        Self { assessment, accesses, endings, windows }
+        let windows = proven.map(|fault| FaultWindow::new(assessment, fault)).collect();
+        Self { assessment, accesses, windows }
     }
 
     /// Decides whether a guarantee that no anomaly breaks held, or was not challenged.
@@ -150,9 +147,9 @@ impl<'a> Scene<'a> {
             // A replica that has missed nothing has no reason to differ.
             Guarantee::Convergence => Box::new(|it| {
                 require(accesses.changes(it).next().is_some(), data::NO_CHANGE)?;
-                self.endings.compared(it)
+                liveness::convergence(assessment, it)
             }),
-            Guarantee::Recovery => Box::new(|it| liveness::recovery(accesses, it)),
+            Guarantee::Recovery => Box::new(|it| liveness::recovery(assessment, accesses, it)),
             Guarantee::Progress => Box::new(|it| liveness::progress(assessment, accesses, it)),
             Guarantee::NoCrash => Box::new(|it| liveness::served_since(accesses, it)),
             Guarantee::Damage => Box::new(|it| {

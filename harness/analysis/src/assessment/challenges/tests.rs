@@ -7,6 +7,9 @@ use deposed_checkers::Guarantee::{self, *};
 use deposed_checkers::{Analysis, Challenges, Undecided, Verdict};
 use deposed_core::Node;
 use deposed_core::plan::Plan;
+use deposed_core::scenario::{
+    Attempt, Duty, ExperimentEvent, ExperimentPart, Place, Shortfall, StepRecord, StepResult,
+};
 use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
@@ -23,11 +26,16 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// Builds a history whose events are 10 ms apart.
 ///
 /// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
-/// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests. `write:2` is an operation of n2's client on the key `k`, and
+/// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests.
+/// All faults are in one experiment. `check:` is a checkpoint that passes, `check:2` one that n2 fails, and
+/// `turn:2` the turn of that node after its first fault. Faults after `ending:` are in that part.
+/// `write:2` is an operation of n2's client on the key `k`, and
 /// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
 fn history(script: &str) -> History {
     let (mut ops, mut now, mut active, mut waiting) = (Vec::new(), 0, Vec::new(), None);
+    let mut place = Place { part: ExperimentPart::Strike, ..Place::default() };
+    let mut first_faults = std::collections::BTreeMap::new();
     for word in script.split_whitespace() {
         let (word, outcome) = word.split_at(word.trim_end_matches(['!', '?', '(']).len());
         let parts = Vec::from_iter(word.split(':'));
@@ -46,6 +54,43 @@ fn history(script: &str) -> History {
             "lead" => {
                 let leaders = vec![Leader { node: nodes[0].clone(), ..Leader::default() }];
                 vec![Leadership { leaders, ..Leadership::default() }.to_op()]
+            }
+            "begin" => vec![ExperimentEvent::Began { experiment: 0, name: String::new() }.to_op()],
+            "end" => vec![ExperimentEvent::Ended { is_cut_off: false }.to_op()],
+            "ending" => {
+                place.part = ExperimentPart::Ending;
+                continue;
+            }
+            "check" => {
+                let refuses = |node: &String| {
+                    Shortfall::new(Duty::Read { node: Some(node.clone()) }, "refused")
+                };
+                let attempt = Attempt {
+                    after: None,
+                    took_ns: 0,
+                    ended_ns: 0,
+                    shortfalls: nodes.iter().map(refuses).collect(),
+                    has_served: true,
+                    has_converged: outcome.is_empty(),
+                };
+                vec![
+                    ExperimentEvent::Checked {
+                        part: place.part.max(ExperimentPart::Checkpoint),
+                        attempt,
+                    }
+                    .to_op(),
+                ]
+            }
+            "turn" => {
+                let turn_after = first_faults.get(&nodes).copied();
+                let step = StepRecord {
+                    place,
+                    step: String::new(),
+                    is_required: true,
+                    result: StepResult::Done,
+                    turn_after,
+                };
+                vec![ExperimentEvent::Step(step).to_op()]
             }
             "final" => vec![LogEvent::FinalPhase.to_op()],
             "heal" => {
@@ -75,12 +120,14 @@ fn history(script: &str) -> History {
                     "disk-full" => Disk::Failing.into(),
                     _ => Clock::JumpMs(offset_ms).into(),
                 };
+                place.position += 1;
+                first_faults.entry(nodes.clone()).or_insert(place.position);
                 active.push(FaultEvent {
                     fault: family.into(),
                     id: ops.len() as u64,
-                    lane: family.into(),
+                    spec: family.into(),
                     action: FaultAction::Inject,
-                    choice: Value::Nil,
+                    choice: json!({ Place::PARAMETER: place }).into(),
                     nodes: nodes.clone(),
                     disturbances: nodes.iter().map(|node| (node.clone(), disturbance)).collect(),
                     evidence: None,
@@ -137,7 +184,8 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     plan.system.failover_time = Some(Duration::from_secs(1));
     plan.required.failovers = Some(0);
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
-    let history = &history(&format!("lead:1 {calm} wait:9 {script} wait:9 final: {calm}"));
+    let history =
+        &history(&format!("lead:1 {calm} wait:9 begin: {script} end: wait:9 final: {calm}"));
     let (record, checks) = (&RunRecord::default(), &[Check { analysis, elapsed_ms: 0 }]);
     let assessment =
         Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
@@ -190,24 +238,37 @@ fn a_fault_of_storage_needs_a_restart_and_peers_that_cannot_repair_the_node() {
         _ => false,
     };
     let complete = "crash:3 append:1 disk-full:2 append:1 crash:1 crash:2 heal:3 heal:2 append:2 \
-                    heal:1 read:1";
+                    turn:2 heal:1 read:1";
     assert!(challenged(complete));
-    for step in ["crash:3", "crash:1", "crash:2", "append:2", "read:1"] {
+    for step in ["crash:2", "turn:2", "read:1"] {
         assert!(!challenged(&complete.replace(step, "")), "without {step}");
     }
-    assert!(challenged(&complete.replace("append:2", "append:2! wait:3")));
     assert!(!challenged("disk-full:123 append:1 heal: read:1"));
     assert!(challenged("disk-full:123 append:1 heal: crash:123 heal: read:1"));
 }
 
 #[test]
-fn convergence_needs_a_comparison_before_the_next_restart() {
+fn convergence_needs_a_comparison_at_the_checkpoint() {
     assert_challenges(
         Convergence,
         &[
-            ("partition:3 write:1 heal: compare:123 crash:3 heal: compare:123", "partition"),
-            ("partition:3 write:1 heal: crash:3 write:1 heal: compare:123", "crash"),
-            ("compare:123 partition:3 write:1 heal: compare:12 compare:123", "partition"),
+            ("partition:3 write:1 heal: compare:123 check:", "partition"),
+            ("partition:3 write:1 heal: compare:123 check:?", "not seen to agree"),
+            ("partition:3 write:1 heal: crash:3 write:1 heal: compare:123 check:", "crash"),
+        ],
+    );
+}
+
+#[test]
+fn recovery_needs_a_passed_checkpoint_before_any_restart() {
+    assert_challenges(
+        Recovery,
+        &[
+            ("partition:3 heal: check:", "partition"),
+            ("partition:3 heal:", "no checkpoint"),
+            ("partition:3 heal: crash:1 heal: check:", "crash"),
+            ("partition:3 heal: check: ending: crash:3 heal: check:", "crash partition"),
+            ("partition:3 heal: check:3 ending: crash:3 heal: check:", "crash"),
         ],
     );
 }
@@ -327,11 +388,11 @@ fn a_checker_can_supply_its_own_challenges() {
     let script = "crash:1 heal: pause:1 heal:";
     assert_challenges(Other, &[(script, "does not say")]);
     let mut analysis = Analysis::valid("own", "");
-    // The first injection follows a poll and six operations.
-    let own = Challenges { injections: [13].into(), missing: "no job ran".into() };
+    // The first injection follows a poll, six operations and the beginning of its experiment.
+    let own = Challenges { injections: [14].into(), missing: "no job ran".into() };
     analysis.figures.challenges.insert(Other, own);
     let expected = GuaranteeStatus::Held {
-        challenges: [("crash".into(), vec![13])].into(),
+        challenges: [("crash".into(), vec![14])].into(),
         missed: [("pause".into(), "no job ran".into())].into(),
     };
     assert_eq!(assess(Other, script, analysis).1, expected);

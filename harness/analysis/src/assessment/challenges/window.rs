@@ -4,7 +4,7 @@ use deposed_core::FaultFamily;
 use deposed_history::Injection;
 use deposed_history::disturbance::Disk;
 
-use super::ending::Endings;
+use super::checkpoint::disk_decides_from;
 use crate::{Assessment, Interval, SECOND};
 
 /// The time before a fault in which a store may not yet have synced or replicated a write.
@@ -78,11 +78,7 @@ impl<'a> FaultWindow<'a> {
         end: u64::MAX,
     };
 
-    pub(super) fn new(
-        assessment: &Assessment<'_>,
-        endings: &Endings<'_>,
-        fault: &'a Injection,
-    ) -> Self {
+    pub(super) fn new(assessment: &Assessment<'_>, fault: &'a Injection) -> Self {
         use FaultFamily::{
             Damage, Membership, Operation, Other, Partition, Pause, Suspend, Upgrade,
         };
@@ -136,7 +132,7 @@ impl<'a> FaultWindow<'a> {
             end: healed.saturating_add(failover_time.max(RIGHT_AFTER)),
         };
         if window.strikes_storage {
-            window.disk_decides_from = endings.disk_decides_from(&window);
+            window.disk_decides_from = disk_decides_from(assessment, &window, fault);
         }
         window
     }

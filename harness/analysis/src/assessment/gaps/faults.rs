@@ -44,7 +44,7 @@ fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
                 step.evidence.as_ref().map_or("no evidence was recorded", |e| &e.summary);
             too_little(format!("{reason}: {evidence}"))
         }
-        None if faults.scenario.is_some() || faults.schedule.is_some() => {
+        None if faults.scenario.is_some() => {
             too_little(reason).advice("each injection of `upgrade` moves one node")
         }
         None => too_little(reason).advice("raise --time"),
@@ -55,9 +55,7 @@ fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
 /// to be intended.
 fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
     let (plan, time) = (assessment.run.plan, assessment.unreached_failover_time()?);
-    let FaultPlan { interval: None, duration: None, schedule: None, scenario: None, .. } =
-        &plan.faults
-    else {
+    let FaultPlan { interval: None, duration: None, scenario: None, .. } = &plan.faults else {
         return None;
     };
     (plan.required.failovers != Some(0)).then(|| {

@@ -20,11 +20,14 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         Some(Doubt::BusyMachine) => {
             "a busy machine may have slowed the store down, so repeat the run on an idle one"
         }
-        Some(Doubt::DiskFault) => {
+        Some(Doubt::WrongClock) => {
+            "if the store relies on its clocks, declare the guarantee `clock_error`"
+        }
+        Some(Doubt::Fault) => {
             "a store may refuse to serve after a disk fault or a late removal, so repeat the run without one"
         }
         Some(Doubt::SlowReads) => "if a read only needs longer, raise --op-timeout",
-        Some(Doubt::Died | Doubt::Harness) | None => return vec![gap],
+        Some(Doubt::Died | Doubt::Harness | Doubt::Operator) | None => return vec![gap],
     };
     vec![gap.advice(advice)]
 }

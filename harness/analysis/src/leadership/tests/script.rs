@@ -40,12 +40,12 @@ pub(crate) fn history(script: &str) -> History {
             let proven =
                 Evidence { effect: Effect::Proven, summary: String::new(), figures: Value::Nil };
             ops.extend([None, Some(proven)].map(|evidence| {
-                let (fault, lane, nodes) = ("pause".into(), "pause".into(), vec![node.clone()]);
+                let (fault, spec, nodes) = ("pause".into(), "pause".into(), vec![node.clone()]);
                 FaultEvent {
                     disturbances: Default::default(),
                     fault,
                     id,
-                    lane,
+                    spec,
                     action,
                     choice: Value::Nil,
                     nodes,

@@ -103,8 +103,9 @@ struct Progress<'a> {
 }
 
 /// Returns the result for the writes, and one for each other subject that had a stall. A system
-/// without a failover time states no bound, and gets none.
-pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
+/// without a failover time states no bound, and gets none. A stall that reaches into one of the
+/// `failed_checkpoints` is judged with that.
+pub(super) fn results(calls: &Calls<'_>, failed_checkpoints: &[Interval]) -> Vec<RecoveryResult> {
     let Some(bound) = calls.plan.progress_bound() else { return Vec::new() };
     let bound = bound.as_nanos() as u64;
     let progress = Progress { calls, periods: periods::find(calls), bound };
@@ -120,6 +121,10 @@ pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
         (Subject::CatchUp, progress.lagging_replicas()),
         (Subject::Idle, progress.busy_idle_times()),
     ] {
+        stalls.retain(|stall| {
+            let time = Interval { from: stall.from_ns, to: stall.from_ns + stall.lasted_ns };
+            !failed_checkpoints.iter().any(|failed| failed.overlaps(time))
+        });
         let unexcused = Vec::from_iter(stalls.iter_mut().filter(|it| it.excuse.is_none()));
         if unexcused.len() < STALLS_MIN {
             unexcused.into_iter().for_each(|stall| stall.excuse = Some(Excuse::Once));

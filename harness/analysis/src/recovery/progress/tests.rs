@@ -101,7 +101,7 @@ impl Story {
         let event = FaultEvent {
             fault: family.into(),
             id: self.ops.len() as u64,
-            lane: family.into(),
+            spec: family.into(),
             action: FaultAction::Inject,
             choice: Value::Nil,
             nodes: vec![node.into()],

@@ -1,66 +1,63 @@
-//! Whole lanes: scheduling, replay, recorded events, and recovery from failures.
+//! The executor without clients: scheduling, recorded events, and recovery from failures.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use deposed_core::plan::Plan;
+use deposed_core::scenario::{Condition, ExperimentRecord, Scenario, Step, StepResult};
 use deposed_core::{
-    EventSender, FaultContext, FaultError, FaultPlan, NotRecorded, SCHEDULE_FILE,
-    ScheduledInjection, Stop, StopSender,
+    EventSender, FaultContext, FaultError, FaultPlan, NotRecorded, Stop, StopSender,
 };
-use deposed_history::{Disturbance, Effect, Header, History, Injection, Op, Process, injections};
+use deposed_history::{Disturbance, Effect, Header, History, Injection, Op, injections};
 use deposed_nemeses::{Nemeses, heal_all};
-use serde_json::json;
-use tokio::task::JoinSet;
+use tokio::task::JoinHandle;
 
 use crate::namespaces::Namespaces;
 use crate::store::{DATA, LEFTOVERS, Store, cluster, until_clean};
 use crate::{assert_fails, until};
 
-/// Running lanes and the history that they record.
+/// A running executor and the history that it records.
 struct Run {
-    dir: tempfile::TempDir,
     ops: Arc<Mutex<Vec<Op>>>,
     stop: StopSender,
-    lanes: JoinSet<Result<(), FaultError>>,
+    executor: JoinHandle<Result<Vec<String>, FaultError>>,
+}
+
+fn resolved(cx: &FaultContext, faults: FaultPlan, seed: u64) -> Plan {
+    let mut plan = Plan { faults, seed, ..Plan::default() };
+    plan.cluster.nodes = cx.cluster.nodes().cloned().collect();
+    plan.limits.time = Duration::from_secs(600);
+    Nemeses::builtin().resolve(&mut plan, &*cx.system).unwrap();
+    plan
 }
 
 impl Run {
-    /// Starts the lanes with a history that accepts `capacity` events.
+    /// Starts an executor with a history that accepts `capacity` events.
     async fn start(cx: &FaultContext, plan: FaultPlan, capacity: usize) -> Self {
         let (stop, stopped) = Stop::channel();
-        let mut run = Self {
-            dir: tempfile::tempdir().unwrap(),
-            ops: Arc::default(),
-            stop,
-            lanes: JoinSet::new(),
-        };
-        let (ops, start) = (run.ops.clone(), Instant::now());
+        let recorded = Arc::<Mutex<Vec<Op>>>::default();
+        let (ops, start) = (recorded.clone(), Instant::now());
         let events = EventSender::new(move |event| {
             let mut ops = ops.lock().unwrap();
             if ops.len() == capacity {
                 return event.answer(Err(NotRecorded { reason: "the disk is full".into() }));
             }
-            let op = Op::new(event.kind, Process::Nemesis, &event.f, event.value.clone());
-            ops.push(Op { time: start.elapsed().as_nanos() as u64, ..op });
+            ops.push(Op { time: start.elapsed().as_nanos() as u64, ..event.op.clone() });
             event.answer(Ok(()));
         });
-        let mut lanes = Nemeses::builtin()
-            .lanes(&plan, cx, 11, Duration::from_secs(600), run.dir.path())
-            .await
-            .unwrap()
-            .faults;
-        for lane in &mut lanes {
-            lane.baseline().await.unwrap();
-        }
-        for lane in lanes {
-            run.lanes.spawn(lane.drive(events.clone(), stopped.clone()));
-        }
-        run
+        let mut executor = Nemeses::builtin().executor(&resolved(cx, plan, 11), cx).await.unwrap();
+        executor.baseline().await.unwrap();
+        executor.load_control().stop_clients();
+        Self { ops: recorded, stop, executor: tokio::spawn(executor.run(events, stopped)) }
+    }
+
+    fn history(&self) -> History {
+        History::from_ops(Header::default(), &*self.ops.lock().unwrap())
     }
 
     fn injections(&self) -> Vec<Injection> {
-        injections(&History::from_ops(Header::default(), &*self.ops.lock().unwrap()))
+        injections(&self.history())
     }
 
     async fn until_applied(&self, count: usize) {
@@ -72,34 +69,24 @@ impl Run {
 
     async fn finish(&mut self) -> Result<Vec<Injection>, FaultError> {
         self.stop.set();
-        std::mem::take(&mut self.lanes).join_all().await.into_iter().collect::<Result<(), _>>()?;
+        (&mut self.executor).await.unwrap()?;
         Ok(self.injections())
     }
 }
 
-/// Builds a replay of `(fault, at_ms, duration_ms)` on `n1`, recorded while `n1` led.
-fn replay(injections: &[(&str, u64, u64)]) -> FaultPlan {
-    let injection = |&(fault, at_ms, duration_ms): &(&str, u64, u64)| ScheduledInjection {
-        at_ms,
-        duration_ms,
-        fault: fault.parse().unwrap(),
-        choice: deposed_core::Choice {
-            nodes: vec!["n1".into()],
-            parameters: json!({ "fail": ["write"], "fsync_ms": 0 }),
-        },
-        primaries: vec!["n1".into()],
-    };
-    FaultPlan { schedule: Some(injections.iter().map(injection).collect()), ..FaultPlan::default() }
+/// Builds the plan that keeps one fault on `n1` for some time.
+fn holding(fault: &str, time: Duration) -> FaultPlan {
+    let inject = Step::inject(format!("{fault}:n1").parse().unwrap());
+    FaultPlan::of(Scenario::of_steps(vec![inject, Step::wait(Condition::Time(time))]))
 }
 
-const FOREVER: u64 = 500_000;
+const FOREVER: Duration = Duration::from_secs(500);
 
 #[tokio::test]
 async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
     let (net, store) = (Namespaces::new(3), Store::new(3));
     let leader = store.leader.clone();
     let cx = store.deploy(&net).await;
-    // The seed of these runs gives the partition the first turn.
     let plan = FaultPlan {
         faults: ["kill", "partition"].map(deposed_core::FaultSpec::new).into(),
         ..FaultPlan::default()
@@ -117,53 +104,41 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
         "{injections:?}"
     );
     assert!(injections[0].healed.unwrap().position < injections[1].begin.position);
-    assert_eq!(injections[1].nodes, ["n2"]);
-
-    // Replayed under another leader, both faults follow the role.
-    *leader.lock().unwrap() = 2;
-    let text = std::fs::read_to_string(run.dir.path().join(SCHEDULE_FILE)).unwrap();
-    let mut schedule = ScheduledInjection::parse_lines(&text).unwrap();
-    assert!(schedule[0].duration_ms > 6000);
-    (schedule[0].at_ms, schedule[1].at_ms) = (0, 500);
-    let mut run =
-        Run::start(&cx, FaultPlan { schedule: Some(schedule), ..FaultPlan::default() }, usize::MAX)
-            .await;
-    run.until_applied(2).await;
-    let injections = run.finish().await.unwrap();
-    assert_eq!(injections[0].choice.get("cut").unwrap().as_str(), Some("n3 | n2 n1"));
-    assert_eq!([injections[0].hit_nodes(), injections[0].absent_nodes()], [["n3"]; 2]);
-    assert_eq!(injections[1].nodes, ["n3"]);
+    assert_eq!(injections[1].hit_nodes(), ["n2"]);
     until_clean(&net).await;
 }
 
 #[tokio::test]
 async fn the_seed_orders_the_faults_unless_they_name_nodes() {
     let (_net, cx) = cluster(1).await;
-    let dir = tempfile::tempdir().unwrap();
     for (specs, orders) in [(["kill", "pause"], 2), (["kill:n1", "pause"], 1)] {
         let plan = FaultPlan {
             faults: specs.map(|spec| spec.parse().unwrap()).into(),
             ..FaultPlan::default()
         };
-        let (nemeses, mut first) = (Nemeses::builtin(), BTreeSet::new());
+        let mut first = BTreeSet::new();
         for seed in 0..6 {
-            let lanes = nemeses.lanes(&plan, &cx, seed, Duration::from_secs(60), dir.path()).await;
-            first.insert(lanes.unwrap().faults[0].name());
+            let drawn = resolved(&cx, plan.clone(), seed).faults.drawn.unwrap();
+            first.insert(drawn.faults().next().unwrap().kind.clone());
         }
         assert_eq!(first.len(), orders, "{first:?}");
     }
 }
 
 #[tokio::test]
-async fn an_injection_that_fails_is_still_recorded_for_replay() {
+async fn an_injection_that_fails_leaves_its_experiment_unfinished() {
     let (net, mut store) = (Namespaces::new(1), Store::new(1));
     store.faults[0].scripts.values_mut().for_each(|scripts| scripts.inject += "; false");
     let cx = store.deploy(&net).await;
-    let mut run = Run::start(&cx, replay(&[("flag", 0, FOREVER)]), usize::MAX).await;
+    let mut run = Run::start(&cx, holding("flag", FOREVER), usize::MAX).await;
     run.until_applied(1).await;
     assert_eq!(run.finish().await.unwrap()[0].effect(), Effect::Indeterminate);
-    let text = std::fs::read_to_string(run.dir.path().join(SCHEDULE_FILE)).unwrap();
-    assert_eq!(ScheduledInjection::parse_lines(&text).unwrap()[0].fault.kind, "flag");
+    let [record] = &ExperimentRecord::all(&run.history())[..] else {
+        panic!("expected one experiment")
+    };
+    assert!(
+        matches!(record.result_of(0), Some(StepResult::Skipped { .. })) && !record.is_finished()
+    );
 }
 
 #[tokio::test]
@@ -184,20 +159,33 @@ async fn a_fault_keeps_its_turn_during_an_election() {
 }
 
 #[tokio::test]
-async fn a_blocked_replay_waits_quietly_and_reports_its_deviations() {
+async fn every_step_is_recorded_with_its_result() {
     let (net, cx) = cluster(1).await;
-    let plan = replay(&[("flag", 0, 1500), ("disk-error", 200, 0), ("pause", FOREVER, 1)]);
-    let mut run = Run::start(&cx, plan, usize::MAX).await;
+    let inject = |fault: &str| Step::inject(fault.parse().unwrap());
+    let within = Some(Duration::from_millis(50));
+    let steps = vec![
+        inject("flag:n1"),
+        Step::heal("flag:n1"),
+        Step::Wait { any: vec![Condition::Time(FOREVER)], within, is_optional: true },
+        inject("disk-error:n1"),
+        Step::wait(Condition::Time(FOREVER)),
+        Step::heal("disk-error:n1"),
+        inject("pause:n1"),
+    ];
+    let mut run = Run::start(&cx, FaultPlan::of(Scenario::of_steps(steps)), usize::MAX).await;
     run.until_applied(2).await;
-    let [flag, late, skipped] = &run.finish().await.unwrap()[..] else {
+    let [flag, disk, skipped] = &run.finish().await.unwrap()[..] else {
         panic!("{:?}", run.injections())
     };
     assert_eq!(flag.evidence.as_ref().unwrap().summary, "n1: raised");
     assert!(flag.is_healed() && !flag.has(Disturbance::excuses_crashes));
-    assert!(late.has(Disturbance::excuses_crashes));
-    assert!(late.deviation().unwrap().ends_with("late"));
-    assert!(skipped.deviation().unwrap().ends_with("the run ended first"));
+    assert!(disk.has(Disturbance::excuses_crashes));
     assert_eq!(skipped.effect(), Effect::Skipped);
+    let record = ExperimentRecord::all(&run.history()).remove(0);
+    assert_eq!(record.result_of(0), Some(&StepResult::Done));
+    assert_eq!(record.result_of(2), Some(&StepResult::TimedOut));
+    assert!(matches!(record.result_of(6), Some(StepResult::Skipped { .. })));
+    assert!(record.is_cut_off && !record.is_finished());
     until_clean(&net).await;
 }
 
@@ -205,7 +193,7 @@ async fn a_blocked_replay_waits_quietly_and_reports_its_deviations() {
 async fn a_failed_restart_is_recorded_as_a_finding_and_is_not_an_error() {
     let (net, cx) = cluster(1).await;
     net.node(1).sh(&format!("echo garbage >>{DATA}/beats"));
-    let mut run = Run::start(&cx, replay(&[("kill", 0, FOREVER)]), usize::MAX).await;
+    let mut run = Run::start(&cx, holding("kill", FOREVER), usize::MAX).await;
     run.until_applied(1).await;
     let injection = run.finish().await.unwrap().remove(0);
     assert!(injection.is_healed());
@@ -220,7 +208,7 @@ async fn a_failed_restart_is_recorded_as_a_finding_and_is_not_an_error() {
 async fn an_unreachable_node_is_reported_and_later_healed_from_its_journal() {
     let scenario = async |fault| {
         let (net, cx) = cluster(1).await;
-        let mut run = Run::start(&cx, replay(&[(fault, 0, FOREVER)]), usize::MAX).await;
+        let mut run = Run::start(&cx, holding(fault, FOREVER), usize::MAX).await;
         run.until_applied(1).await;
         net.node(1).set_unreachable(true);
         assert_fails(run.finish().await, "may still be active on n1");
@@ -237,11 +225,11 @@ async fn an_unreachable_node_is_reported_and_later_healed_from_its_journal() {
 }
 
 #[tokio::test]
-async fn a_lane_heals_and_ends_when_the_history_is_full() {
+async fn the_executor_heals_and_ends_when_the_history_is_full() {
     let (net, cx) = cluster(1).await;
-    for capacity in 0..=3 {
-        let mut run = Run::start(&cx, replay(&[("pause", 0, 50)]), capacity).await;
-        run.lanes.join_next().await.unwrap().unwrap().unwrap();
+    for capacity in 0..=5 {
+        let run = Run::start(&cx, holding("pause", Duration::from_millis(50)), capacity).await;
+        run.executor.await.unwrap().unwrap();
         assert_eq!(net.node(1).sh(LEFTOVERS), "");
     }
 }

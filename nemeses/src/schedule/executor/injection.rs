@@ -1,21 +1,20 @@
-//! The task that carries out one injection of a scenario, from choosing nodes to restarting
+//! The task that carries out one injection, from choosing nodes to restarting
 //! them, and the handle by which the sequencer controls it.
 
-use std::time::Duration;
-
-use deposed_core::scenario::Role;
+use deposed_core::scenario::{Place, Role, StepResult};
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, FaultFamily, Stop,
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, FaultFamily,
+    FaultSpec, Primary, Stop, Target,
 };
 use deposed_history::{Disturbance, FaultAction, FaultEvent};
-use serde_json::Value;
+use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::Result;
 use crate::footprint::Footprint;
 use crate::schedule::coordinator::Coordinator;
-use crate::schedule::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude, not_applied};
+use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use crate::schedule::fault::Fault;
 
 /// The stages of an injection, in order.
@@ -36,14 +35,18 @@ pub(super) enum Stage {
 pub(super) struct Progress {
     pub(super) stage: Stage,
     /// The nodes that the fault hits.
-    nodes: Vec<String>,
+    pub(super) nodes: Vec<String>,
     /// The nodes that the fault takes out of service while it is active.
     pub(super) disabled: Vec<String>,
     /// The nodes that it keeps entirely out of the cluster, if that is all that it does.
     pub(super) absent: Vec<String>,
     /// The nodes whose store runs on damaged data while the fault is active.
     damaged: Vec<String>,
-    /// The reason why the scenario cannot go on.
+    /// The time from which the fault was in effect.
+    pub(super) active_since: Option<Instant>,
+    /// The latest conclusion about the fault's effect, with the evidence for it.
+    effect: Option<(Effect, String)>,
+    /// The reason why the experiment cannot go on.
     pub(super) failure: Option<String>,
 }
 
@@ -58,14 +61,22 @@ pub(super) struct Orders {
 
 /// The sequencer's end of the connection to one injection.
 pub(super) struct Handle {
+    /// The specification as the scenario has it.
+    pub(super) spec: FaultSpec,
     /// The roles that the fault targets.
     pub(super) roles: Vec<Role>,
-    /// Whether the fault's nodes depend on who leads at the moment.
-    pub(super) names_primaries: bool,
+    /// Whether the fault's nodes may depend on who leads at the moment.
+    pub(super) needs_leader: bool,
     /// Whether the fault is a single event, which ends by itself.
     pub(super) is_operation: bool,
+    /// Whether it is a step of a series, such as a rolling upgrade.
+    pub(super) is_in_series: bool,
+    /// Whether any node will do as its target, so that it should have one that no other fault has.
+    draws_nodes: bool,
     family: FaultFamily,
-    footprint: Footprint,
+    pub(super) footprint: Footprint,
+    /// The primaries of all groups when its nodes were chosen, if it needed to know them.
+    pub(super) primaries: Vec<Primary>,
     pub(super) orders: watch::Sender<Orders>,
     pub(super) progress: watch::Receiver<Progress>,
 }
@@ -77,11 +88,15 @@ pub(super) struct Link {
 }
 
 impl Handle {
-    pub(super) fn new(fault: &Fault) -> (Self, Link) {
+    pub(super) fn new(spec: &FaultSpec, fault: &Fault) -> (Self, Link) {
         let (orders, progress) = (watch::Sender::default(), watch::Sender::default());
         let handle = Self {
             roles: fault.spec.roles(),
-            names_primaries: fault.spec.names_primaries(),
+            spec: spec.clone(),
+            needs_leader: fault.spec.roles().is_empty() || fault.spec.names_primaries(),
+            is_in_series: fault.nemesis.series().is_some(),
+            draws_nodes: matches!(fault.spec.target, None | Some(Target::One | Target::Minority)),
+            primaries: Vec::new(),
             is_operation: fault.kind.instantaneous,
             family: fault.kind.family(),
             footprint: fault.footprint(),
@@ -104,6 +119,23 @@ impl Handle {
         self.orders.borrow().begin.is_some()
     }
 
+    /// Returns whether the fault may have changed anything.
+    pub(super) fn may_have_struck(&self) -> bool {
+        self.progress.borrow().effect.as_ref().is_some_and(|(effect, _)| *effect != Effect::Skipped)
+    }
+
+    /// Returns what came of the injection, or `None` if nothing is known because it never began.
+    pub(super) fn result(&self) -> Option<StepResult> {
+        let (effect, evidence) = self.progress.borrow().effect.clone()?;
+        Some(match effect {
+            Effect::Proven => StepResult::Done,
+            Effect::Skipped => StepResult::Skipped { why: evidence },
+            Effect::Indeterminate => {
+                StepResult::Skipped { why: format!("its effect was not proven: {evidence}") }
+            }
+        })
+    }
+
     /// Returns the nodes that the fault keeps out of service at the moment.
     pub(super) fn holding(&self) -> Vec<String> {
         let progress = self.progress.borrow();
@@ -111,9 +143,23 @@ impl Handle {
     }
 
     /// Returns the nodes that the fault can hit. Only a fault of the network hits `removed` ones.
-    pub(super) fn available(&self, nodes: &[String], removed: &[String]) -> Vec<String> {
+    pub(super) fn available(
+        &self,
+        run: &Coordinator,
+        nodes: &[String],
+        removed: &[String],
+    ) -> Vec<String> {
         let is_on_links = self.footprint.is_on_links();
-        nodes.iter().filter(|node| is_on_links || !removed.contains(node)).cloned().collect()
+        let mut available = nodes.to_vec();
+        if self.draws_nodes && !is_on_links && !self.is_operation {
+            available = run.locks.available(self.footprint, nodes);
+        }
+        // A fault may be nested within others on purpose.
+        if available.is_empty() {
+            available = nodes.to_vec();
+        }
+        available.retain(|node| is_on_links || !removed.contains(node));
+        available
     }
 
     /// Returns the nodes that have been started on the fault's damage, until it is healed.
@@ -136,7 +182,7 @@ impl Handle {
             && self.holding().iter().any(|node| wrong.nodes.contains(node))
     }
 
-    /// Waits for a reason why the scenario cannot go on, which may never come.
+    /// Waits for a reason why the experiment cannot go on, which may never come.
     pub(super) async fn failure(&self) -> String {
         let mut progress = self.progress.clone();
         let failure = progress.wait_for(|it| it.failure.is_some()).await;
@@ -156,6 +202,10 @@ impl Handle {
 }
 
 impl Link {
+    /// Tells the sequencer what is known about the fault's effect.
+    pub(super) fn conclude(&self, effect: Effect, evidence: &str) {
+        self.progress.send_modify(|progress| progress.effect = Some((effect, evidence.to_owned())));
+    }
     fn enter(&self, stage: Stage) {
         self.progress.send_modify(|progress| progress.stage = stage);
     }
@@ -175,56 +225,45 @@ pub(super) struct Task<'a> {
     /// The fault, which injections that are never active together may share.
     pub(super) fault: &'a Mutex<Fault>,
     pub(super) run: &'a Coordinator,
-    /// The number that identifies the injection's lock and its random numbers.
-    pub(super) index: u32,
-    pub(super) seed: u64,
+    /// The number of the injection's lock.
+    pub(super) lock: u32,
+    pub(super) rng: ChaCha8Rng,
     pub(super) events: EventSender,
     pub(super) stop: Stop,
-    /// The start of the scenario.
-    pub(super) start: Instant,
-    /// The position of the injection's step.
-    pub(super) step: usize,
-    /// Whether the scenario can do without the injection.
-    pub(super) is_optional: bool,
+    pub(super) place: Place,
+    /// Whether the experiment ends if the fault is not injected.
+    pub(super) is_required: bool,
 }
 
 impl Task<'_> {
     /// Injects the fault when ordered to, and heals it when ordered to.
     pub(super) async fn perform(self, mut link: Link) -> Result<()> {
         let orders = link.orders.wait_for(|orders| orders.begin.is_some() || orders.end).await;
-        let view = orders.ok().and_then(|orders| orders.begin.clone());
-        if view.is_none() && self.is_optional {
-            return Ok(());
-        }
-        let Self { fault, run, index, seed, events, stop, start, step, is_optional } = self;
+        let Some(view) = orders.ok().and_then(|orders| orders.begin.clone()) else { return Ok(()) };
+        let Self { fault, run, lock, mut rng, events, stop, place, is_required } = self;
         let mut fault = fault.lock().await;
-        let mut driver = Driver::new(&mut fault, run, index, seed, events, stop);
-        (driver.start, driver.step) = (start, Some(step));
-        if !is_optional {
-            driver.record_plan().await;
-        }
-        let Some(view) = view else {
-            driver.record_skipped(Value::Null, "the scenario ended before this step".into()).await;
-            return Ok(());
-        };
-        let planned = match choose(&mut driver, &view) {
-            Ok(planned) => planned,
-            Err(_) if is_optional => return Ok(()),
+        let mut driver = Driver::new(&mut fault, run, lock, events, stop);
+        driver.place = Some(place);
+        let choice = match choose(&mut driver, &view, &mut rng) {
+            Ok(choice) => choice,
             Err(error) => {
-                link.fail(format!("{} was not injected: {error}", driver.fault.spec));
-                driver.record_skipped(Value::Null, error.to_string()).await;
+                link.conclude(Effect::Skipped, &error.to_string());
+                if is_required {
+                    link.fail(format!("{} was not injected: {error}", driver.fault.spec));
+                }
+                driver.record_skipped(error.to_string()).await;
                 return Ok(());
             }
         };
-        let disabled = driver.disabled_nodes(&view, &planned.choice);
-        let absent = driver.nodes_where(&planned.choice, Disturbance::is_absence);
+        let disabled = driver.disabled_nodes(&view, &choice);
+        let absent = driver.nodes_where(&choice, Disturbance::is_absence);
         link.progress.send_modify(|it| (it.disabled, it.absent) = (disabled, absent));
-        link.progress.send_modify(|it| it.nodes.clone_from(&planned.choice.nodes));
+        link.progress.send_modify(|it| it.nodes.clone_from(&choice.nodes));
         if driver.fault.kind.disturbance.damages_data() {
-            link.progress.send_modify(|it| it.damaged.clone_from(&planned.choice.nodes));
+            link.progress.send_modify(|it| it.damaged.clone_from(&choice.nodes));
         }
-        let (event, name) = driver.announce(&planned).await;
-        let mut injection = AnnouncedInjection { driver, link, planned, event, name, is_optional };
+        let (event, name) = driver.announce(&choice).await;
+        let mut injection = AnnouncedInjection { driver, link, choice, event, name, is_required };
         let effect = match injection.driver.fault.kind.instantaneous {
             true => injection.operate().await,
             false => injection.hold().await,
@@ -233,35 +272,47 @@ impl Task<'_> {
     }
 }
 
-pub(super) fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Planned> {
-    let choice = driver.fault.nemesis.choose(view, &mut driver.rng)?;
+/// Chooses the nodes of an injection, and locks them.
+pub(super) fn choose(
+    driver: &mut Driver<'_>,
+    view: &ClusterView,
+    rng: &mut ChaCha8Rng,
+) -> Result<Choice> {
+    let choice = driver.fault.nemesis.choose(view, rng)?;
     if !driver.run.locks.try_nest(driver.index, driver.fault.footprint(), &choice.nodes) {
         let nodes = choice.nodes.join(" ");
         return Err(FaultError::NoTarget(format!("it conflicts with an active fault on {nodes}")));
     }
-    Ok(Planned {
-        at: driver.start.elapsed(),
-        choice,
-        primaries: view.primaries.clone(),
-        deviation: None,
-    })
+    Ok(choice)
+}
+
+/// Returns whether a service has no process on one of some nodes.
+async fn has_exited(cx: &FaultContext, nodes: &[String]) -> bool {
+    for remote in nodes.iter().filter_map(|node| cx.cluster.remote(node)) {
+        for service in cx.system.services(remote.node()) {
+            if service.processes(&**remote).await.is_ok_and(|found| found.is_empty()) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// An injection that has been announced in the history.
 struct AnnouncedInjection<'a> {
     driver: Driver<'a>,
     link: Link,
-    planned: Planned,
+    choice: Choice,
     event: FaultEvent,
     name: String,
-    is_optional: bool,
+    is_required: bool,
 }
 
 impl AnnouncedInjection<'_> {
     /// Runs an administrative operation, or another fault that is a single event.
     async fn operate(&mut self) -> Effect {
-        let Self { driver, link, planned, event, name, .. } = self;
-        let (run, choice) = (driver.run, &planned.choice);
+        let Self { driver, link, choice, event, name, .. } = self;
+        let (run, choice) = (driver.run, &*choice);
         let stops = run.locks.stops(&choice.nodes);
         link.enter(Stage::Pending);
         let applied = driver.inject(choice, name).await;
@@ -299,9 +350,6 @@ impl AnnouncedInjection<'_> {
         };
         let effect = evidence.effect;
         driver.record(event, FaultAction::Inject, Some(evidence)).await;
-        if effect != Effect::Skipped {
-            driver.save_for_replay(planned, Duration::ZERO).await;
-        }
         effect
     }
 
@@ -312,24 +360,29 @@ impl AnnouncedInjection<'_> {
             Ok(()) => self.await_effect().await,
             Err(error) => not_applied(error),
         };
-        let Self { driver, link, planned, event, name, is_optional } = self;
-        let (run, choice, effect) = (driver.run, &planned.choice, evidence.effect);
-        let (since, nested) = (driver.start.elapsed(), run.locks.nested_within(driver.index));
-        if !*is_optional && (applied.is_err() || effect == Effect::Skipped) {
+        let Self { driver, link, choice, event, name, is_required } = self;
+        let (run, effect) = (driver.run, evidence.effect);
+        let nested = run.locks.nested_within(driver.index);
+        if *is_required && (applied.is_err() || effect == Effect::Skipped) {
             link.fail(format!("{} was not injected: {}", driver.fault.spec, evidence.summary));
         }
         driver.record(event, FaultAction::Inject, Some(evidence)).await;
         if effect == Effect::Skipped {
             return effect;
         }
+        link.progress.send_modify(|progress| progress.active_since = Some(Instant::now()));
         link.enter(Stage::Active);
         link.ended().await;
-        driver.save_for_replay(planned, driver.start.elapsed() - since).await;
         // Another fault on the same nodes may have removed what the evidence rests on.
         let undisturbed = nested == run.locks.nested_within(driver.index);
         if applied.is_ok() && (undisturbed || effect != Effect::Proven) {
             let evidence = conclude(driver.fault.nemesis.verify(&run.cx, choice, name).await);
-            driver.record(event, FaultAction::Hold, Some(evidence)).await;
+            // So may a store that has given up because of the fault. The first evidence then stands.
+            let is_lost = effect == Effect::Proven && evidence.effect != Effect::Proven;
+            let stops_store = driver.fault.footprint().restarts_services();
+            if !is_lost || stops_store || !has_exited(&run.cx, &choice.nodes).await {
+                driver.record(event, FaultAction::Hold, Some(evidence)).await;
+            }
         }
         effect
     }
@@ -337,7 +390,7 @@ impl AnnouncedInjection<'_> {
     /// Applies the fault. One that needs a running store, on nodes that other faults have stopped,
     /// is armed until they start.
     async fn apply(&mut self) -> Result<()> {
-        let Self { driver, link, planned: Planned { choice, .. }, name, .. } = self;
+        let Self { driver, link, choice, name, .. } = self;
         let run = driver.run;
         let is_stopped =
             choice.nodes.iter().all(|node| run.locks.is_stopped_by_another(driver.index, node));
@@ -355,7 +408,7 @@ impl AnnouncedInjection<'_> {
 
     /// Waits for the fault's trigger, if it has one, and returns the first evidence.
     async fn await_effect(&mut self) -> Evidence {
-        let Self { driver, link, planned: Planned { choice, .. }, name, .. } = self;
+        let Self { driver, link, choice, name, .. } = self;
         let footprint = driver.fault.footprint();
         let (run, nemesis) = (driver.run, &mut driver.fault.nemesis);
         let fired = loop {
@@ -378,8 +431,8 @@ impl AnnouncedInjection<'_> {
     }
 
     async fn heal(self, effect: Effect) -> Result<()> {
-        let Self { mut driver, link, planned, event, name, .. } = self;
-        let choice: &Choice = &planned.choice;
+        let Self { mut driver, link, choice, event, name, .. } = self;
+        let choice = &choice;
         let result = if effect == Effect::Skipped {
             let removed = driver.remove(choice, &name).await.map(drop);
             driver.run.locks.begin_recovery(driver.index);
@@ -403,6 +456,9 @@ impl AnnouncedInjection<'_> {
                 failed.iter().for_each(|node| link.fail(format!("{node} failed to restart")));
             })
         };
+        if let Some(evidence) = &driver.evidence {
+            link.conclude(evidence.effect, &evidence.summary);
+        }
         driver.run.locks.unlock(driver.index);
         result
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_core::recovery::{QUIET_TIME, is_noisy};
+use deposed_core::recovery::{QUIET_TIME, STABLE_READS, is_noisy};
 use deposed_core::{Command, EventSender, FaultContext, Remote, StateDetail, quote, sample_states};
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -11,13 +11,13 @@ use tokio::time::sleep;
 use super::assignment::POLL_INTERVAL;
 
 /// The longest pause between two samples of a replica that is behind.
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The length of a short log line. Logs are measured in bytes, which does not read them.
 const LINE_BYTES: u64 = 50;
 
 /// The nodes that a store has been seen to do without.
 ///
-/// A store that needs some or all of its nodes would keep a walk waiting at every outage. So once
+/// A store that needs some or all of its nodes would keep the experiments waiting at every outage. So once
 /// it has not served during one, only those are awaited that it has got through before.
 #[derive(Default)]
 pub(super) struct Tolerance {
@@ -75,26 +75,46 @@ pub(super) async fn until_caught_up(
     }
 }
 
-/// Pauses the clients, and waits until `remotes` give the same digest at the same position. The
-/// history gets every answer, so the analysis sees a difference that lasts.
-pub(super) async fn until_replicas_agree(
+/// The result of comparing the digests of replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Comparison {
+    Equal,
+    /// They kept giving different digests at one position. The history has those answers, and the analysis
+    /// makes a finding of them.
+    Different,
+    NoDigests,
+}
+
+/// Pauses the clients, and waits until `remotes` give their digests at the same position.
+pub(super) async fn compare_digests(
     cx: &FaultContext,
     events: &EventSender,
     mut remotes: Vec<&dyn Remote>,
-) {
-    let Some(probe) = cx.system.state_probe() else { return };
+) -> Comparison {
+    let Some(probe) = cx.system.state_probe() else { return Comparison::NoDigests };
     remotes.retain(|remote| probe.covers(*remote));
-    let (_paused, mut pause) = (events.activity().pause(), POLL_INTERVAL);
+    let _paused = events.activity().pause();
+    let mut pause = POLL_INTERVAL;
+    let mut differences = Vec::new();
     while remotes.len() > 1 {
         sleep(pause).await;
         let states = sample_states(probe, remotes.clone(), StateDetail::Digest, events).await;
-        let has_no_digests = states.iter().any(|state| state.digest.is_none());
-        let agree = states.is_sorted_by(|a, b| (a.position, &a.digest) == (b.position, &b.digest));
-        if has_no_digests || agree && states.len() == remotes.len() {
-            return;
+        if states.iter().any(|state| state.digest.is_none()) {
+            break;
+        }
+        if states.len() == remotes.len() && states.is_sorted_by(|a, b| a.position == b.position) {
+            if states.is_sorted_by(|a, b| a.digest == b.digest) {
+                return Comparison::Equal;
+            }
+            differences.retain(|&position| position == states[0].position);
+            differences.push(states[0].position);
+            if differences.len() == STABLE_READS {
+                return Comparison::Different;
+            }
         }
         pause = (pause * 3 / 2).min(BACKOFF_MAX);
     }
+    Comparison::NoDigests
 }
 
 /// Waits until the logs on `remotes` have been quiet for [`QUIET_TIME`], and returns the number of

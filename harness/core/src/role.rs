@@ -30,8 +30,7 @@ pub enum Role {
     Spares,
     /// The node that leads now, among those that no fault holds.
     Successor,
-    /// The leader that a fault holds, or else the node that led before the present one. In a walk it
-    /// is never one that a fault holds.
+    /// The leader that a fault holds, or else the node that led before the present one.
     FormerLeader,
     /// The node with the lowest position, or else the one that returned last.
     FurthestBehind,
@@ -86,7 +85,7 @@ pub enum Victim {
     Follower,
     /// As for [`Role::Successor`].
     Leader,
-    /// As for [`Role::FormerLeader`].
+    /// The latest former leader that no fault holds.
     FormerLeader,
     /// As for [`Role::FurthestBehind`].
     FurthestBehind,

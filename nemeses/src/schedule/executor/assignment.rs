@@ -24,8 +24,13 @@ pub(super) struct RoleAssignment<'a> {
     run: &'a Coordinator,
     events: EventSender,
     rng: ChaCha8Rng,
-    /// Whether a rule that finds no node may settle for another.
-    is_walk: bool,
+    /// Whether a fault has struck in this experiment. A follower is then chosen without waiting for a
+    /// leader, so that it can be struck in the middle of an election.
+    pub(super) is_disturbed: bool,
+    /// The number of the group to target, in a store with several whose clients prefer none.
+    pub(super) group: usize,
+    /// The primaries of all groups at the last look.
+    pub(super) primaries: Vec<Primary>,
     rule: Victim,
     replicas: Vec<String>,
     pub(super) roles: Roles,
@@ -41,11 +46,22 @@ impl<'a> RoleAssignment<'a> {
         events: EventSender,
         rng: ChaCha8Rng,
         rule: Victim,
-        is_walk: bool,
     ) -> Self {
         let replicas = replicas(run.cx.cluster.nodes(), &*run.cx.system);
-        let (roles, leaders, returned) = Default::default();
-        Self { run, events, rng, is_walk, rule, replicas, roles, leaders, returned }
+        let (is_disturbed, group, primaries, roles, leaders, returned) = Default::default();
+        Self {
+            run,
+            events,
+            rng,
+            is_disturbed,
+            group,
+            primaries,
+            rule,
+            replicas,
+            roles,
+            leaders,
+            returned,
+        }
     }
 
     /// Forgets all roles, and chooses a victim by a new rule.
@@ -78,12 +94,9 @@ impl<'a> RoleAssignment<'a> {
                 self.roles.divide(&members, &preferred, &mut self.rng);
                 return Ok(());
             }
-            Role::Victim => match self.find(self.rule, holding).await {
-                None if self.is_walk => self.without(holding).choose(&mut self.rng).cloned(),
-                found => found,
-            },
+            Role::Victim => self.find(self.rule, holding).await,
             Role::Leader | Role::Successor => self.find(Victim::Leader, holding).await,
-            Role::FormerLeader => self.find(Victim::FormerLeader, holding).await,
+            Role::FormerLeader => self.former_leader(holding, &[]).await,
             Role::FurthestBehind => self.find(Victim::FurthestBehind, holding).await,
             Role::Returned => self.find(Victim::Returned, holding).await,
             Role::FirstStart => None,
@@ -96,26 +109,27 @@ impl<'a> RoleAssignment<'a> {
         match rule {
             Victim::Leader => self.await_leaders(holding).await.into_iter().next(),
             Victim::Follower => {
-                // A walk does not wait, so that it can strike in the middle of an election.
-                let leaders = match self.is_walk {
+                let leaders = match self.is_disturbed {
                     true => self.observe_leaders(holding).await,
                     false => self.await_leaders(holding).await,
                 };
                 let followers = self.without(&[holding, &leaders].concat());
                 followers.choose(&mut self.rng).or(leaders.first()).cloned()
             }
-            Victim::FormerLeader => {
-                let present = self.observe_leaders(holding).await;
-                let is_former = |node: &&String| {
-                    !(present.contains(node) || self.is_walk && holding.contains(node))
-                };
-                self.leaders.iter().rfind(is_former).cloned()
-            }
+            Victim::FormerLeader => self.former_leader(holding, holding).await,
             Victim::FurthestBehind => {
                 self.lowest_position(holding).await.or_else(|| self.pick_returned(holding))
             }
             Victim::Returned => self.pick_returned(holding),
         }
+    }
+
+    async fn former_leader(&mut self, holding: &[String], excluded: &[String]) -> Option<String> {
+        let present = self.observe_leaders(holding).await;
+        self.leaders
+            .iter()
+            .rfind(|node| !present.contains(node) && !excluded.contains(node))
+            .cloned()
     }
 
     fn pick_returned(&mut self, holding: &[String]) -> Option<String> {
@@ -157,7 +171,8 @@ impl<'a> RoleAssignment<'a> {
 
     /// Returns the [leaders](Self::leaders), and remembers the first.
     pub(super) async fn observe_leaders(&mut self, holding: &[String]) -> Vec<String> {
-        let leaders = self.leaders(holding).await;
+        self.primaries = self.ask_primaries(holding).await;
+        let leaders = self.targeted_leaders(&self.primaries, holding);
         leaders.first().into_iter().for_each(|leader| self.note_leader(leader));
         leaders
     }
@@ -175,6 +190,11 @@ impl<'a> RoleAssignment<'a> {
 
     /// Returns the nodes that lead the group which clients use, highest epoch first.
     pub(super) async fn leaders(&self, holding: &[String]) -> Vec<String> {
+        self.targeted_leaders(&self.ask_primaries(holding).await, holding)
+    }
+
+    /// Returns the primaries by group, highest epoch first.
+    async fn ask_primaries(&self, holding: &[String]) -> Vec<Primary> {
         let cx = &self.run.cx;
         let Some(source) = cx.system.primaries() else { return Vec::new() };
         let remotes = self.free_remotes(holding);
@@ -182,8 +202,12 @@ impl<'a> RoleAssignment<'a> {
         let answers = join_all(asking).await;
         let mut primaries = Primary::merge(remotes.iter().map(|it| it.node()).zip(&answers));
         primaries.sort_by_key(|primary| (primary.group.clone(), Reverse(primary.epoch)));
+        primaries
+    }
+
+    fn targeted_leaders(&self, primaries: &[Primary], holding: &[String]) -> Vec<String> {
         let in_use = self.events.activity().last_primary();
-        let mut leaders = names(targeted(&primaries, in_use.as_deref(), 0));
+        let mut leaders = names(targeted(primaries, in_use.as_deref(), self.group));
         // The others may still name a leader that is gone.
         leaders.retain(|node| !holding.contains(node));
         leaders
@@ -195,8 +219,8 @@ impl<'a> RoleAssignment<'a> {
     }
 
     /// Returns the replicas that no change of membership has removed.
-    fn members(&self) -> Vec<String> {
-        self.without(&self.run.removed.nodes())
+    pub(super) fn members(&self) -> Vec<String> {
+        self.without(&self.run.shared.removed.nodes())
     }
 
     fn without(&self, nodes: &[String]) -> Vec<String> {

@@ -3,11 +3,13 @@
 //! That start is part of the setup, so there are no clients, no leader and no sequencer yet. The node
 //! is restarted as a supervisor would do it, with the same command, and the setup then goes on.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use deposed_core::scenario::{Role, Roles, Scenario};
+use deposed_core::scenario::{Place, Role, Roles, Scenario};
 use deposed_core::{
-    ClusterView, Effect, EventSender, Evidence, FirstStart, Node, Stop, System, SystemError, quote,
+    ClusterView, Effect, EventSender, Evidence, FaultError, FaultSpec, Node, Stop, System,
+    SystemError, quote,
 };
 use deposed_history::FaultAction;
 use futures_util::future::join;
@@ -16,28 +18,71 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::injection::choose;
-use super::{injections, replicas};
+use super::pool::PlannedInjection;
+use super::{Executor, injections, replicas, stream};
 use crate::Result;
 use crate::evidence::sh;
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use crate::schedule::fault::Fault;
 
-/// The number of the injection's lock and random numbers, which no later injection has.
+/// The number of the injection's lock, which no later injection has.
 const INDEX: u32 = u32::MAX;
 
-impl Fault {
-    pub(super) fn is_at_first_start(&self) -> bool {
-        self.spec.is_at_first_start()
+/// The outcome of [`Executor::start_system`].
+#[derive(Debug)]
+pub struct FirstStart {
+    /// The node on which the fault struck, if its trigger fired.
+    pub victim: Option<String>,
+    /// Whether all services became ready in the end.
+    pub result: Result<(), SystemError>,
+}
+
+impl Executor {
+    /// Returns whether there is a fault for the system's very first start. The setup then leaves that
+    /// start to [`Self::start_system`].
+    pub fn interrupts_first_start(&self) -> bool {
+        self.first_start_injection().is_some()
+    }
+
+    /// Calls [`System::start_services`] under the fault for the first start, and heals that.
+    ///
+    /// # Errors
+    /// If there is no such fault, or a node cannot be reached.
+    pub async fn start_system(&mut self, events: EventSender) -> Result<FirstStart> {
+        let missing = || FaultError::Unsupported("no fault is for the first start".into());
+        let PlannedInjection { spec, part, position, .. } =
+            self.first_start_injection().ok_or_else(missing)?;
+        let mut fault = self.pool.get(&spec, 0).lock().await;
+        // With its signal to stop already set, the driver tries to heal only a few times.
+        let mut driver = Driver::new(&mut fault, &self.run, INDEX, events, Stop::channel().1);
+        driver.place = Some(Place { experiment: 0, part, position });
+        let outcome = start_under(&mut driver, self.seed).await;
+        self.first_start = driver.evidence.map(|evidence| evidence.effect);
+        outcome
+    }
+
+    fn first_start_injection(&self) -> Option<PlannedInjection<'_>> {
+        let first = injections(self.scenario.experiments.first()?).next()?;
+        (first.spec.is_at_first_start() && self.pool.obstacle(&first.spec).is_none())
+            .then_some(first)
     }
 }
 
 /// Returns one message for each reason why the `faults` of a scenario cannot hit a first start.
-pub(super) fn errors(faults: &[Fault], nodes: &[Node], system: &dyn System) -> Vec<String> {
+pub(super) fn errors(
+    scenario: &Scenario,
+    faults: &BTreeMap<FaultSpec, Fault>,
+    nodes: &[Node],
+    system: &dyn System,
+) -> Vec<String> {
     let (mut errors, role) = (Vec::new(), Role::FirstStart);
-    for (index, fault) in faults.iter().enumerate().filter(|it| it.1.is_at_first_start()) {
-        let spec = &fault.spec;
-        if index > 0 || spec.trigger.is_none() {
+    let first = scenario.experiments.first().and_then(|experiment| experiment.faults().next());
+    for (index, spec) in scenario.faults().enumerate() {
+        if !faults.get(spec).is_some_and(|fault| fault.spec.is_at_first_start()) {
+            continue;
+        }
+        if index > 0 || first.is_none() || spec.trigger.is_none() {
             errors.push(format!("`{spec}`: `{role}` needs a trigger, and must be the first fault"));
         }
         let replicas = nodes.iter().filter(|node| system.is_replica(node));
@@ -56,31 +101,20 @@ pub(super) fn errors(faults: &[Fault], nodes: &[Node], system: &dyn System) -> V
     errors
 }
 
-/// Arms `fault` on a random replica, and starts the system. It is the first of `scenario`.
-pub(super) async fn start_under(
-    fault: &mut Fault,
-    run: &Coordinator,
-    seed: u64,
-    events: EventSender,
-    scenario: &Scenario,
-) -> Result<FirstStart> {
+/// Arms the driver's fault on a random replica, and starts the system.
+async fn start_under(driver: &mut Driver<'_>, seed: u64) -> Result<FirstStart> {
+    let run = driver.run;
     let Coordinator { cx, locks, timing, .. } = run;
-    // With its signal to stop already set, the driver tries to heal only a few times.
-    let mut driver = Driver::new(fault, run, INDEX, seed, events, Stop::channel().1);
-    driver.step = injections(scenario).first().map(|&(position, _)| position);
-    if !scenario.walk {
-        driver.record_plan().await;
-    }
+    let rng = &mut stream(seed, Role::FirstStart.keyword(), 0);
     let candidates = replicas(cx.cluster.nodes(), &*cx.system);
-    let node = candidates.choose(&mut driver.rng).cloned().unwrap_or_default();
+    let node = candidates.choose(rng).cloned().unwrap_or_default();
     let (nodes, mut roles) = (cx.node_names(), Roles::default());
     roles.set(Role::FirstStart, vec![node.clone()]);
     let view = ClusterView { available: nodes.clone(), nodes, roles, ..ClusterView::default() };
-    let planned = choose(&mut driver, &view)?;
-    let choice = &planned.choice;
+    let choice = &choose(driver, &view, rng)?;
 
     mark_first_start(run, &node, true).await?;
-    let (event, name) = driver.announce(&planned).await;
+    let (event, name) = driver.announce(choice).await;
     let armed = driver.inject(choice, &name).await;
     let (start, is_over) = (Instant::now(), AtomicBool::new(false));
     let first_attempt = async {

@@ -1,0 +1,205 @@
+//! Decides whether the store is to blame for what it failed to do at a checkpoint.
+//!
+//! The executor has already waited for the recovery time, with every fault healed. So a shortfall is a
+//! violation the first time, unless a fault, the store's `[recover]` or a starved machine explains it.
+
+use deposed_core::plan::Plan;
+use deposed_core::scenario::{
+    Attempt, Checkpoint, Duty, ExperimentRecord, Place, Repair, Shortfall,
+};
+use deposed_core::wrong_times;
+use deposed_history::{Effect, History, Injection, Position, injections};
+
+use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
+use crate::{Excuses, Interval, RunRecord, Symptom};
+
+/// The checkpoints of a run.
+pub(super) struct Checkpoints<'a> {
+    plan: &'a Plan,
+    record: &'a RunRecord,
+    history: &'a History,
+    experiments: Vec<ExperimentRecord>,
+}
+
+/// The faults of a run, which only a failed checkpoint needs.
+struct Causes {
+    faults: Vec<Injection>,
+    excuses: Excuses,
+}
+
+/// An attempt in which the store fell short, and its surroundings.
+struct FailedAttempt<'a> {
+    experiment: usize,
+    attempt: &'a Attempt,
+    /// Whether the store served once its declared procedure had been carried out.
+    has_needed_operator: bool,
+    /// Whether that procedure failed or timed out, so that nobody knows whether it would have helped.
+    has_procedure_failed: bool,
+}
+
+impl<'a> Checkpoints<'a> {
+    pub(super) fn new(plan: &'a Plan, record: &'a RunRecord, history: &'a History) -> Self {
+        Self { plan, record, history, experiments: ExperimentRecord::all(history) }
+    }
+
+    /// Returns one result for each failed checkpoint: its first violation, or else its most serious shortfall.
+    pub(super) fn results(&self) -> Vec<RecoveryResult> {
+        if self.failed_times().is_empty() {
+            return Vec::new();
+        }
+        let excuses = Excuses::new(self.plan, self.record, self.history, &[]);
+        let causes = Causes { faults: injections(self.history), excuses };
+        let mut results = Vec::new();
+        for record in &self.experiments {
+            for checkpoint in &record.checkpoints {
+                let mut own = self.judge(record.experiment, checkpoint, &causes);
+                own.sort_by_key(|result| {
+                    let doubt = result.failure().and_then(|failure| failure.doubt);
+                    (doubt.is_some(), !result.is_problem())
+                });
+                results.extend(own.into_iter().next());
+            }
+        }
+        results
+    }
+
+    /// Returns the times of the attempts in which the store fell short.
+    pub(super) fn failed_times(&self) -> Vec<Interval> {
+        let checkpoints = self.experiments.iter().flat_map(|record| &record.checkpoints);
+        let attempts = checkpoints.flat_map(|checkpoint| &checkpoint.attempts);
+        attempts.filter(|attempt| !attempt.shortfalls.is_empty()).map(time_of).collect()
+    }
+
+    fn judge(
+        &self,
+        experiment: usize,
+        checkpoint: &Checkpoint,
+        causes: &Causes,
+    ) -> Vec<RecoveryResult> {
+        let ends = || checkpoint.attempts.iter().map(|attempt| attempt.ended_ns);
+        let repairs = ends().min().unwrap_or(0)..=ends().max().unwrap_or(0);
+        let has_procedure_failed = causes.faults.iter().any(|fault| {
+            let is_procedure =
+                Repair::is_recorded_as(fault) && fault.fault == Repair::Operator.fault_name();
+            is_procedure && repairs.contains(&fault.begin.time) && fault.effect() != Effect::Proven
+        });
+        let mut results = Vec::new();
+        for (position, attempt) in checkpoint.attempts.iter().enumerate() {
+            // The attempt after a restart only tells whether the run can go on, and is not given as much time.
+            if attempt.after == Some(Repair::Restart) {
+                continue;
+            }
+            let has_helped =
+                |later: &Attempt| later.after == Some(Repair::Operator) && !later.needs_repair();
+            let has_needed_operator = checkpoint.attempts[position + 1..].iter().any(has_helped);
+            let failed =
+                FailedAttempt { experiment, attempt, has_needed_operator, has_procedure_failed };
+            for shortfall in &attempt.shortfalls {
+                let failure = Failure {
+                    attempts: shortfall.attempts,
+                    lasted_ns: shortfall.lasted_ns,
+                    error: shortfall.error.clone(),
+                    witness: self.witness(shortfall, attempt, causes),
+                    doubt: self.doubt(shortfall, &failed, causes),
+                };
+                let subject = Subject::Checkpoint { experiment, duty: shortfall.duty.clone() };
+                results.push(RecoveryResult { subject, state: RecoveryState::Failing(failure) });
+            }
+        }
+        results
+    }
+
+    fn doubt(
+        &self,
+        shortfall: &Shortfall,
+        failed: &FailedAttempt<'_>,
+        causes: &Causes,
+    ) -> Option<Doubt> {
+        let during = time_of(failed.attempt);
+        let recovery_ns = self.plan.limits.recovery_time().as_nanos() as u64;
+        let is_down = |other: &Shortfall| matches!(other.duty, Duty::Run { .. });
+        let has_death = failed.attempt.shortfalls.iter().any(is_down)
+            || self.record.deaths.iter().any(|death| death.at.overlaps(during.into()));
+        let processor_ns = shortfall.lasted_ns as f64 * self.record.processor_share(during);
+        if has_death {
+            Some(Doubt::Died)
+        } else if self.is_explained_by_fault(&shortfall.duty, failed, causes) {
+            Some(Doubt::Fault)
+        } else if failed.has_needed_operator
+            && !matches!(shortfall.duty, Duty::Grant { .. } | Duty::Agree)
+        {
+            Some(Doubt::Operator)
+        } else if shortfall.duty == Duty::WriteSteadily || !shortfall.has_worked {
+            Some(Doubt::Partial)
+        } else if failed.has_procedure_failed || shortfall.error.starts_with("no client") {
+            Some(Doubt::Harness)
+        } else if shortfall.lasted_ns < recovery_ns {
+            Some(Doubt::Brief)
+        } else if shortfall.lasted_ns < recovery_ns + largest_clock_error(failed, causes) {
+            Some(Doubt::WrongClock)
+        } else if processor_ns < recovery_ns as f64 {
+            Some(Doubt::BusyMachine)
+        } else if shortfall.has_timeouts && has_only_reads_failing(failed.attempt) {
+            Some(Doubt::SlowReads)
+        } else {
+            None
+        }
+    }
+
+    /// A node that may refuse service can hold up the others, for example as their leader. Once the store has
+    /// passed a checkpoint in spite of that node, it explains only its own shortfalls.
+    fn is_explained_by_fault(
+        &self,
+        duty: &Duty,
+        failed: &FailedAttempt<'_>,
+        causes: &Causes,
+    ) -> bool {
+        let (excuses, during) = (&causes.excuses, time_of(failed.attempt));
+        let is_recent = |fault: &Injection| is_in(fault, failed.experiment);
+        let is_excused = |node: &str| excuses.explain(Symptom::Outage, node, during);
+        let nodes = &self.plan.cluster.nodes;
+        let excused = nodes.iter().filter(|node| is_excused(&node.name)).count();
+        excuses.cause(Symptom::WrongClock, None, during).is_some()
+            || excuses.causes(Symptom::Outage, None, during).any(is_recent)
+            || duty.node().is_some_and(is_excused)
+            || 2 * excused >= nodes.len()
+    }
+
+    /// Returns the calls that failed or, if clients made none, the last healing before the attempt.
+    fn witness(&self, shortfall: &Shortfall, attempt: &Attempt, causes: &Causes) -> Vec<Position> {
+        let invocations = self.history.calls().iter().map(|call| call.invocation());
+        let failed =
+            invocations.filter(|&at| shortfall.witness.contains(&self.history.op(at).index()));
+        let mut witness = Vec::from_iter(failed);
+        if witness.is_empty() {
+            let healings = causes.faults.iter().filter_map(|fault| fault.healed);
+            let earlier = healings.filter(|healed| healed.time <= attempt.ended_ns);
+            witness.extend(earlier.map(|healed| healed.position).max());
+        }
+        witness
+    }
+}
+
+/// Returns the nanoseconds by which a clock was wrong in the experiment. A deadline that it gave is as far off.
+fn largest_clock_error(failed: &FailedAttempt<'_>, causes: &Causes) -> u64 {
+    let own = Vec::from_iter(
+        causes.faults.iter().filter(|fault| is_in(fault, failed.experiment)).cloned(),
+    );
+    let errors = wrong_times(&own, failed.attempt.ended_ns).into_values().flatten();
+    let sizes = errors
+        .map(|error| error.ahead_min_ns.unsigned_abs().max(error.ahead_max_ns.unsigned_abs()));
+    sizes.max().unwrap_or(0)
+}
+
+/// Returns whether the store failed to read, although it is known to have taken a write.
+fn has_only_reads_failing(attempt: &Attempt) -> bool {
+    attempt.shortfalls.iter().all(|shortfall| matches!(shortfall.duty, Duty::Read { .. }))
+}
+
+fn is_in(fault: &Injection, experiment: usize) -> bool {
+    Place::of(fault).is_some_and(|place| place.experiment == experiment)
+}
+
+const fn time_of(attempt: &Attempt) -> Interval {
+    Interval { from: attempt.ended_ns.saturating_sub(attempt.took_ns), to: attempt.ended_ns }
+}

@@ -1,0 +1,200 @@
+//! The result of a checkpoint: what the store owed after its faults were healed, and what it did not deliver.
+
+use std::fmt;
+
+use deposed_history::Injection;
+use serde::{Deserialize, Serialize};
+
+use super::ExperimentPart;
+
+/// Something that a healed store has to do.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "to", rename_all = "kebab-case")]
+pub enum Duty {
+    /// Every service of a node runs.
+    Run {
+        /// The node.
+        node: String,
+    },
+    /// Keys from before the strike can be read.
+    Read {
+        /// The node through which, if each node is known to serve reads. Otherwise any node will do.
+        node: Option<String>,
+    },
+    /// A write is acknowledged.
+    Write {
+        /// The node through which, if each node is known to take writes.
+        node: Option<String>,
+        /// The workload whose write, if the run has several and this one's have failed.
+        workload: Option<String>,
+    },
+    /// No write fails for a second, in a store in which none failed without a fault.
+    WriteSteadily,
+    /// A lock that nobody holds any more is granted.
+    Grant {
+        /// The lock's key.
+        lock: String,
+    },
+    /// A replica reaches the position that another had.
+    CatchUp {
+        /// The replica.
+        node: String,
+    },
+    /// The same read gets the same answer through every node, once writes pause.
+    Agree,
+}
+
+impl Duty {
+    /// Returns the one node that owes it, if it is not the whole store.
+    pub fn node(&self) -> Option<&str> {
+        match self {
+            Self::Run { node } | Self::CatchUp { node } => Some(node),
+            Self::Read { node } | Self::Write { node, .. } => node.as_deref(),
+            Self::WriteSteadily | Self::Grant { .. } | Self::Agree => None,
+        }
+    }
+}
+
+/// Prints the failure to meet the duty, as a clause: `n2 served no read`.
+impl fmt::Display for Duty {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Run { node } => write!(f, "{node} was down"),
+            Self::Read { node: Some(node) } => {
+                write!(f, "{node} did not serve reads of existing keys")
+            }
+            Self::Read { node: None } => write!(f, "no node served reads of existing keys"),
+            Self::Write { node: Some(node), .. } => write!(f, "{node} accepted no write"),
+            Self::Write { workload: Some(workload), .. } => {
+                write!(f, "no write of the {workload} workload was accepted")
+            }
+            Self::Write { .. } => write!(f, "no write was accepted"),
+            Self::WriteSteadily => write!(f, "some writes kept failing"),
+            Self::Grant { lock } => write!(f, "the expired lock {lock} was not granted again"),
+            Self::CatchUp { node } => write!(f, "{node} did not catch up"),
+            Self::Agree => write!(f, "the nodes gave different answers to one read"),
+        }
+    }
+}
+
+/// A duty that the store did not meet, or not within the recovery time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortfall {
+    /// The duty.
+    pub duty: Duty,
+    /// The number of attempts that failed.
+    pub attempts: u64,
+    /// The time from the start of the first of them to the end of the last, in nanoseconds.
+    pub lasted_ns: u64,
+    /// The last error.
+    pub error: String,
+    /// The history's indexes of the first and the last invocation that failed, if clients made any.
+    pub witness: Vec<u64>,
+    /// Whether the store met the duty in the end, without help.
+    pub has_ended: bool,
+    /// Whether the store had met such a duty earlier in the run.
+    pub has_worked: bool,
+    /// Whether some attempt ended without an answer, and not with a refusal.
+    pub has_timeouts: bool,
+}
+
+impl Shortfall {
+    /// Creates the shortfall of something that has worked before and still does not.
+    pub fn new(duty: Duty, error: impl Into<String>) -> Self {
+        Self {
+            duty,
+            attempts: 0,
+            lasted_ns: 0,
+            error: error.into(),
+            witness: Vec::new(),
+            has_ended: false,
+            has_worked: true,
+            has_timeouts: false,
+        }
+    }
+
+    /// Returns whether the store is still out of service in a way that a restart may end.
+    pub const fn needs_repair(&self) -> bool {
+        !self.has_ended && !matches!(self.duty, Duty::Grant { .. } | Duty::Agree)
+    }
+}
+
+/// Something that deposed does to a store so that the next experiment finds it healthy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Repair {
+    /// It starts the services that are down.
+    Start,
+    /// It carries out the store's [`RecoveryProcedure`](crate::RecoveryProcedure).
+    Operator,
+    /// It restarts the nodes that are stuck, or that a clock fault still traces.
+    Restart,
+}
+
+impl Repair {
+    /// The parameter `by` of the injection as which a repair is recorded.
+    pub const BY: &str = "deposed";
+
+    /// Returns whether a recorded injection is a repair.
+    pub fn is_recorded_as(injection: &Injection) -> bool {
+        injection.caused_by() == Some(Self::BY)
+    }
+    /// Returns the name under which the history records the repair, like a fault.
+    pub const fn fault_name(self) -> &'static str {
+        match self {
+            Self::Start | Self::Restart => "repair",
+            Self::Operator => "recover",
+        }
+    }
+}
+
+/// One attempt to see the store recovered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// The repair that came before it. The first attempt has none, nor has one after the store's own outage.
+    pub after: Option<Repair>,
+    /// The time that it took, in nanoseconds.
+    pub took_ns: u64,
+    /// The time at which it ended, in nanoseconds since the start of the run. The history supplies this.
+    #[serde(default)]
+    pub ended_ns: u64,
+    /// The duties that were not met in time.
+    pub shortfalls: Vec<Shortfall>,
+    /// Whether the store answered clients. It cannot once they have stopped.
+    pub has_served: bool,
+    /// Whether the replicas were seen to agree.
+    pub has_converged: bool,
+}
+
+impl Attempt {
+    /// Returns whether the store met every duty in time.
+    pub const fn has_passed(&self) -> bool {
+        self.has_served && self.shortfalls.is_empty()
+    }
+
+    /// Returns whether the store is still out of service in a way that a restart may end.
+    pub fn needs_repair(&self) -> bool {
+        self.shortfalls.iter().any(Shortfall::needs_repair)
+    }
+}
+
+/// The attempts to see the store recovered from the faults of one part of an experiment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// [`ExperimentPart::Checkpoint`] for the faults before the ending, or else [`ExperimentPart::Ending`].
+    pub part: ExperimentPart,
+    /// The first attempt, and one more after each repair. Never empty.
+    pub attempts: Vec<Attempt>,
+}
+
+impl Checkpoint {
+    /// Returns the first attempt if the store passed it, and so recovered without help.
+    pub fn passed(&self) -> Option<&Attempt> {
+        self.attempts.first().filter(|first| first.has_passed())
+    }
+
+    /// Returns whether the store served in the end, with or without repairs.
+    pub fn has_left_store_serving(&self) -> bool {
+        self.attempts.last().is_some_and(|last| last.has_served && !last.needs_repair())
+    }
+}

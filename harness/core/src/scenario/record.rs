@@ -1,0 +1,242 @@
+//! What came of each experiment, as the history records it.
+//!
+//! The executor writes an [`ExperimentEvent`] when an experiment begins and ends, for each of its steps,
+//! and for each attempt of a checkpoint. [`ExperimentRecord::all`] reads them back. They are `info` events
+//! of the process `log`, since they change nothing in the cluster.
+
+use deposed_history::{History, Injection, Op, OpType, Process, Value};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Attempt, Checkpoint, ExperimentPart, Repair};
+
+/// The `f` of the events.
+const EXPERIMENT_EVENT: &str = "experiment";
+
+/// The place of a step in a scenario.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Place {
+    /// The position of the experiment, from 0.
+    pub experiment: usize,
+    /// The part of the experiment.
+    pub part: ExperimentPart,
+    /// The position of the step in the experiment, from 0.
+    pub position: usize,
+}
+
+impl Place {
+    /// The parameter under which an injection records the place of its step.
+    pub const PARAMETER: &str = "step";
+
+    /// Returns the place of the step that made an injection. A repair has none, and neither has an outage
+    /// that the store caused.
+    pub fn of(injection: &Injection) -> Option<Self> {
+        Self::deserialize(json!(injection.choice.get(Self::PARAMETER)?)).ok()
+    }
+}
+
+/// The result of a step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "result", rename_all = "kebab-case")]
+pub enum StepResult {
+    /// The step was taken. For an injection, its effect was also proven.
+    Done,
+    /// The step was not taken, or had no proven effect.
+    Skipped {
+        /// The reason, as a clause.
+        why: String,
+    },
+    /// The step waited in vain.
+    TimedOut,
+}
+
+/// One step and its result.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepRecord {
+    /// The place of the step.
+    #[serde(flatten)]
+    pub place: Place,
+    /// The step in words, for display.
+    pub step: String,
+    /// Whether the experiment is unfinished without it.
+    pub is_required: bool,
+    /// What came of it.
+    #[serde(flatten)]
+    pub result: StepResult,
+    /// For a wait for a node's turn, the position of the injection that the turn is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub turn_after: Option<usize>,
+}
+
+/// An event of the executor.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub enum ExperimentEvent {
+    /// An experiment begins. The following events are about it.
+    Began {
+        /// Its position in the scenario, from 0.
+        experiment: usize,
+        /// Its name.
+        name: String,
+    },
+    /// The result of a step is known. That of an injection is known only after its healing.
+    Step(StepRecord),
+    /// An attempt of a checkpoint has ended.
+    Checked {
+        /// As [`Checkpoint::part`].
+        part: ExperimentPart,
+        /// The attempt.
+        attempt: Attempt,
+    },
+    /// The experiment has ended, and all its steps have been recorded.
+    Ended {
+        /// Whether the end of the run cut it off.
+        is_cut_off: bool,
+    },
+}
+
+impl ExperimentEvent {
+    /// Converts the event to an operation.
+    pub fn to_op(&self) -> Op {
+        Op::new(OpType::Info, Process::Log, EXPERIMENT_EVENT, json!(self).into())
+    }
+
+    /// Parses a recorded event. Returns `None` for any other operation.
+    pub fn parse(op: &Op) -> Option<Self> {
+        is_event(op.process, &op.f).then(|| Self::of_value(&op.value))?
+    }
+
+    fn of_value(value: &Value) -> Option<Self> {
+        Self::deserialize(json!(value)).ok()
+    }
+}
+
+fn is_event(process: Process, f: &str) -> bool {
+    process == Process::Log && f == EXPERIMENT_EVENT
+}
+
+/// One experiment that a run has begun. Times are in nanoseconds since the start of the run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExperimentRecord {
+    /// Its position in the scenario, from 0.
+    pub experiment: usize,
+    /// Its name.
+    pub name: String,
+    /// The time at which it began.
+    pub began_ns: u64,
+    /// The time at which it ended, unless the history ends first.
+    pub ended_ns: Option<u64>,
+    /// Whether the end of the run cut it off.
+    pub is_cut_off: bool,
+    /// The steps that were skipped or timed out. All others were done.
+    pub missed: Vec<StepRecord>,
+    /// The positions of the injections after which their node had its turn, each with the time of its end.
+    pub turns: Vec<(usize, u64)>,
+    /// Its checkpoints: at most one before the ending, and one after it.
+    pub checkpoints: Vec<Checkpoint>,
+}
+
+impl ExperimentRecord {
+    /// Reads the experiments of a history, in order.
+    pub fn all(history: &History) -> Vec<Self> {
+        let mut records = Vec::new();
+        for op in history.ops().filter(|op| is_event(op.process(), op.f())) {
+            if let Some(event) = ExperimentEvent::of_value(&op.value().to_value()) {
+                Self::add(&mut records, event, op.time());
+            }
+        }
+        records
+    }
+
+    /// Adds an event that was recorded at `time` to the records so far.
+    pub fn add(records: &mut Vec<Self>, event: ExperimentEvent, time: u64) {
+        match (event, records.last_mut()) {
+            (ExperimentEvent::Began { experiment, name }, _) => {
+                records.push(Self { experiment, name, began_ns: time, ..Self::default() });
+            }
+            (_, None) => {}
+            (ExperimentEvent::Step(step), Some(record)) if step.result == StepResult::Done => {
+                record.turns.extend(step.turn_after.map(|injection| (injection, time)));
+            }
+            (ExperimentEvent::Step(step), Some(record)) => record.missed.push(step),
+            (ExperimentEvent::Checked { part, attempt }, Some(record)) => {
+                let attempt = Attempt { ended_ns: time, ..attempt };
+                match record.checkpoints.last_mut().filter(|last| last.part == part) {
+                    Some(checkpoint) => checkpoint.attempts.push(attempt),
+                    None => record.checkpoints.push(Checkpoint { part, attempts: vec![attempt] }),
+                }
+            }
+            (ExperimentEvent::Ended { is_cut_off }, Some(record)) => {
+                record.ended_ns = Some(time);
+                record.is_cut_off = is_cut_off;
+            }
+        }
+    }
+
+    /// Returns whether all required steps were done, and the store served after each checkpoint.
+    pub fn is_finished(&self) -> bool {
+        self.ended_ns.is_some()
+            && self.missed.iter().all(|step| !step.is_required)
+            && self.checkpoints.iter().all(Checkpoint::has_left_store_serving)
+    }
+
+    /// Returns the result of the step at a position, unless the experiment never ended.
+    pub fn result_of(&self, position: usize) -> Option<&StepResult> {
+        let missed = self.missed.iter().find(|step| step.place.position == position);
+        self.ended_ns.map(|_| missed.map_or(&StepResult::Done, |step| &step.result))
+    }
+
+    /// Returns the time at which the node of the injection at a position had had its turn, if it had one.
+    pub fn turn_after(&self, position: usize) -> Option<u64> {
+        self.turns.iter().find(|(injection, _)| *injection == position).map(|&(_, time)| time)
+    }
+
+    /// Returns the checkpoint that followed the healing of a fault in one part.
+    pub fn checkpoint_after(&self, part: ExperimentPart) -> Option<&Checkpoint> {
+        let own = part.max(ExperimentPart::Checkpoint);
+        self.checkpoints.iter().find(|checkpoint| checkpoint.part == own)
+    }
+
+    /// Counts the repairs of one kind that a failed attempt called for.
+    pub fn count_repairs(&self, repair: Repair) -> usize {
+        let pairs = self.checkpoints.iter().flat_map(|checkpoint| checkpoint.attempts.windows(2));
+        pairs.filter(|pair| pair[0].needs_repair() && pair[1].after == Some(repair)).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::Header;
+
+    use super::*;
+
+    fn record_of(events: &[ExperimentEvent]) -> ExperimentRecord {
+        let began = ExperimentEvent::Began { experiment: 0, name: String::new() };
+        let ops = Vec::from_iter([&began].into_iter().chain(events).map(ExperimentEvent::to_op));
+        ExperimentRecord::all(&History::from_ops(Header::default(), &ops)).remove(0)
+    }
+
+    #[test]
+    fn an_experiment_is_finished_once_it_has_ended_with_all_required_steps_done() {
+        let skipped = StepResult::Skipped { why: "no leader".into() };
+        let ended = ExperimentEvent::Ended { is_cut_off: false };
+        for (is_required, result, is_finished) in [
+            (true, StepResult::Done, true),
+            (true, skipped.clone(), false),
+            (true, StepResult::TimedOut, false),
+            (false, skipped, true),
+        ] {
+            let step = ExperimentEvent::Step(StepRecord {
+                place: Place::default(),
+                step: "inject kill".into(),
+                is_required,
+                result: result.clone(),
+                turn_after: None,
+            });
+            let record = record_of(&[step.clone(), ended.clone()]);
+            assert_eq!((record.is_finished(), record.result_of(0)), (is_finished, Some(&result)));
+            assert!(!record_of(&[step]).is_finished());
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! What the store has been seen to do while no fault was active, and so has to do again.
+//!
+//! No description says which roles serve clients, and after a failover the roles have moved. So there are
+//! two cases. If all nodes took turns at an access and hardly refused it, each must serve it again. Otherwise
+//! some are standbys or serve only their own shards, and any node will do.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use deposed_core::recovery::BASELINE_WRITES_MIN;
+use deposed_core::{Answer, Function, Invocation};
+
+use super::{Call, Seat, WorkloadName};
+
+/// The turns that a node must take with others to be no standby. A failover gives it one.
+const TURNS_MIN: u64 = 3;
+/// The operations that must be served for each one that is not, where they are served as a rule.
+const SERVED_PER_FAILURE: u64 = 4;
+/// The number of different reads of each workload that are remembered.
+const READS_KEPT: usize = 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Access {
+    Read,
+    Write,
+}
+
+impl Access {
+    pub(super) fn of(request: &Invocation) -> Option<Self> {
+        match Function::named(&request.f)? {
+            function if function.writes(&request.value) => Some(Self::Write),
+            Function::Read | Function::Txn => Some(Self::Read),
+            _ => None,
+        }
+    }
+}
+
+/// The outcomes of some operations in calm times.
+#[derive(Debug, Default)]
+struct Tally {
+    served: u64,
+    failed: u64,
+    /// For a node, how often it served right after another had.
+    turns: u64,
+    /// For a workload, the nodes that served it.
+    nodes: BTreeSet<Arc<str>>,
+}
+
+impl Tally {
+    const fn count(&mut self, is_served: bool) {
+        if is_served { self.served += 1 } else { self.failed += 1 }
+    }
+
+    const fn is_mostly_served(&self) -> bool {
+        self.served > 0 && self.served >= self.failed * SERVED_PER_FAILURE
+    }
+}
+
+/// The observations of a run so far.
+#[derive(Default)]
+pub(super) struct Experience {
+    nodes: BTreeSet<Arc<str>>,
+    is_disturbed: bool,
+    by_node: BTreeMap<(Access, Arc<str>), Tally>,
+    by_workload: BTreeMap<(Access, WorkloadName), Tally>,
+    /// The node that served last in the present calm time.
+    last_server: BTreeMap<Access, Arc<str>>,
+    /// The workloads that have had a write acknowledged, at any time.
+    pub(super) writers: BTreeSet<WorkloadName>,
+    /// The latest reads that succeeded, and those as of the last strike.
+    pub(super) latest_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
+    pub(super) old_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
+}
+
+impl Experience {
+    pub(super) fn new(seats: &[Seat]) -> Self {
+        Self { nodes: seats.iter().map(|seat| Arc::clone(&seat.node)).collect(), ..Self::default() }
+    }
+
+    pub(super) fn set_disturbed(&mut self, is_disturbed: bool) {
+        if is_disturbed && !self.is_disturbed {
+            self.old_reads.clone_from(&self.latest_reads);
+            self.last_server.clear();
+        }
+        self.is_disturbed = is_disturbed;
+    }
+
+    pub(super) fn observe(&mut self, call: &Call<'_>) {
+        let Some(access) = Access::of(call.request) else { return };
+        let Seat { node, workload, .. } = call.seat;
+        let answer = Answer::of_completion(call.completion);
+        if answer == Answer::Progress && access == Access::Write {
+            self.writers.insert(workload.clone());
+        } else if answer == Answer::Progress {
+            let reads = self.latest_reads.entry(workload.clone()).or_default();
+            reads.retain(|read| read.value != call.request.value);
+            reads.push_front(call.request.clone());
+            reads.truncate(READS_KEPT);
+        }
+        if self.is_disturbed {
+            return;
+        }
+        let is_served = answer != Answer::Unserved;
+        let of_node = self.by_node.entry((access, Arc::clone(node))).or_default();
+        let of_workload = self.by_workload.entry((access, workload.clone())).or_default();
+        of_node.count(is_served);
+        of_workload.count(is_served);
+        if is_served {
+            let previous = self.last_server.insert(access, Arc::clone(node));
+            of_node.turns += u64::from(previous.is_some_and(|previous| previous != *node));
+            of_workload.nodes.insert(Arc::clone(node));
+        }
+    }
+
+    /// Returns whether each of several nodes has to serve an access of a workload.
+    pub(super) fn do_all_nodes_serve(&self, access: Access, workload: &WorkloadName) -> bool {
+        let is_peer = |node: &Arc<str>| {
+            let tally = self.by_node.get(&(access, Arc::clone(node)));
+            tally.is_some_and(|tally| tally.turns >= TURNS_MIN && tally.is_mostly_served())
+        };
+        // One workload may be the only one that needs the leader.
+        let tally = self.by_workload.get(&(access, workload.clone()));
+        self.nodes.iter().all(is_peer)
+            && tally.is_some_and(|tally| tally.nodes.len() > 1 && tally.is_mostly_served())
+    }
+
+    /// Returns whether these workloads had many writes, and none has ever failed without a fault.
+    pub(super) fn are_writes_flawless<'a>(
+        &self,
+        workloads: impl Iterator<Item = &'a WorkloadName>,
+    ) -> bool {
+        let mut served = 0;
+        for workload in workloads {
+            match self.by_workload.get(&(Access::Write, workload.clone())) {
+                Some(tally) if tally.failed > 0 => return false,
+                Some(tally) => served += tally.served,
+                None => {}
+            }
+        }
+        served >= BASELINE_WRITES_MIN as u64
+    }
+}

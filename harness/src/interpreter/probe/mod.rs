@@ -1,0 +1,292 @@
+//! The clients' part of a checkpoint.
+//!
+//! A readiness check passes on a store that has a read-only node, and the final phase uses only fresh keys.
+//! So after every experiment the store has to do again what the [`experience`] of the calm times shows that it
+//! does. The probe begins with [`reads`] of keys from before the strike, which later writes could repair.
+//! Then the workload goes on, and its [`writes`] are watched while expired [`locks`] are asked for.
+
+mod experience;
+mod locks;
+mod reads;
+mod streak;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use deposed_core::generator::nanos;
+use deposed_core::{Context, Invocation, LoadOrder, ProbeReport, ServiceProbe, Thread};
+use deposed_history::{Op, OpType};
+
+use self::experience::Experience;
+use self::locks::{Grants, LockProbe};
+use self::reads::ReadProbe;
+use self::writes::WriteProbe;
+use super::RunSpec;
+
+/// The pause before a request that has failed is made again.
+const RETRY_NS: u64 = 200_000_000;
+
+/// The workload of a thread, if the run has several.
+type WorkloadName = Option<Arc<str>>;
+
+/// The place of a client thread.
+#[derive(Debug, Clone)]
+pub(super) struct Seat {
+    pub(super) node: Arc<str>,
+    pub(super) workload: WorkloadName,
+    /// Whether it keeps a schedule of its own, as the holder of a lease does.
+    pub(super) is_timed: bool,
+}
+
+impl Seat {
+    /// Returns the seat of each thread.
+    pub(super) fn all(spec: &RunSpec) -> Vec<Self> {
+        let threads_of =
+            |part: &deposed_history::Part| vec![Arc::from(&*part.workload); part.threads as usize];
+        let workloads = Vec::from_iter(spec.parts.iter().flat_map(threads_of));
+        let seat = |thread: Thread| Self {
+            node: Arc::clone(&spec.nodes[thread % spec.nodes.len()].name),
+            workload: workloads.get(thread).cloned(),
+            is_timed: spec.timed_threads.contains(&thread),
+        };
+        (0..spec.concurrency).map(seat).collect()
+    }
+
+    /// Returns whether it may work while these workloads have their turn. Empty means all.
+    pub(super) fn is_among(&self, workloads: &[String]) -> bool {
+        workloads.is_empty()
+            || self.workload.as_ref().is_none_or(|own| workloads.iter().any(|name| **name == **own))
+    }
+}
+
+/// The operations that the workload may invoke at the moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Allowed {
+    Everything,
+    /// Only those that keep leases alive.
+    TimedThreads,
+    Nothing,
+}
+
+/// An operation that has completed. Times are in nanoseconds.
+struct Call<'a> {
+    thread: Thread,
+    seat: &'a Seat,
+    invoked_at: u64,
+    /// The index of the invocation in the history.
+    index: u64,
+    request: &'a Invocation,
+    completion: &'a Op,
+}
+
+/// An operation that has not.
+#[derive(Clone)]
+struct InFlight {
+    request: Invocation,
+    /// The number of the order whose probe made it, unless the workload did.
+    probe: Option<u64>,
+    invoked_at: u64,
+    index: u64,
+}
+
+/// Watches all operations of the main phase, and makes the probes that the executor orders.
+pub(super) struct Prober {
+    seats: Vec<Seat>,
+    recovery_ns: u64,
+    convergence_ns: u64,
+    experience: Experience,
+    grants: Grants,
+    in_flight: Vec<Option<InFlight>>,
+    /// The number of the last order that was seen.
+    order: u64,
+    probe: Option<Probe>,
+}
+
+enum Probe {
+    Service { reads: ReadProbe, writes: WriteProbe, locks: LockProbe, writes_from: u64 },
+    Agreement(ReadProbe),
+}
+
+impl Prober {
+    pub(super) fn new(
+        seats: Vec<Seat>,
+        recovery_time: Duration,
+        convergence_time: Duration,
+    ) -> Self {
+        Self {
+            recovery_ns: nanos(recovery_time),
+            convergence_ns: nanos(convergence_time),
+            experience: Experience::new(&seats),
+            grants: Grants::default(),
+            in_flight: vec![None; seats.len()],
+            order: 0,
+            probe: None,
+            seats,
+        }
+    }
+
+    /// Takes note of the executor's latest order. Returns the report once its probe is over.
+    pub(super) fn follow(&mut self, order: &LoadOrder, now: u64) -> Option<ProbeReport> {
+        self.experience.set_disturbed(order.is_disturbed);
+        self.grants.set_disturbed(order.is_disturbed, now);
+        if order.number != self.order {
+            self.order = order.number;
+            self.probe = order.probe.map(|kind| self.begin(kind, &order.workloads, now));
+        }
+        let is_over = match self.probe.as_mut()? {
+            Probe::Service { reads, writes, locks, writes_from } => {
+                if reads.is_done() {
+                    *writes_from = now.min(*writes_from);
+                }
+                locks.drop_settled(&self.grants, now);
+                let writes_pending = pending_writes(&self.in_flight, &self.seats);
+                reads.is_done()
+                    && writes.is_done(*writes_from, now, writes_pending)
+                    && locks.is_done()
+            }
+            Probe::Agreement(reads) => reads.is_done() || reads.has_diverged(self.convergence_ns),
+        };
+        // A lock is owed only after its lease, so its time begins later than that of the other duties.
+        let is_due = |probe: &Probe| match probe {
+            Probe::Service { locks, .. } => {
+                order.is_probe_due && !locks.needs_more_time(self.recovery_ns, now)
+            }
+            Probe::Agreement(_) => order.is_probe_due,
+        };
+        let probe = self.probe.take_if(|probe| is_over || is_due(probe))?;
+        let mut report = self.report(probe);
+        // A duty that was left open with too few attempts for a shortfall has not been met either.
+        report.has_evidence &= is_over || !report.shortfalls.is_empty();
+        Some(report)
+    }
+
+    fn begin(&self, kind: ServiceProbe, workloads: &[String], now: u64) -> Probe {
+        let working = Vec::from_iter(self.seats.iter().filter(|seat| seat.is_among(workloads)));
+        match kind {
+            ServiceProbe::Service { lock_grace } => Probe::Service {
+                reads: ReadProbe::of_old_keys(&self.experience, &working),
+                writes: WriteProbe::new(&self.experience, &working, now),
+                locks: LockProbe::new(
+                    &self.grants,
+                    &working,
+                    nanos(lock_grace),
+                    self.recovery_ns,
+                    now,
+                ),
+                // A store whose reads are stuck must still have time to show what its writes do.
+                writes_from: now.saturating_add(self.recovery_ns / 3),
+            },
+            ServiceProbe::Agreement => {
+                Probe::Agreement(ReadProbe::comparing(&self.experience, &working))
+            }
+        }
+    }
+
+    fn report(&mut self, probe: Probe) -> ProbeReport {
+        match probe {
+            Probe::Service { reads, writes, locks, .. } => {
+                let has_evidence =
+                    (reads.has_evidence() || writes.has_evidence()) && !writes.has_given_up();
+                let mut shortfalls = writes.shortfalls(self.recovery_ns);
+                shortfalls.extend(reads.shortfalls(self.recovery_ns));
+                shortfalls.extend(locks.conclude(&mut self.grants, self.recovery_ns));
+                ProbeReport { shortfalls, has_evidence }
+            }
+            Probe::Agreement(reads) => ProbeReport {
+                has_evidence: reads.is_done() && reads.has_evidence(),
+                shortfalls: Vec::from_iter(reads.divergence(self.convergence_ns)),
+            },
+        }
+    }
+
+    pub(super) const fn is_probing(&self) -> bool {
+        self.probe.is_some()
+    }
+
+    pub(super) const fn allowed(&self, now: u64) -> Allowed {
+        match &self.probe {
+            Some(Probe::Agreement(_)) => Allowed::Nothing,
+            Some(Probe::Service { writes_from, .. }) if now < *writes_from => Allowed::TimedThreads,
+            _ => Allowed::Everything,
+        }
+    }
+
+    /// Returns the probe's next operation, if one is due and a thread is free for it.
+    pub(super) fn next(&mut self, cx: &Context<'_>) -> Option<(Thread, Invocation)> {
+        let (thread, request) = match self.probe.as_mut()? {
+            Probe::Service { reads, locks, writes_from, .. } => {
+                let may_write = cx.time >= *writes_from;
+                let read = reads.next(cx, &self.seats);
+                read.or_else(|| may_write.then(|| locks.next(cx, &self.seats, &self.grants))?)?
+            }
+            Probe::Agreement(reads) => reads.next(cx, &self.seats)?,
+        };
+        let probe = Some(self.order);
+        self.in_flight[thread] =
+            Some(InFlight { request: request.clone(), probe, invoked_at: 0, index: 0 });
+        Some((thread, request))
+    }
+
+    /// Notes the operation that the workload is about to invoke.
+    pub(super) fn workload_invokes(&mut self, thread: Thread, request: &Invocation) {
+        self.in_flight[thread] =
+            Some(InFlight { request: request.clone(), probe: None, invoked_at: 0, index: 0 });
+    }
+
+    /// Returns whether a thread's operation is one of a probe.
+    pub(super) fn owns(&self, thread: Thread) -> bool {
+        self.in_flight[thread].as_ref().is_some_and(|flight| flight.probe.is_some())
+    }
+
+    /// Notes an invocation or a completion.
+    pub(super) fn observe(&mut self, thread: Thread, event: &Op) {
+        if event.kind == OpType::Invoke {
+            self.grants.resume(thread);
+            if let Some(flight) = &mut self.in_flight[thread] {
+                (flight.invoked_at, flight.index) = (event.time, event.index);
+            }
+            return;
+        }
+        let Some(InFlight { request, probe, invoked_at, index }) = self.in_flight[thread].take()
+        else {
+            return;
+        };
+        let call = &Call {
+            thread,
+            seat: &self.seats[thread],
+            invoked_at,
+            index,
+            request: &request,
+            completion: event,
+        };
+        self.grants.observe(call);
+        if probe.is_none() {
+            self.experience.observe(call);
+        }
+        let is_own = probe == Some(self.order);
+        match &mut self.probe {
+            Some(Probe::Service { reads, locks, .. }) if is_own => {
+                reads.observe(call);
+                locks.observe(call, &self.grants);
+            }
+            Some(Probe::Service { writes, .. }) if probe.is_none() => writes.observe(call),
+            Some(Probe::Agreement(reads)) if is_own => reads.observe(call),
+            _ => {}
+        }
+    }
+}
+
+/// Returns the seat and the start of each write of the workload that is in flight.
+fn pending_writes<'a>(
+    in_flight: &'a [Option<InFlight>],
+    seats: &'a [Seat],
+) -> impl Iterator<Item = (&'a Seat, u64)> + Clone {
+    in_flight.iter().zip(seats).filter_map(|(flight, seat)| {
+        let flight = flight.as_ref().filter(|flight| flight.probe.is_none())?;
+        super::load::writes(&flight.request.f, &flight.request.value)
+            .then_some((seat, flight.invoked_at))
+    })
+}

@@ -1,0 +1,172 @@
+//! The watch on the workload's writes during a probe. They reach existing keys and every shard.
+//!
+//! For example, a store with three shards serves every write until one primary is killed. After its restart,
+//! a third of the writes fail. Each node still acknowledges some, but no second passes without a failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_core::Answer;
+use deposed_core::recovery::STEADY_WRITES_NS;
+use deposed_core::scenario::{Duty, Shortfall};
+
+use super::experience::{Access, Experience};
+use super::streak::Streak;
+use super::{Call, Seat, WorkloadName};
+
+/// The time without a failure after which a duty is dropped that no write has met. The workload may have only
+/// writes that the store rightly declines, such as requests for a lock that is held, or none at all.
+const UNASKED_NS: u64 = 2_000_000_000;
+/// The same if the last write has failed.
+const UNASKED_AFTER_FAILURE_NS: u64 = 5_000_000_000;
+
+const ANY_WRITE: Duty = Duty::Write { node: None, workload: None };
+
+/// The duties about writes, and how far the store has met them.
+pub(super) struct WriteProbe {
+    began_at: u64,
+    duties: BTreeMap<Duty, Progress>,
+    /// The workloads that have had a write acknowledged before, and those among them whose writes every node takes.
+    writers: BTreeSet<WorkloadName>,
+    through_all_nodes: BTreeSet<WorkloadName>,
+    /// The start of the latest write that was acknowledged.
+    acknowledged_from: u64,
+    has_answer: bool,
+}
+
+#[derive(Default)]
+struct Progress {
+    is_met: bool,
+    is_failing: bool,
+    failures: Streak,
+}
+
+impl WriteProbe {
+    pub(super) fn new(experience: &Experience, seats: &[&Seat], now: u64) -> Self {
+        let workloads = BTreeSet::from_iter(seats.iter().map(|seat| seat.workload.clone()));
+        let mut through_all_nodes = workloads.clone();
+        through_all_nodes.retain(|workload| experience.do_all_nodes_serve(Access::Write, workload));
+        let mut duties = vec![ANY_WRITE];
+        duties.extend(
+            seats
+                .iter()
+                .filter(|seat| through_all_nodes.contains(&seat.workload))
+                .map(|seat| of_node(seat)),
+        );
+        duties.extend(
+            experience.are_writes_flawless(workloads.iter()).then_some(Duty::WriteSteadily),
+        );
+        Self {
+            began_at: now,
+            duties: duties.into_iter().map(|duty| (duty, Progress::default())).collect(),
+            writers: experience.writers.clone(),
+            through_all_nodes,
+            acknowledged_from: 0,
+            has_answer: false,
+        }
+    }
+
+    pub(super) fn observe(&mut self, call: &Call<'_>) {
+        if call.invoked_at < self.began_at || Access::of(call.request) != Some(Access::Write) {
+            return;
+        }
+        let answer = Answer::of_completion(call.completion);
+        self.has_answer |= answer != Answer::Unserved;
+        if answer == Answer::Progress {
+            self.acknowledged_from = call.invoked_at.max(self.acknowledged_from);
+        }
+        // A workload owes a write of its own only once it has shown that it has one to make.
+        if call.seat.workload.is_some() && self.writers.contains(&call.seat.workload) {
+            self.duties.entry(of_workload(call.seat)).or_default();
+        }
+        let is_owed_by_node = self.through_all_nodes.contains(&call.seat.workload);
+        for (duty, progress) in
+            self.duties.iter_mut().filter(|(duty, it)| !it.is_met && concerns(duty, call.seat))
+        {
+            match answer {
+                Answer::Unserved if duty.node().is_some() && !is_owed_by_node => {}
+                Answer::Unserved => {
+                    progress.is_failing = true;
+                    progress.failures.add(call);
+                }
+                Answer::Declined => progress.is_failing = false,
+                Answer::Progress => {
+                    progress.is_failing = false;
+                    progress.is_met = *duty != Duty::WriteSteadily;
+                }
+            }
+        }
+    }
+
+    /// Returns whether nothing is left to wait for. The workload has been writing since `writes_from`, and
+    /// `pending` are its writes in flight, which may yet time out.
+    pub(super) fn is_done<'a>(
+        &mut self,
+        writes_from: u64,
+        now: u64,
+        pending: impl Iterator<Item = (&'a Seat, u64)> + Clone,
+    ) -> bool {
+        let pending = pending.filter(|&(_, invoked_at)| invoked_at >= self.began_at);
+        for (duty, progress) in self.duties.iter_mut().filter(|(_, progress)| !progress.is_met) {
+            let since = writes_from.max(progress.failures.failed_at);
+            let own = pending.clone().filter(|(seat, _)| concerns(duty, seat));
+            let pending_since = own.map(|(_, invoked_at)| invoked_at).min();
+            let served_until = self.acknowledged_from.min(pending_since.unwrap_or(u64::MAX));
+            let is_steady = *duty == Duty::WriteSteadily
+                && served_until >= since.saturating_add(STEADY_WRITES_NS);
+            let patience = if progress.is_failing { UNASKED_AFTER_FAILURE_NS } else { UNASKED_NS };
+            let is_unasked = pending_since.is_none() && now >= since.saturating_add(patience);
+            progress.is_met =
+                is_steady || is_unasked && !(progress.is_failing && *duty == ANY_WRITE);
+        }
+        self.duties.values().all(|progress| progress.is_met)
+    }
+
+    pub(super) const fn has_evidence(&self) -> bool {
+        self.has_answer
+    }
+
+    /// Returns whether a duty was dropped although its last write had failed.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.duties.iter().any(|(duty, progress)| {
+            progress.is_met && progress.is_failing && *duty != Duty::WriteSteadily
+        })
+    }
+
+    /// Returns the widest shortfalls: that of the whole store, or else those of nodes and workloads.
+    pub(super) fn shortfalls(&self, recovery_ns: u64) -> Vec<Shortfall> {
+        let shortfall = |(duty, progress): (&Duty, &Progress)| {
+            let shortfall =
+                progress.failures.shortfall(duty.clone(), progress.is_met, recovery_ns)?;
+            Some(Shortfall { has_worked: !self.writers.is_empty(), ..shortfall })
+        };
+        let mut all = Vec::from_iter(self.duties.iter().filter_map(shortfall));
+        let explains_the_rest = |first: &Shortfall, all: &[Shortfall]| {
+            first.duty == ANY_WRITE && (!first.has_ended || all.iter().all(|other| other.has_ended))
+        };
+        if all.first().is_some_and(|first| explains_the_rest(first, &all)) {
+            all.truncate(1);
+        }
+        // Any other shortfall also keeps the writes from being steady, and a few late failures are none.
+        let is_alone = all.len() == 1;
+        all.retain(|shortfall| {
+            shortfall.duty != Duty::WriteSteadily || is_alone && !shortfall.has_ended
+        });
+        all
+    }
+}
+
+fn of_node(seat: &Seat) -> Duty {
+    Duty::Write { node: Some(seat.node.to_string()), workload: None }
+}
+
+fn of_workload(seat: &Seat) -> Duty {
+    Duty::Write { node: None, workload: seat.workload.as_deref().map(String::from) }
+}
+
+fn concerns(duty: &Duty, seat: &Seat) -> bool {
+    match duty {
+        Duty::Write { node: Some(node), .. } => **node == *seat.node,
+        Duty::Write { workload: Some(workload), .. } => seat.workload.as_deref() == Some(workload),
+        _ => true,
+    }
+}

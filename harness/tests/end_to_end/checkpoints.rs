@@ -1,0 +1,120 @@
+//! Checkpoints and repairs, on a store that does not get over a pause.
+
+use serde_json::{Value, json};
+
+use crate::sandbox::{Finished, Sandbox};
+
+/// A set in a synced journal. `DEFECT` runs whenever the process is continued after a pause.
+const SERVER: &str = r#"
+import json, os, signal, socket
+journal = open("journal", "ab+", buffering=0)
+journal.seek(0)
+elements = [json.loads(line) for line in journal.read().splitlines()]
+if os.path.exists("stuck"): os.remove("stuck")
+signal.signal(signal.SIGCONT, lambda *_: DEFECT)
+listener = socket.create_server(("", 7000), backlog=64)
+while True:
+    with listener.accept()[0] as link:
+        try:
+            f, value = json.loads(link.makefile().readline())
+            reply = {"type": "ok", "value": elements}
+            if f == "set-add" and os.path.exists("stuck"):
+                reply = {"type": "fail", "error": "read-only"}
+            elif f == "set-add":
+                journal.write(b"%d\n" % value); os.fsync(journal.fileno()); elements.append(value)
+                reply = {"type": "ok"}
+            link.sendall(json.dumps(reply).encode() + b"\n")
+        except (OSError, ValueError): pass
+"#;
+
+const CLIENT: &str = r#"
+import json, socket, sys
+node = json.loads(input())["node"]["addr"]
+print(json.dumps({"hello": 1, "supports": ["set-add", "set-read"]}), flush=True)
+for request in map(json.loads, sys.stdin):
+    reply = {"type": "fail", "error": "connect"}
+    try:
+        with socket.create_connection((node, 7000), 4) as link:
+            reply = {"type": "info" if request["f"] == "set-add" else "fail", "error": "no reply"}
+            link.sendall(json.dumps([request["f"], request.get("value")]).encode() + b"\n")
+            reply = json.loads(link.makefile().readline())
+    except (OSError, ValueError): pass
+    print(json.dumps({"id": request["id"], **reply}), flush=True)
+"#;
+
+const SYSTEM: &str = r#"schema = 2
+name = "toy"
+supports = ["set-add", "set-read"]
+defaults = { workload = "set", nodes = 1 }
+install.upload = [{ from = "server.py", to = "/usr/local/bin/toy.py" }]
+client.run = ["/usr/bin/python3", "-S", "client.py"]
+service.start = "exec /usr/bin/python3 -Su /usr/local/bin/toy.py"
+service.data = "/var/lib/deposed/toy"
+service.ports = { client = 7000 }
+service.ready = { port = "client", within = "30s" }
+"#;
+
+const REFUSES_WRITES: &str = r#"open("stuck", "w").close()"#;
+
+/// Runs an experiment with a pause, and then one with a kill.
+fn run(sandbox: &Sandbox, defect: &str, more_description: &str) -> Finished {
+    std::fs::create_dir(sandbox.dir.path().join("toy")).unwrap();
+    sandbox.write("toy/server.py", &SERVER.replace("DEFECT", defect));
+    sandbox.write("toy/client.py", CLIENT);
+    sandbox.write("toy/system.toml", &format!("{SYSTEM}{more_description}"));
+    let experiment = |fault| json!({ "setup": [{ "wait": "writes:30" }], "strike": [{ "inject": fault }, { "wait": "200ms" }] });
+    let scenario = json!({ "experiments": [experiment("pause:n1"), experiment("kill:n1")] });
+    sandbox.run(&format!("run toy --scenario {scenario} --time 5m --recovery-time 3s"))
+}
+
+/// Returns the repair before each attempt at the first checkpoint, once the second has been passed at once.
+fn repairs(sandbox: &Sandbox) -> Value {
+    let experiments = sandbox.json("results.json")["experiments"].clone();
+    let attempts = |experiment: usize| {
+        experiments[experiment]["checkpoints"][0]["attempts"].as_array().unwrap().clone()
+    };
+    assert_eq!((attempts(1).len(), &attempts(1)[0]["shortfalls"]), (1, &json!([])));
+    attempts(0).iter().map(|attempt| attempt["after"].clone()).collect()
+}
+
+#[test]
+fn a_store_that_stays_stuck_is_reported_the_first_time_and_restarted() {
+    let sandbox = Sandbox::new();
+    let run = run(&sandbox, REFUSES_WRITES, "");
+    assert_eq!(repairs(&sandbox), json!([null, "restart"]));
+    let results = sandbox.json("results.json");
+    // Beside other tests, the machine may be too busy for a verdict.
+    if results["recovery"].to_string().contains("busy-machine") {
+        run.exits(2);
+        return;
+    }
+    run.exits(1).prints(&["no write was accepted"]);
+    let finding = &results["findings"][0];
+    assert_eq!(finding["signature"]["anomaly"], "no-recovery");
+    assert_eq!(
+        (&finding["impact"], &finding["faults"]),
+        (&json!("availability"), &json!(["pause"]))
+    );
+}
+
+#[test]
+fn a_declared_procedure_is_no_finding_and_is_counted() {
+    let sandbox = Sandbox::new();
+    let procedure = "recover.run = 'rm /var/lib/deposed/toy/stuck'";
+    run(&sandbox, REFUSES_WRITES, procedure).exits(0).prints(&["needed an operator"]);
+    assert_eq!(repairs(&sandbox), json!([null, "operator"]));
+    let guarantees = sandbox.json("results.json")["guarantees"].clone();
+    let recovery =
+        guarantees.as_array().unwrap().iter().find(|row| row["guarantee"] == "recovery").unwrap();
+    assert_eq!(Vec::from_iter(recovery["challenges"].as_object().unwrap().keys()), ["kill"]);
+}
+
+#[test]
+fn a_service_that_is_down_is_started() {
+    let sandbox = Sandbox::new();
+    // It ends once the pause is over.
+    let exits = r#"__import__("threading").Timer(0.3, os._exit, [3]).start() or open("stuck", "w").close()"#;
+    run(&sandbox, exits, "").exits(1);
+    let mut repairs = repairs(&sandbox);
+    assert_eq!(repairs.as_array_mut().unwrap().pop(), Some(json!("start")));
+}

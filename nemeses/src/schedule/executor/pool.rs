@@ -1,0 +1,179 @@
+//! The nemeses of a run. Each serves one injection at a time, and inspects the nodes only once.
+
+use std::collections::BTreeMap;
+
+use deposed_core::scenario::{Experiment, ExperimentPart, Role, Scenario, Step};
+use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, InputError};
+use futures_util::future::join_all;
+use tokio::sync::Mutex;
+
+use crate::Result;
+use crate::footprint::Footprint;
+use crate::memo::memoized;
+use crate::schedule::fault::Fault;
+
+/// The fault with which a `lead` step removes a leader. It needs no restart and no firewall.
+const LEAD_FAULT: &str = "pause";
+/// The elections that a `lead` step may cause. Among three nodes, it then fails one time in eight.
+const LEAD_ROUNDS: usize = 3;
+/// The most nemeses for one specification. No cluster has so many nodes that more could be active at once.
+const COPIES_MAX: usize = 16;
+
+/// An injection that an experiment may make.
+pub(crate) struct PlannedInjection<'a> {
+    pub(crate) spec: FaultSpec,
+    pub(super) name: &'a str,
+    pub(super) part: ExperimentPart,
+    pub(super) position: usize,
+    pub(super) is_required: bool,
+}
+
+/// Returns the injections that an experiment may make, in order.
+pub(crate) fn injections(
+    experiment: &Experiment,
+) -> impl Iterator<Item = PlannedInjection<'_>> + Send {
+    let mut all = Vec::new();
+    for (position, (part, step)) in experiment.steps_in_parts().enumerate() {
+        let (spec, name, count) = match step {
+            Step::Inject { fault, name, .. } => (fault.clone(), name.as_str(), 1),
+            Step::Lead { .. } => (FaultSpec::new(LEAD_FAULT).on(Role::Successor), "", LEAD_ROUNDS),
+            _ => continue,
+        };
+        for spec in std::iter::repeat_n(spec, count) {
+            all.push(PlannedInjection {
+                spec,
+                name,
+                part,
+                position,
+                is_required: step.is_required(),
+            });
+        }
+    }
+    all.into_iter()
+}
+
+/// The nemeses for each specification of a scenario.
+#[derive(Default)]
+pub(crate) struct Pool {
+    entries: BTreeMap<FaultSpec, Entry>,
+    /// The reason why a fault cannot work on these nodes, by what it [needs](Fault::need).
+    pub(super) unsupported: BTreeMap<String, String>,
+}
+
+struct Entry {
+    need: String,
+    footprint: Footprint,
+    copies: Vec<Mutex<Fault>>,
+}
+
+/// The two inspections of the nodes that precede a run's first fault.
+#[derive(Clone, Copy)]
+enum Inspection {
+    Prepare,
+    Baseline,
+}
+
+impl Pool {
+    /// Builds as many nemeses for each specification as any one experiment may have active together.
+    pub(crate) fn new(
+        scenario: &Scenario,
+        build: impl Fn(&FaultSpec) -> Result<Fault, InputError>,
+    ) -> Result<Self, InputError> {
+        let mut needed = BTreeMap::<FaultSpec, usize>::new();
+        for experiment in &scenario.experiments {
+            let mut uses = BTreeMap::<FaultSpec, usize>::new();
+            injections(experiment).for_each(|planned| *uses.entry(planned.spec).or_default() += 1);
+            for (spec, count) in uses {
+                let most = needed.entry(spec).or_default();
+                *most = count.max(*most);
+            }
+        }
+        let mut pool = Self::default();
+        for (spec, count) in needed {
+            let first = build(&spec)?;
+            let (need, footprint) = (first.need(), first.footprint());
+            // Two equal faults of the network are never active together.
+            let count = if footprint.is_on_links() { 1 } else { count.min(COPIES_MAX) };
+            let mut copies = vec![Mutex::new(first)];
+            while copies.len() < count {
+                copies.push(Mutex::new(build(&spec)?));
+            }
+            pool.entries.insert(spec, Entry { need, footprint, copies });
+        }
+        Ok(pool)
+    }
+
+    /// Returns the nemesis for a specification that has had `earlier_uses` since all were last idle.
+    pub(super) fn get(&self, spec: &FaultSpec, earlier_uses: usize) -> &Mutex<Fault> {
+        let copies = &self.entries[spec].copies;
+        &copies[earlier_uses % copies.len()]
+    }
+
+    /// Returns the reason why a fault cannot work on these nodes, if there is one.
+    pub(super) fn obstacle(&self, spec: &FaultSpec) -> Option<&str> {
+        self.unsupported.get(&self.entries[spec].need).map(String::as_str)
+    }
+
+    /// Returns whether an experiment has a fault that cannot share a process with a clock fault's tracer.
+    pub(super) fn needs_tracer(&self, experiment: &Experiment) -> bool {
+        experiment.faults().any(|spec| {
+            let footprint = self.entries[spec].footprint;
+            footprint.traces
+                && !matches!(footprint.family(), FaultFamily::Clock | FaultFamily::Suspend)
+        })
+    }
+
+    /// Checks the nodes before the system is set up.
+    pub(super) async fn prepare(
+        &mut self,
+        cx: &FaultContext,
+        demanded: &[FaultSpec],
+    ) -> Result<()> {
+        self.inspect(Inspection::Prepare, cx, demanded).await
+    }
+
+    /// Inspects the running system before the first injection.
+    pub(super) async fn baseline(
+        &mut self,
+        cx: &FaultContext,
+        demanded: &[FaultSpec],
+    ) -> Result<()> {
+        self.inspect(Inspection::Baseline, cx, demanded).await
+    }
+
+    /// Lets the faults inspect the nodes. The run goes without one that cannot work there, unless it is `demanded`.
+    async fn inspect(
+        &mut self,
+        inspection: Inspection,
+        cx: &FaultContext,
+        demanded: &[FaultSpec],
+    ) -> Result<()> {
+        let cx = &memoized(cx);
+        let mut inspecting = Vec::new();
+        for (spec, entry) in &mut self.entries {
+            if self.unsupported.contains_key(&entry.need) {
+                continue;
+            }
+            for fault in entry.copies.iter_mut().map(Mutex::get_mut) {
+                inspecting.push(async move {
+                    let result = match inspection {
+                        Inspection::Prepare => fault.prepare(cx).await,
+                        Inspection::Baseline => fault.baseline(cx).await,
+                    };
+                    (demanded.contains(spec), fault.need(), result)
+                });
+            }
+        }
+        for (is_demanded, need, result) in join_all(inspecting).await {
+            match result {
+                Err(error @ (FaultError::Unsupported(_) | FaultError::TracingForbidden { .. }))
+                    if !is_demanded =>
+                {
+                    self.unsupported.insert(need, error.to_string());
+                }
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+}
