@@ -16,13 +16,13 @@ use crate::counts::Counts;
 use crate::crashes::Crashes;
 use crate::finding_record::FindingRecord;
 use crate::gap::Gap;
+use crate::injected::Injected;
 use crate::logs::LogExcerpt;
 use crate::metrics::Metrics;
 use crate::record::Ending;
 use crate::recovery::Recovery;
 use crate::signature::short_digest;
 use crate::upgrade::{Upgrade, UpgradeRecord};
-use crate::validation::Injected;
 
 /// The schema version of `results.json` that this build writes.
 pub const RESULTS_SCHEMA: u32 = 4;

@@ -7,8 +7,8 @@ use deposed_core::scenario::ExperimentRecord;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use crate::nightly::Figure;
-use crate::validation::Injected;
+use crate::figure::Figure;
+use crate::injected::Injected;
 use crate::{Excuse, FindingRecord, Gap, GuaranteeResult, Metrics, Results, Stall, Unjudged};
 
 /// The names under which [`RunSummary::longest`] has the outages of a run.

@@ -4,7 +4,6 @@
 //! suite, and every report on a suite is rendered from it.
 
 mod cell;
-mod figure;
 mod known_issue;
 mod night;
 mod reopen;
@@ -13,8 +12,8 @@ mod tests;
 mod trend;
 mod triage;
 
+pub use crate::figure::Figure;
 pub use cell::{CellResult, CellStatus, TestedConfig};
-pub use figure::Figure;
 pub use known_issue::{KnownIssue, Occurrence};
 pub use night::Night;
 pub use reopen::reopen_known_issues;

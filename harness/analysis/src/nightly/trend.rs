@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::figure::Figure;
 use super::night::Night;
+use crate::figure::Figure;
 
 /// The number of measurements in a row that make a change lasting, and that must precede one.
 const LASTING: usize = 3;

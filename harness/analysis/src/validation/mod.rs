@@ -3,7 +3,6 @@
 //! A trial is evidence for the guarantees that held in it, unless it broke one of safety. Whatever it
 //! could not judge is in doubt for its faults, so no number of good trials outweighs a bad one.
 
-mod injected;
 mod judgement;
 mod needs;
 mod table;
@@ -11,7 +10,7 @@ mod table;
 mod tests;
 
 pub use crate::column::Column;
-pub use injected::Injected;
+pub use crate::injected::Injected;
 pub use judgement::{Judgement, Scope, Suspicion, TrialResult, verdict_of_trial};
 pub use needs::FaultsNeeded;
 pub use table::{CellResult, GuaranteeTable, Row};

@@ -3,7 +3,7 @@
 use deposed_core::FaultFamily;
 use serde::{Deserialize, Serialize};
 
-use super::injected::Injected;
+use crate::injected::Injected;
 
 /// The faults that a finding takes, from the most likely to occur in production to the least.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -72,7 +72,7 @@ impl Figure {
     }
 
     /// The greatest difference in harm that is always taken for noise.
-    pub(super) const fn noise(self) -> f64 {
+    pub(crate) const fn noise(self) -> f64 {
         match self {
             Self::Failover | Self::TwoLeaders | Self::LostWrites => 0.5,
             Self::Availability => 0.02,

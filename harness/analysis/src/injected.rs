@@ -8,7 +8,7 @@ use deposed_core::scenario::Place;
 use deposed_history::{CrashPoint, Effect, Injection, Trigger};
 use serde::{Deserialize, Serialize};
 
-use super::Column;
+use crate::column::Column;
 use crate::{FindingRecord, GuaranteeResult};
 
 const NS_PER_MS: u64 = 1_000_000;
