@@ -40,7 +40,7 @@
 //!
 //!     let mut plan = Plan::new("etcd", plan::random_seed());
 //!     plan.cluster = plan::embedded_lab(3);
-//!     plan.faults.faults = vec!["partition".into()];
+//!     plan.faults.faults = vec!["partition".parse()?];
 //!     let test = plan::resolve(plan, &Registry::builtin(), Consent::default(), &mut |_| {})?;
 //!     let dir = RunDir::create("results".as_ref(), &test.plan)?;
 //!
