@@ -101,9 +101,9 @@ impl Assessment<'_> {
             finding.times.first().copied()
         };
         let precedes = |fault: &&Injection| observed.is_none_or(|time| fault.begin.time <= time);
-        let is_repair = |fault: &&Injection| Repair::is_recorded_as(fault);
-        let causes =
-            Vec::from_iter(self.faults.iter().filter(precedes).filter(|fault| !is_repair(fault)));
+        let causes = Vec::from_iter(
+            self.faults.iter().filter(precedes).filter(|fault| !Repair::is_repair(fault)),
+        );
         let hit = causes.iter().rev().find_map(|fault| fault.hits().pop());
         let dated = if finding.is_loss() { finding.times.last() } else { finding.times.first() };
         let plan = self.run.plan;

@@ -10,7 +10,7 @@ use crate::scenario::{Load, Shortfall};
 #[derive(Debug, Clone, Default)]
 pub struct LoadControl(watch::Sender<State>);
 
-/// What the clients are to do.
+/// The executor's current instructions to the clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadOrder {
     /// The number of earlier loads and probes, which tells one from an equal one before it.

@@ -63,6 +63,13 @@ pub struct WrongTime {
     pub ahead_max_ns: i64,
 }
 
+impl WrongTime {
+    /// Returns the most by which the clock was off in either direction, in nanoseconds.
+    pub fn error_ns(self) -> u64 {
+        self.ahead_min_ns.unsigned_abs().max(self.ahead_max_ns.unsigned_abs())
+    }
+}
+
 impl NodeClock {
     /// Converts a wall-clock reading to the interval of the run in which it can have been taken.
     /// Returns `None` if it was taken before the run.

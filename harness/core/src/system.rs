@@ -241,7 +241,7 @@ pub trait System: Send + Sync {
         None
     }
 
-    /// What an operator does when the store does not recover by itself, if its manual calls for one.
+    /// Returns the operator's procedure for a store that does not recover by itself, if its manual has one.
     fn recovery_procedure(&self) -> Option<&RecoveryProcedure> {
         None
     }

@@ -40,6 +40,7 @@ impl<'a> Played<'a> {
         let time_ms = violation.first_ms.unwrap_or(u64::MAX);
         let own = self.experiment_at(time_ms);
         let is_loss = AnomalyKind::from(&*violation.signature.anomaly).is_loss();
+        // A fault that waits for a crash point strikes at some time after it began.
         let was_struck = self
             .applied_in(own)
             .any(|injection| injection.begin_ms >= time_ms || injection.hit.is_some());

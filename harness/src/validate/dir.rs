@@ -18,7 +18,7 @@ use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
 use super::coverage::Coverage;
-use super::trial::{End, Focus, Outcome, Record, Tally, Trial};
+use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
 use crate::Failure;
 use crate::run_dir::{RunDir, ensure_self_contained, io_failure, link_latest, read_json};
 use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
@@ -199,18 +199,18 @@ impl ValidationDir {
         self.path.join(Self::relative_run_path(number))
     }
 
-    /// The file in which the worker of a trial keeps its [`Tally`].
-    pub(super) fn tally_path(&self, number: usize) -> PathBuf {
+    /// The file in which the worker of a trial keeps its [`TrialCounts`].
+    pub(super) fn counts_path(&self, number: usize) -> PathBuf {
         self.run_path(number).with_extension("progress")
     }
 
     /// Counts what all trials have done, including those that are still running.
-    pub(crate) fn tally(&self) -> Tally {
-        let mut total = Tally::default();
+    pub(crate) fn counts(&self) -> TrialCounts {
+        let mut total = TrialCounts::default();
         for record in &self.records {
             let own = match &record.outcome {
-                None => read_json(&self.tally_path(record.number)).unwrap_or_default(),
-                Some(outcome) => Tally {
+                None => read_json(&self.counts_path(record.number)).unwrap_or_default(),
+                Some(outcome) => TrialCounts {
                     finished_experiments: record.finished_experiments(),
                     proven_faults: outcome
                         .run
@@ -259,7 +259,7 @@ impl ValidationDir {
             write(&path.join("played.toml"), &text)?;
         }
         write_json(&path.with_extension("json"), &record)?;
-        let _ = fs::remove_file(self.tally_path(record.number));
+        let _ = fs::remove_file(self.counts_path(record.number));
         let _ = fs::remove_file(path.with_extension("lock"));
         Ok(record)
     }

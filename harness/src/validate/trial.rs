@@ -221,9 +221,9 @@ impl Record {
     }
 }
 
-/// What a trial that is still running has done so far: the file `trials/NUMBER.progress`.
+/// The counts of a trial so far. While it runs, they are in the file `trials/NUMBER.progress`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Tally {
+pub(crate) struct TrialCounts {
     pub(crate) finished_experiments: usize,
     pub(crate) proven_faults: usize,
 }

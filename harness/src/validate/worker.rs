@@ -15,7 +15,7 @@ use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Op, Posi
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Purpose, Record, Tally};
+use super::trial::{End, Purpose, Record, TrialCounts};
 use crate::cluster::inventory::NodeSpec;
 use crate::event::{Event, Events};
 use crate::interpreter::RunEvent;
@@ -113,7 +113,7 @@ impl Worker<'_> {
         (self.on_start)(&run_dir);
         let has_finished_any = Arc::new(AtomicBool::new(false));
         let events =
-            counting(self.events.clone(), dir.tally_path(*number), has_finished_any.clone());
+            counting(self.events.clone(), dir.counts_path(*number), has_finished_any.clone());
         // A part of a reduction trial would pass for a miss.
         let is_reduction = matches!(trial.purpose, Purpose::Reduction { .. });
         let is_worth_finishing = || !is_reduction && has_finished_any.load(Ordering::Relaxed);
@@ -161,23 +161,23 @@ impl Worker<'_> {
     }
 }
 
-/// Returns a listener that passes a trial's events on, and keeps its [`Tally`] in a file.
+/// Returns a listener that passes a trial's events on, and keeps its [`TrialCounts`] in a file.
 fn counting(events: Events, path: PathBuf, has_finished_any: Arc<AtomicBool>) -> Events {
     let mut experiments = Vec::new();
-    let mut tally = Tally::default();
+    let mut counts = TrialCounts::default();
     Events::new(move |event| {
         if let Event::Run { run: RunEvent::Fault { op } } = &event {
-            let earlier = tally;
+            let earlier = counts;
             if let Some(event) = ExperimentEvent::parse(op) {
                 ExperimentRecord::add(&mut experiments, event, op.time);
             }
-            tally.finished_experiments =
+            counts.finished_experiments =
                 experiments.iter().filter(|record| record.is_finished()).count();
-            tally.proven_faults += usize::from(proves_planned_fault(op));
-            if tally != earlier {
-                has_finished_any.store(tally.finished_experiments > 0, Ordering::Relaxed);
+            counts.proven_faults += usize::from(proves_planned_fault(op));
+            if counts != earlier {
+                has_finished_any.store(counts.finished_experiments > 0, Ordering::Relaxed);
                 // Only the status line depends on it.
-                let _ = write_json(&path, &tally);
+                let _ = write_json(&path, &counts);
             }
         }
         events.emit(event);

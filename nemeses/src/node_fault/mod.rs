@@ -18,6 +18,7 @@ use deposed_history::Disturbance;
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
+pub(crate) use target_node::start_all_script;
 pub use target_node::{TargetNode, TargetService};
 
 use crate::Result;

@@ -37,6 +37,12 @@ impl TargetService {
     }
 }
 
+/// Returns the undo of a fault that stops services. A store that does not start must not make it fail.
+pub(crate) fn start_all_script(services: &[Service]) -> String {
+    let start = |service: &Service| format!("({}) || true", service.start_script());
+    Vec::from_iter(services.iter().map(start)).join("\n")
+}
+
 /// A node that a [`NodeFault`](super::NodeFault) acts on.
 pub struct TargetNode {
     /// The name of the node.

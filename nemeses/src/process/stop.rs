@@ -12,7 +12,7 @@ use super::kill::Kill;
 use crate::Result;
 use crate::evidence::{ensure, observed};
 use crate::kind::FaultArgs;
-use crate::node_fault::{NodeFault, TargetNode};
+use crate::node_fault::{NodeFault, TargetNode, start_all_script};
 use crate::syntax::{Keyword, TIME_UNITS, quantity};
 use deposed_core::InputError;
 
@@ -53,9 +53,7 @@ impl NodeFault for GracefulStop {
     type State = Terminations;
 
     fn undo_script(&self, _: &str, services: &[Service], _: &Value) -> Option<String> {
-        // A store that does not start must not make the undo fail.
-        let start = |service: &Service| format!("({}) || true", service.start_script());
-        Some(Vec::from_iter(services.iter().map(start)).join("\n"))
+        Some(start_all_script(services))
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {

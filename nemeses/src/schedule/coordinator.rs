@@ -1,4 +1,4 @@
-//! What the injections of a run share: the cluster, the timing and the locks.
+//! The state that the injections of a run share: the cluster, the timing and the locks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,6 +28,27 @@ impl Coordinator {
     /// Returns an id for an injection.
     pub(super) fn allot_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns the name of a service that is known to have no process on a node, if there is one.
+    pub(super) async fn exited_service(&self, node: &str) -> Option<String> {
+        let remote = &**self.cx.cluster.remote(node)?;
+        for service in self.cx.system.services(remote.node()) {
+            if service.processes(remote).await.is_ok_and(|found| found.is_empty()) {
+                return Some(service.name);
+            }
+        }
+        None
+    }
+
+    /// Returns the first of some nodes on which a service has exited.
+    pub(super) async fn node_with_exit(&self, nodes: &[String]) -> Option<String> {
+        for node in nodes {
+            if self.exited_service(node).await.is_some() {
+                return Some(node.clone());
+            }
+        }
+        None
     }
 
     /// Builds a fault that no plan names, such as the one that records a repair.

@@ -36,7 +36,7 @@ pub struct SystemSummary {
     pub faults: Vec<CustomFault>,
     /// The way in which nodes leave and join, if it is declared. Loading adds its scripts.
     pub membership: Option<Membership>,
-    /// What an operator does when the store does not recover, if it is declared. Loading adds its scripts.
+    /// The procedure of `[recover]`, if it is declared. Loading adds its scripts.
     pub recovery_procedure: Option<deposed_core::RecoveryProcedure>,
 }
 

@@ -113,7 +113,7 @@ pub(super) struct SystemFile {
     pub(super) state: Option<StateSection>,
     /// The way in which nodes leave and join a running cluster.
     pub(super) membership: Option<MembershipSection>,
-    /// What the store's manual tells an operator to do when the store does not recover by itself.
+    /// The procedure from the store's manual for an operator whose store does not recover by itself.
     pub(super) recover: Option<RecoverSection>,
     /// The client that performs the operations.
     pub(super) client: Spanned<ClientSection>,

@@ -208,9 +208,7 @@ impl<'a> Rules<'a> {
         let mut own = later.take_while(|other| {
             Place::of(other).is_none_or(|place| place.experiment == experiment)
         });
-        let procedure = own.find(|other| {
-            other.caused_by().is_some() && other.fault == Repair::Operator.fault_name()
-        })?;
+        let procedure = own.find(|other| Repair::is_procedure(other))?;
         let has_helped =
             procedure.effect() == Effect::Proven && procedure.failed_restarts().is_empty();
         has_helped.then_some(procedure.begin.time as i64)

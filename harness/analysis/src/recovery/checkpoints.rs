@@ -7,7 +7,7 @@ use deposed_core::plan::Plan;
 use deposed_core::scenario::{
     Attempt, Checkpoint, Duty, ExperimentRecord, Place, Repair, Shortfall,
 };
-use deposed_core::wrong_times;
+use deposed_core::{WrongTime, wrong_times};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
@@ -79,9 +79,9 @@ impl<'a> Checkpoints<'a> {
         let ends = || checkpoint.attempts.iter().map(|attempt| attempt.ended_ns);
         let repairs = ends().min().unwrap_or(0)..=ends().max().unwrap_or(0);
         let has_procedure_failed = causes.faults.iter().any(|fault| {
-            let is_procedure =
-                Repair::is_recorded_as(fault) && fault.fault == Repair::Operator.fault_name();
-            is_procedure && repairs.contains(&fault.begin.time) && fault.effect() != Effect::Proven
+            Repair::is_procedure(fault)
+                && repairs.contains(&fault.begin.time)
+                && fault.effect() != Effect::Proven
         });
         let mut results = Vec::new();
         for (position, attempt) in checkpoint.attempts.iter().enumerate() {
@@ -186,12 +186,10 @@ fn largest_clock_error(failed: &FailedAttempt<'_>, causes: &Causes) -> u64 {
         causes.faults.iter().filter(|fault| is_in(fault, failed.experiment)).cloned(),
     );
     let errors = wrong_times(&own, failed.attempt.ended_ns).into_values().flatten();
-    let sizes = errors
-        .map(|error| error.ahead_min_ns.unsigned_abs().max(error.ahead_max_ns.unsigned_abs()));
-    sizes.max().unwrap_or(0)
+    errors.map(WrongTime::error_ns).max().unwrap_or(0)
 }
 
-/// Returns whether the store failed to read, although it is known to have taken a write.
+/// Returns whether reads are the only duty that the store did not meet.
 fn has_only_reads_failing(attempt: &Attempt) -> bool {
     attempt.shortfalls.iter().all(|shortfall| matches!(shortfall.duty, Duty::Read { .. }))
 }

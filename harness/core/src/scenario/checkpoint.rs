@@ -136,8 +136,13 @@ impl Repair {
     pub const BY: &str = "deposed";
 
     /// Returns whether a recorded injection is a repair.
-    pub fn is_recorded_as(injection: &Injection) -> bool {
+    pub fn is_repair(injection: &Injection) -> bool {
         injection.caused_by() == Some(Self::BY)
+    }
+
+    /// Returns whether a recorded injection is the repair that carries out the store's declared procedure.
+    pub fn is_procedure(injection: &Injection) -> bool {
+        Self::is_repair(injection) && injection.fault == Self::Operator.fault_name()
     }
     /// Returns the name under which the history records the repair, like a fault.
     pub const fn fault_name(self) -> &'static str {

@@ -159,7 +159,7 @@ impl Experiment {
     }
 }
 
-/// What the steps since the cluster was last healthy have brought about.
+/// The faults and the load that result from the steps since the cluster was last healthy.
 #[derive(Default)]
 struct StepState<'a> {
     injected: Vec<&'a str>,

@@ -1,4 +1,4 @@
-//! What came of each experiment, as the history records it.
+//! The results of experiments, as the history records them.
 //!
 //! The executor writes an [`ExperimentEvent`] when an experiment begins and ends, for each of its steps,
 //! and for each attempt of a checkpoint. [`ExperimentRecord::all`] reads them back. They are `info` events
@@ -60,7 +60,7 @@ pub struct StepRecord {
     pub step: String,
     /// Whether the experiment is unfinished without it.
     pub is_required: bool,
-    /// What came of it.
+    /// The result of the step.
     #[serde(flatten)]
     pub result: StepResult,
     /// For a wait for a node's turn, the position of the injection that the turn is about.

@@ -188,7 +188,7 @@ fn action(report: &Report<'_>, injection: &Injection, issue: &Issue) -> String {
     if let Some((_, hit)) = injection.hits().pop() {
         action += &format!(", at the point \"{}\"", hit.trigger());
     }
-    action += &format!(" ({}).", fault::name(injection).split(' ').next().unwrap_or_default());
+    action += &format!(" ({}).", text::cut(fault::kind(injection), 80));
     let polls = leadership(report.run.history);
     let poll = polls.iter().rfind(|poll| poll.time <= injection.begin.time);
     if let Some([leader]) = poll.map(|poll| &poll.leaders[..]) {

@@ -22,10 +22,14 @@ pub(crate) fn nodes(injection: &Injection) -> String {
     }
 }
 
+/// Returns the word for the kind of fault: `pause`.
+pub(crate) fn kind(injection: &Injection) -> &str {
+    if is_rollback(injection) { "rollback" } else { &injection.fault }
+}
+
 /// Returns the fault and its nodes: `pause n4`.
 pub(crate) fn name(injection: &Injection) -> String {
-    let fault = if is_rollback(injection) { "rollback" } else { &injection.fault };
-    cut(format!("{fault} {}", nodes(injection)).trim(), 80)
+    cut(format!("{} {}", kind(injection), nodes(injection)).trim(), 80)
 }
 
 /// Returns the specification of an injection, without a target that merely names its nodes.

@@ -14,7 +14,7 @@ use crate::cli::note;
 use crate::validate::dir::ValidationDir;
 use crate::validate::findings::{FindingGroup, group};
 use crate::validate::store::Store;
-use crate::validate::trial::{FindingKey, Purpose, Tally, Trial};
+use crate::validate::trial::{FindingKey, Purpose, Trial, TrialCounts};
 
 /// The time between updates of the scorecard, and between status lines if there is no terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(30);
@@ -94,7 +94,7 @@ impl Progress {
 /// The time, the numbers of trials, finished experiments and proven faults, and the latest trial that is running.
 fn status(dir: &ValidationDir) -> String {
     let ended = dir.records.iter().filter(|record| record.verdict().is_some()).count();
-    let Tally { finished_experiments, proven_faults } = dir.tally();
+    let TrialCounts { finished_experiments, proven_faults } = dir.counts();
     let running = dir.records.iter().rfind(|record| record.outcome.is_none());
     let running = running.map(|record| describe(&record.trial)).unwrap_or_default();
     format!(

@@ -1,4 +1,4 @@
-//! What the store has been seen to do while no fault was active, and so has to do again.
+//! The service that the store gave while no fault was active, and so has to give again.
 //!
 //! No description says which roles serve clients, and after a failover the roles have moved. So there are
 //! two cases. If all nodes took turns at an access and hardly refused it, each must serve it again. Otherwise

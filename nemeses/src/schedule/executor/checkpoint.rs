@@ -21,7 +21,7 @@ use super::progress::{BACKOFF_MAX, Comparison, compare_digests};
 use super::{Executor, repair, replicas};
 use crate::Result;
 
-/// What a plan says that the store owes at a checkpoint.
+/// The time limits and the promises of a plan that a checkpoint applies.
 pub(super) struct Demands {
     recovery_time: Duration,
     convergence_time: Duration,
@@ -178,12 +178,7 @@ impl<'a> Checker<'a> {
                 if run.locks.is_given_up(&node) {
                     return down("it did not become ready after its restart".into());
                 }
-                for service in run.cx.system.services(remote.node()) {
-                    if service.processes(&**remote).await.is_ok_and(|found| found.is_empty()) {
-                        return down(format!("{} has no process", service.name));
-                    }
-                }
-                None
+                down(format!("{} has no process", run.exited_service(&node).await?))
             });
         }
         join_all(asking).await.into_iter().flatten().collect()

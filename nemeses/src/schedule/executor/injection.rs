@@ -286,18 +286,6 @@ pub(super) fn choose(
     Ok(choice)
 }
 
-/// Returns whether a service has no process on one of some nodes.
-async fn has_exited(cx: &FaultContext, nodes: &[String]) -> bool {
-    for remote in nodes.iter().filter_map(|node| cx.cluster.remote(node)) {
-        for service in cx.system.services(remote.node()) {
-            if service.processes(&**remote).await.is_ok_and(|found| found.is_empty()) {
-                return true;
-            }
-        }
-    }
-    false
-}
-
 /// An injection that has been announced in the history.
 struct AnnouncedInjection<'a> {
     driver: Driver<'a>,
@@ -380,7 +368,7 @@ impl AnnouncedInjection<'_> {
             // So may a store that has given up because of the fault. The first evidence then stands.
             let is_lost = effect == Effect::Proven && evidence.effect != Effect::Proven;
             let stops_store = driver.fault.footprint().restarts_services();
-            if !is_lost || stops_store || !has_exited(&run.cx, &choice.nodes).await {
+            if !is_lost || stops_store || run.node_with_exit(&choice.nodes).await.is_none() {
                 driver.record(event, FaultAction::Hold, Some(evidence)).await;
             }
         }

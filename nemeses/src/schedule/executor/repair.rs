@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::Result;
 use crate::evidence::observed;
 use crate::kind::{FaultArgs, NemesisKind};
-use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt, start_all_script};
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::driver::{Driver, not_applied};
 
@@ -101,9 +101,7 @@ impl NodeFault for Restart {
     const SCOPE: FaultScope = FaultScope::Node;
 
     fn undo_script(&self, _: &str, services: &[Service], _: &Value) -> Option<String> {
-        // A store that does not start must not make the undo fail.
-        let start = |service: &Service| format!("({}) || true", service.start_script());
-        Some(Vec::from_iter(services.iter().map(start)).join("\n"))
+        Some(start_all_script(services))
     }
 
     async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {

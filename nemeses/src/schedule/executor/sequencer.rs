@@ -271,7 +271,7 @@ impl<'a> Sequencer<'a> {
         let step = self.steps[position].1;
         // What was planned for a damaged node is pointless once that has exited.
         if !step.is_required()
-            && let Some(node) = self.exited_on_damage().await
+            && let Some(node) = self.run.node_with_exit(&self.damaged()).await
         {
             return Err(Interruption::Skipped(format!("{node} has given up on its damaged data")));
         }
@@ -627,20 +627,6 @@ impl<'a> Sequencer<'a> {
     fn damaged(&self) -> Vec<String> {
         let holding = self.holding();
         self.handles().flat_map(Handle::damaged).filter(|node| !holding.contains(node)).collect()
-    }
-
-    /// Returns one of those on which a service has exited.
-    async fn exited_on_damage(&self) -> Option<String> {
-        let cx = &self.run.cx;
-        for node in self.damaged() {
-            let remote = &**cx.cluster.remote(&node)?;
-            for service in cx.system.services(remote.node()) {
-                if service.processes(remote).await.is_ok_and(|set| set.is_empty()) {
-                    return Some(node);
-                }
-            }
-        }
-        None
     }
 
     fn handles(&self) -> impl Iterator<Item = &Handle> {

@@ -1,4 +1,4 @@
-//! What the record of a fault's experiment shows about that fault.
+//! The conditions of a challenge that are read from the record of a fault's experiment.
 //!
 //! A store serves from its memory what its disk has lost, and a healthy peer repairs a node that returns. So
 //! a fault of storage counts only if its node was restarted and then had its turn without those peers. A

@@ -220,9 +220,7 @@ impl<'a> Scene<'a> {
             system.failover_time.map_or(SECOND, |time| time.as_nanos() as u64)
         };
         let errors = wrong_times(slice::from_ref(fault), window.during.to).into_values().flatten();
-        let largest = errors
-            .map(|it| it.ahead_min_ns.unsigned_abs().max(it.ahead_max_ns.unsigned_abs()))
-            .max();
+        let largest = errors.map(deposed_core::WrongTime::error_ns).max();
         require(largest.is_none_or(|ns| ns >= least_ns), "the clock was hardly wrong")
     }
 
