@@ -98,10 +98,12 @@ impl Undecided {
         self.reason.strip_prefix(VACUOUS)
     }
 
-    /// Reports `missing` evidence, or a vacuous history if no operation succeeded at all.
-    pub(crate) fn untested(history: &History, missing: &str) -> Self {
+    /// Reports `missing` evidence. That is vacuous if no operation succeeded at all, or if the history is
+    /// a prefix, whose rest may have it.
+    pub fn untested(history: &History, missing: &str) -> Self {
         let succeeded = history.calls().iter().any(|call| call.outcome() == Outcome::Ok);
         match succeeded {
+            true if history.header().is_prefix => Self::vacuous(history, missing),
             true => Self::whole(history, missing),
             false => Self::vacuous(history, "no operation succeeded"),
         }
@@ -165,15 +167,18 @@ impl Analysis {
         anomalies: Vec<Anomaly>,
         undecided: Vec<Undecided>,
     ) -> Self {
-        let verdict = if !anomalies.is_empty() {
-            Verdict::Invalid
-        } else if !undecided.is_empty() {
-            Verdict::Unknown
-        } else {
-            Verdict::Valid
-        };
-        let anomaly_count = anomalies.len() as u64;
-        Self { verdict, anomalies, anomaly_count, undecided, ..Self::valid(checker, summary) }
+        Self { anomalies, undecided, ..Self::valid(checker, summary) }.settled()
+    }
+
+    /// Derives the verdict from the anomalies and the undecided parts, after those have changed.
+    #[must_use]
+    pub fn settled(self) -> Self {
+        if !self.anomalies.is_empty() {
+            let anomaly_count = self.anomaly_count.max(self.anomalies.len() as u64);
+            return Self { verdict: Verdict::Invalid, anomaly_count, ..self };
+        }
+        let verdict = if self.undecided.is_empty() { Verdict::Valid } else { Verdict::Unknown };
+        Self { verdict, anomaly_count: 0, ..self }
     }
 
     /// Declares that the checker decides this guarantee, and no other.

@@ -38,9 +38,12 @@ macro_rules! anomaly_kinds {
 
             /// Returns the guarantees that the anomaly breaks in a run that tests them, the most
             /// specific first. Never empty.
-            pub const fn guarantees(&self) -> &'static [Guarantee] {
+            pub fn guarantees(&self) -> &'static [Guarantee] {
                 match self {
                     $(Self::$kind => &[$(Guarantee::$guarantee),+],)*
+                    Self::Transactional(name) if is_about_unwritten_data(name) => {
+                        &[Guarantee::Isolation, Guarantee::Integrity]
+                    }
                     Self::Transactional(_) => &[Guarantee::Isolation],
                     Self::Other(_) => &[Guarantee::Other],
                 }
@@ -57,6 +60,11 @@ macro_rules! anomaly_kinds {
             }
         }
     };
+}
+
+/// Returns whether a phenomenon of transactions shows data that nobody wrote, or whose write failed.
+fn is_about_unwritten_data(name: &str) -> bool {
+    matches!(name, "garbage-read" | "G1a" | "dirty-update")
 }
 
 anomaly_kinds! {
@@ -92,6 +100,8 @@ anomaly_kinds! {
     DuplicateDelivery = "duplicate-delivery" breaks [WritesOnce];
     /// A queue first delivered an element after one that was enqueued later.
     ReorderedDelivery = "reordered-delivery" breaks [Fifo];
+    /// A log listed two writes against their order in real time, or in another read.
+    ReorderedLog = "reordered-log" breaks [LogOrder];
     /// An element was returned before anyone tried to add it.
     UnexpectedElement = "unexpected-element" breaks [Integrity];
     /// Two operations generated the same id.
@@ -99,7 +109,7 @@ anomaly_kinds! {
     /// A FIFO queue returned an element twice.
     DuplicateDequeue = "duplicate-dequeue" breaks [Linearizability];
     /// A FIFO queue returned an element that was never enqueued.
-    DequeueOfUnknownValue = "dequeue-of-unknown-value" breaks [Linearizability];
+    DequeueOfUnknownValue = "dequeue-of-unknown-value" breaks [Linearizability, Integrity];
     /// A FIFO queue returned an element before it was enqueued.
     FutureDequeue = "future-dequeue" breaks [Linearizability];
     /// A FIFO queue was found empty while it had an element.
@@ -109,7 +119,7 @@ anomaly_kinds! {
     /// A read lies outside the range that the increments allow.
     CounterOutOfBounds = "counter-out-of-bounds" breaks [CounterBounds];
     /// A read of a counter did not return an integer.
-    CounterNotANumber = "counter-not-a-number" breaks [CounterBounds];
+    CounterNotANumber = "counter-not-a-number" breaks [CounterBounds, Integrity];
     /// The balances of a bank have the wrong sum.
     WrongTotal = "wrong-total" breaks [Isolation];
     /// An account was overdrawn.
@@ -117,9 +127,9 @@ anomaly_kinds! {
     /// An account had no balance.
     NilBalance = "nil-balance" breaks [Isolation];
     /// A read returned an account that does not exist.
-    UnexpectedKey = "unexpected-key" breaks [Isolation];
+    UnexpectedKey = "unexpected-key" breaks [Isolation, Integrity];
     /// A read of a bank did not return integer balances.
-    NotBalances = "not-balances" breaks [Isolation];
+    NotBalances = "not-balances" breaks [Isolation, Integrity];
     /// A watcher skipped a write or a delete.
     MissingEvent = "missing-event" breaks [ChangeEvents];
     /// A watcher received one write twice.
@@ -127,7 +137,7 @@ anomaly_kinds! {
     /// A watcher received writes in the wrong order.
     ReorderedEvent = "reordered-event" breaks [ChangeEvents];
     /// A watcher received a value that was not written.
-    UnexpectedEvent = "unexpected-event" breaks [ChangeEvents];
+    UnexpectedEvent = "unexpected-event" breaks [ChangeEvents, Integrity];
     /// A lock was granted while another client held it.
     MutualExclusion = "mutual-exclusion" breaks [MutualExclusion];
     /// A lock was granted while another client's lease was in force.

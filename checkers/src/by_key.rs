@@ -12,6 +12,8 @@ use crate::{Analysis, Anomaly, Budget, Checker, Figures, Undecided, Verdict};
 /// The number of keys whose findings are listed, worst first. All are counted.
 const OBJECTS_MAX: usize = 32;
 
+use crate::waived::{Waived, Without};
+
 /// Checks each key of a keyed history independently, and any other history as a whole.
 pub(crate) struct ByKey<C> {
     pub(crate) checker: C,
@@ -46,6 +48,10 @@ impl<C: Checker> Checker for ByKey<C> {
         }
         found.finish(self.checker.name(), without_key(history, &keyless))
     }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        ByKey { checker: Without(&self.checker, waived), keyed: self.keyed }.check(history, budget)
+    }
 }
 
 /// Checks one key and translates positions back to the whole history.
@@ -65,8 +71,6 @@ fn analyze(
     let mut analysis = checker.check(&history.object(&positions), budget);
     let place = |position: &mut Position| *position = positions[position.index()];
     analysis.figures.lost_writes.iter_mut().for_each(place);
-    let occurrences = analysis.figures.occurrences.values_mut().flatten();
-    occurrences.flat_map(|(from, to)| [from, to]).for_each(place);
     let permitted = analysis.figures.permitted.values_mut().flat_map(|found| &mut found.examples);
     for Anomaly { key: of, summary, witness, edges, .. } in
         analysis.anomalies.iter_mut().chain(permitted)
@@ -104,9 +108,6 @@ impl Totals {
         let (total, figures) = (&mut self.figures, std::mem::take(&mut analysis.figures));
         total.acknowledged_writes += figures.acknowledged_writes;
         total.lost_writes.extend(figures.lost_writes);
-        for (kind, more) in figures.occurrences {
-            total.occurrences.entry(kind).or_default().extend(more);
-        }
         for (total, more) in
             [(&mut total.violations, figures.violations), (&mut total.permitted, figures.permitted)]
         {

@@ -1,7 +1,8 @@
 //! The consistency levels of transactions, and the anomalies that violate them.
 //!
 //! Names and implications follow Elle (Kingsbury & Alvaro, VLDB 2020), so results are directly
-//! comparable. The additions are `garbage-read`, a read of a value that was never written, and `G-cursor`,
+//! comparable. The additions are `garbage-read`, a read of a value that was never written, `missed-own-write`,
+//! which Elle counts as `internal` although Adya's model allows it at no level, and `G-cursor`,
 //! `OTV` and `fractured-read`, which are searched for only at the levels that they define.
 //!
 //! An anomaly rules out the levels listed with it in [`ANOMALIES`], and every level that implies one
@@ -62,6 +63,7 @@ const ANOMALIES: &[(&str, &[Consistency])] = &[
     ("duplicate-elements", &[ReadUncommitted]),
     ("cyclic-versions", &[ReadUncommitted]),
     ("G0", &[ReadUncommitted]),
+    ("missed-own-write", &[ReadUncommitted]),
     ("dirty-update", &[ReadCommitted]),
     ("incompatible-order", &[ReadCommitted]),
     ("G1a", &[ReadCommitted]),
@@ -142,6 +144,16 @@ impl Consistency {
             StrictSerializable => &[StrongSessionSerializable, StrongSnapshotIsolation],
         };
         self == weaker || next_weaker.iter().any(|next| next.implies(weaker))
+    }
+
+    /// Returns what remains of the level under some waivers. If reads may be stale, real time orders nothing.
+    pub(crate) fn under(self, waived: &crate::Waived) -> Self {
+        match self {
+            _ if !waived.contains(crate::Guarantee::LinearizableReads) => self,
+            StrictSerializable => Serializable,
+            StrongSnapshotIsolation => SnapshotIsolation,
+            _ => self,
+        }
     }
 
     /// Whether reads may return what has not been committed.

@@ -29,10 +29,6 @@ pub struct Figures {
     /// Whether more writes may have been lost, because the loss of an overwritten one leaves no trace.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_miss_losses: bool,
-    /// For some kinds of anomaly, every occurrence, listed or not: the first event of its cause, and
-    /// the event by which it had certainly happened. A waiver that needs a cause needs one for each.
-    #[serde(skip)]
-    pub occurrences: BTreeMap<AnomalyKind, Vec<(Position, Position)>>,
     /// The periods in which two nodes both acted as leader, ordered by start.
     pub dual_leader_windows: Vec<DualLeaderWindow>,
     /// The faults that challenged a guarantee. An entry replaces the general definition for that
@@ -61,6 +57,10 @@ pub struct Occurrences {
     pub examples: Vec<Anomaly>,
     /// The durations of the occurrences that have one.
     pub sizes: Distribution,
+    /// The guarantees that a violation breaks, if those of its kind are waived: a deposed leader that has
+    /// promised no lease may still not acknowledge a write.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub breaks: BTreeSet<Guarantee>,
     /// The waived guarantee that would otherwise make this anomaly a violation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waived: Option<String>,

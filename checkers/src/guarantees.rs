@@ -1,13 +1,29 @@
 //! The guarantees that a system is held to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use deposed_history::{Disturbance, FaultFamily};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strum::VariantArray;
 
-use crate::Consistency;
-use crate::UnknownLevel;
+use crate::{Consistency, UnknownLevel, Waived};
+
+/// The settings whose promises can be limited to some faults, or rest on clocks.
+const PROMISES: [&str; 9] = [
+    "durability",
+    "linearizable_reads",
+    "isolation",
+    "writes_once",
+    "mutex",
+    "lease",
+    "fencing",
+    "convergence",
+    "progress",
+];
+/// The rate error of a clock unless another is declared. NTP corrects by at most half of this (RFC 5905),
+/// and quartz is better still.
+const DEFAULT_CLOCK_DRIFT: f64 = 0.001;
 
 /// A property that a run can put to the test: one row of its table of guarantees.
 #[derive(
@@ -27,6 +43,8 @@ pub enum Guarantee {
     WritesOnce,
     /// A queue first delivers elements in order.
     Fifo,
+    /// A log keeps the order of its writes.
+    LogOrder,
     /// Only written data is returned.
     Integrity,
     /// A counter stays within its bounds.
@@ -57,7 +75,7 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// All guarantees, in the order in which tables list them.
-    pub const ALL: [Self; 19] = *Self::VARIANTS.as_array().expect("one for each variant");
+    pub const ALL: [Self; 20] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Returns the name that files use: `linearizable_reads`.
     pub fn name(self) -> String {
@@ -73,6 +91,7 @@ impl Guarantee {
             Self::Isolation => "Transactions are isolated",
             Self::WritesOnce => "A write takes effect once",
             Self::Fifo => "First deliveries are in order",
+            Self::LogOrder => "A log keeps its order",
             Self::Integrity => "Only written data is returned",
             Self::CounterBounds => "A counter stays within its bounds",
             Self::ChangeEvents => "Watchers see every change in order",
@@ -95,10 +114,10 @@ impl Guarantee {
             Self::Durability => &["durability"],
             Self::LinearizableReads => &["linearizable_reads"],
             Self::Linearizability => &["durability", "linearizable_reads"],
-            Self::Isolation => &["consistency"],
+            Self::Isolation => &["consistency", "isolation"],
             Self::WritesOnce => &["writes_once"],
             Self::Fifo => &["fifo"],
-            Self::Integrity => &[],
+            Self::LogOrder | Self::Integrity => &[],
             Self::CounterBounds => &["durability", "linearizable_reads"],
             Self::ChangeEvents => &[],
             Self::MutualExclusion => &["mutex", "lease"],
@@ -117,9 +136,9 @@ impl Guarantee {
 
 /// The guarantees that a system is held to, and the assumptions under which it gives them.
 ///
-/// Every guarantee is checked unless it is waived, and setting one never changes another. Anomalies
-/// that break a waived guarantee do not affect the verdict, but are still counted and reported: see
-/// [`Figures::waived`](crate::Figures::waived).
+/// Every guarantee is checked unless it is waived, either [always](Self::waived_always) or
+/// [under some faults](Self::waived_under). Anomalies that break a waived guarantee do not affect the
+/// verdict, but are still counted and reported: see [`Checker::check_without`](crate::Checker::check_without).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "BTreeMap<String, Value>")]
 pub struct Guarantees {
@@ -136,7 +155,8 @@ pub struct Guarantees {
     pub lease: Option<bool>,
     /// A read sees every write that was acknowledged before it began.
     pub linearizable_reads: bool,
-    /// An acknowledged write survives.
+    /// An acknowledged write survives. No store loses writes for no reason, so `false` is
+    /// [read as naming faults](Self::exceptions).
     pub durability: bool,
     /// A write takes effect once, however often it is retried.
     ///
@@ -168,9 +188,16 @@ pub struct Guarantees {
     /// because many queues promise no order between producers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fifo: bool,
-    /// The maximum offset between two clocks, in milliseconds.
+    /// For some settings, the families of faults under which their promise is not given.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub except: BTreeMap<String, BTreeSet<FaultFamily>>,
+    /// The settings, besides `lease`, whose promise is given only while clocks keep their bounds.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub rests_on_clocks: BTreeSet<String>,
+    /// The maximum offset between two clocks, in milliseconds. At 0 the store has to tolerate any.
     pub clock_error_ms: u64,
-    /// The maximum rate error of a clock, as a fraction: 0.01 is one percent.
+    /// The maximum rate error of a clock, as a fraction: 0.01 is one percent. At 0 the store has to
+    /// tolerate any.
     pub clock_drift: f64,
     /// The name of the consistency level of transactions; `None` means the strongest.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -191,7 +218,8 @@ pub enum GuaranteeError {
     #[error(
         "unknown guarantee `{0}`; expected mutex, fencing, lease, linearizable_reads, durability, \
          writes_once, convergence, progress, damage, repairs_damage, survives_amnesia, \
-         validated_tokens, fifo, clock_error, clock_drift, consistency or guard.RESOURCE"
+         validated_tokens, fifo, isolation, clock_error, clock_drift, rests_on_clocks, consistency \
+         or guard.RESOURCE"
     )]
     UnknownName(String),
     /// The value does not suit the name.
@@ -221,6 +249,7 @@ impl Default for Guarantees {
             convergence: true,
             progress: true,
             damage: true,
+            clock_drift: DEFAULT_CLOCK_DRIFT,
             ..Self::NONE
         }
     }
@@ -242,6 +271,8 @@ impl Guarantees {
         survives_amnesia: false,
         validated_tokens: false,
         fifo: false,
+        except: BTreeMap::new(),
+        rests_on_clocks: BTreeSet::new(),
         clock_error_ms: 0,
         clock_drift: 0.0,
         consistency: None,
@@ -260,8 +291,9 @@ impl Guarantees {
 
     /// Sets one guarantee or assumption. In names, `-` and `_` are interchangeable.
     ///
-    /// Guarantees take `true` or `false`. The other names are `clock_error` (`100ms`),
-    /// `clock_drift` (`0.01` or `1%`), `consistency` (a level) and `guard.RESOURCE` (a lock).
+    /// Guarantees take `true`, `false`, or the faults under which they are not promised, as in
+    /// `except power-loss, crash`. The other names are `clock_error` (`100ms`), `clock_drift` (`0.01` or
+    /// `1%`), `rests_on_clocks` (guarantees), `consistency` (a level) and `guard.RESOURCE` (a lock).
     /// `lease=100` is short for `lease=true` with a clock error of 100 ms.
     ///
     /// # Errors
@@ -277,9 +309,47 @@ impl Guarantees {
             expected,
             value: value.into(),
         };
+        let setting = name.replace('-', "_");
+        // A plan records the exceptions apart from their settings.
+        if let Some(promise) = setting.strip_prefix("except.").filter(|it| PROMISES.contains(it)) {
+            self.except.insert(promise.into(), families(value).ok_or_else(|| expected(FAMILIES))?);
+            return Ok(());
+        }
+        let is_promise = PROMISES.contains(&setting.as_str());
+        if let Some(faults) = value.strip_prefix("except").filter(|_| is_promise) {
+            let families = families(faults).ok_or_else(|| expected(FAMILIES))?;
+            // These two declare more when they are `true` than when they are merely checked.
+            match setting.as_str() {
+                "lease" => self.lease = self.lease.filter(|&is_declared| is_declared),
+                "writes_once" => {
+                    self.writes_once = self.writes_once.filter(|&is_declared| is_declared)
+                }
+                _ => self.set(name, "true")?,
+            }
+            self.except.insert(setting, families);
+            return Ok(());
+        }
+        let forms =
+            if is_promise { "true, false or `except` and some faults" } else { "true or false" };
         // Templates render booleans as `True` and `False`.
-        let flag = value.to_lowercase().parse::<bool>().map_err(|_| expected("true or false"));
-        match name.replace('-', "_").as_str() {
+        let flag = value.to_lowercase().parse::<bool>().map_err(|_| expected(forms));
+        match setting.as_str() {
+            "isolation" if flag == Ok(true) => {}
+            "isolation" => {
+                return Err(expected(
+                    "true or `except` and some faults; a weaker level is a `consistency`",
+                ));
+            }
+            "rests_on_clocks" => {
+                let names = BTreeSet::from_iter(words(value).map(|word| word.replace('-', "_")));
+                if !names.iter().all(|name| PROMISES.contains(&name.as_str())) {
+                    return Err(expected(
+                        "some of durability, linearizable_reads, isolation, writes_once, mutex, \
+                         fencing, convergence and progress",
+                    ));
+                }
+                self.rests_on_clocks = names;
+            }
             "mutex" => self.mutex = flag?,
             "fencing" => self.fencing = flag?,
             "linearizable_reads" => self.linearizable_reads = flag?,
@@ -312,6 +382,7 @@ impl Guarantees {
             }
             _ => return Err(GuaranteeError::UnknownName(name.into())),
         }
+        self.except.remove(&setting);
         Ok(())
     }
 
@@ -321,27 +392,95 @@ impl Guarantees {
         named.unwrap_or_default()
     }
 
-    /// Returns the names of the guarantees that are waived.
-    pub fn waived(&self) -> Vec<&'static str> {
-        let all = [
-            ("mutex", self.mutex),
-            ("fencing", self.fencing),
-            ("lease", self.checks_leases()),
-            ("linearizable_reads", self.linearizable_reads),
-            ("durability", self.durability),
-            ("writes_once", self.checks_writes_once()),
-            ("convergence", self.convergence),
-            ("progress", self.progress),
-            ("damage", self.damage),
-        ];
-        all.into_iter().filter(|(_, checked)| !checked).map(|(name, _)| name).collect()
+    /// Returns each setting whose promise is not given under some faults, with their families.
+    ///
+    /// A bare `durability = false` covers the faults under which it contradicts no other promise. Fresh
+    /// reads across a partition imply that the partition lost nothing. So where reads are promised to be
+    /// fresh, only a fault that destroys memory or disks can lose a write, or one whose effect is not known.
+    pub fn exceptions(&self) -> BTreeMap<&'static str, BTreeSet<FaultFamily>> {
+        let named = |setting| Some((setting, self.except.get(setting)?.clone()));
+        let mut exceptions = BTreeMap::from_iter(PROMISES.into_iter().filter_map(named));
+        if !self.durability {
+            let mut families = BTreeSet::from([FaultFamily::Crash, FaultFamily::Other]);
+            families.extend(exceptions.get("linearizable_reads").into_iter().flatten());
+            if !self.linearizable_reads {
+                families.extend(FaultFamily::ALL);
+            }
+            exceptions.insert("durability", families);
+        }
+        exceptions
     }
 
-    /// Returns whether the settings waive a guarantee altogether.
+    /// Returns the settings with which checkers are made: those that apply until there is a fault.
+    #[must_use]
+    pub fn before_faults(&self) -> Self {
+        Self { durability: true, ..self.clone() }
+    }
+
+    /// Returns the guarantees that are not promised even without a fault.
+    pub fn waived_always(&self) -> Waived {
+        let mut waived = Waived::default();
+        for guarantee in Guarantee::ALL.into_iter().filter(|&guarantee| self.waives(guarantee)) {
+            if guarantee != Guarantee::Linearizability {
+                waived.insert(guarantee, guarantee.settings()[0]);
+            }
+        }
+        waived
+    }
+
+    /// Returns the guarantees that are no longer promised after a fault with this effect.
+    pub fn waived_under(&self, effect: Disturbance) -> Waived {
+        let mut waived = Waived::default();
+        for (setting, families) in self.exceptions() {
+            if families.iter().any(|family| family.is_part_of(effect)) {
+                waived.lift(setting, setting);
+            }
+        }
+        if !self.damage && effect.damages_data() {
+            waived.extend(&Waived::all_but(&[Guarantee::NoCrash], "damage"));
+        }
+        waived
+    }
+
+    /// Returns the guarantees that cannot be judged in a history that does not record its faults. Those that
+    /// merely need durability are judged, or a waiver of it would leave nothing to check.
+    pub fn waived_under_unknown_faults(&self) -> Waived {
+        let mut waived = self.waived_always();
+        for setting in self.exceptions().into_keys() {
+            match setting {
+                "durability" => waived.insert(Guarantee::Durability, setting),
+                _ => waived.lift(setting, setting),
+            }
+        }
+        waived
+    }
+
+    /// Returns the guarantees that are no longer promised once a clock has been beyond its bounds: leases,
+    /// the reads that a leader's lease serves, and those that are declared to rest on clocks.
+    pub fn waived_beyond_clock_bounds(&self) -> Waived {
+        let mut waived = Waived::default();
+        for setting in PROMISES {
+            let is_leased =
+                setting == "lease" || setting == "linearizable_reads" && self.has_leader_leases();
+            if is_leased || self.rests_on_clocks.contains(setting) {
+                waived.lift(setting, "clock_error");
+            }
+        }
+        waived
+    }
+
+    /// Returns the guarantees that are no longer promised once a node has lost data that its peers lacked.
+    pub fn waived_after_amnesia(&self) -> Waived {
+        if self.survives_amnesia {
+            return Waived::default();
+        }
+        Waived::all_but(&[Guarantee::NoCrash, Guarantee::Integrity], "survives_amnesia")
+    }
+
+    /// Returns whether the settings waive a guarantee altogether, even without a fault.
     pub fn waives(&self, guarantee: Guarantee) -> bool {
         match guarantee {
-            Guarantee::Durability => !self.durability,
-            Guarantee::LinearizableReads => !self.linearizable_reads,
+            Guarantee::LinearizableReads | Guarantee::Linearizability => !self.linearizable_reads,
             Guarantee::WritesOnce => !self.checks_writes_once(),
             Guarantee::MutualExclusion => !self.mutex && !self.checks_leases(),
             Guarantee::Fencing => !self.fencing,
@@ -363,6 +502,7 @@ impl Guarantees {
         // Every run checks these, whatever its workload.
         let general = [Guarantee::Convergence, Guarantee::Damage, Guarantee::Progress];
         if value.trim().eq_ignore_ascii_case("false")
+            || value.trim().starts_with("except")
             || tested.iter().chain(&general).any(is_checked)
         {
             return None;
@@ -418,20 +558,39 @@ impl TryFrom<BTreeMap<String, Value>> for Guarantees {
 
     fn try_from(entries: BTreeMap<String, Value>) -> Result<Self, GuaranteeError> {
         let mut guarantees = Self::default();
-        let mut pending: Vec<_> = entries.into_iter().collect();
-        while let Some((name, value)) = pending.pop() {
+        // Nested entries come last, so that no setting takes its own exceptions back.
+        let mut pending = VecDeque::from_iter(entries);
+        while let Some((name, value)) = pending.pop_front() {
             let text = match value {
                 Value::Object(table) => {
                     pending.extend(table.into_iter().map(|(key, v)| (format!("{name}.{key}"), v)));
                     continue;
                 }
                 Value::String(text) => text,
+                Value::Array(items) => {
+                    Vec::from_iter(items.iter().map(|item| item.as_str().unwrap_or("?"))).join(",")
+                }
                 other => other.to_string(),
             };
             guarantees.set(&name, &text)?;
         }
         Ok(guarantees)
     }
+}
+
+const FAMILIES: &str = "`except` and some of partition, crash, pause, suspend, power-loss, clock, packets, \
+                        disk, membership, damage, operation, upgrade and other";
+
+/// Splits a list at its commas and spaces.
+fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ' ']).filter(|word| !word.is_empty())
+}
+
+/// Parses a list of at least one family of faults.
+fn families(list: &str) -> Option<BTreeSet<FaultFamily>> {
+    let named = |word: &str| FaultFamily::ALL.into_iter().find(|family| family.name() == word);
+    let families: BTreeSet<_> = words(list).map(named).collect::<Option<_>>()?;
+    (!families.is_empty()).then_some(families)
 }
 
 /// Parses a duration, rounding up to milliseconds. A bare number is in milliseconds.
@@ -460,8 +619,26 @@ mod tests {
     #[test]
     fn naming_one_guarantee_leaves_the_others_checked() {
         assert_eq!(with("durability=True"), Ok(Guarantees::default()));
-        assert_eq!(with("writes-once=false").unwrap().waived(), ["writes_once"]);
-        assert_eq!(with("lease=false clock-error=5ms").unwrap().waived(), ["lease"]);
+        let waived =
+            |settings| Vec::from_iter(with(settings).unwrap().waived_always().guarantees());
+        assert_eq!(waived("writes-once=false"), [Guarantee::WritesOnce]);
+        assert_eq!(waived("lease=false clock-error=5ms"), [Guarantee::OneLeader]);
+    }
+
+    #[test]
+    fn a_waiver_names_faults_and_round_trips() {
+        let file =
+            json!({ "durability": "except power-loss, crash", "rests_on_clocks": ["fencing"] });
+        let mut settings: Guarantees = from_value(file).unwrap();
+        assert_eq!(
+            settings.exceptions()["durability"],
+            [FaultFamily::Crash, FaultFamily::PowerLoss].into()
+        );
+        assert_eq!(from_value::<Guarantees>(json!(settings)).unwrap(), settings);
+        settings.apply("durability=true").unwrap();
+        assert!(settings.exceptions().is_empty());
+        let error = settings.apply("durability=except power-off").unwrap_err();
+        assert!(error.to_string().contains("power-loss"), "{error}");
     }
 
     #[test]

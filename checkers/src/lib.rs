@@ -42,6 +42,7 @@ mod prefix;
 mod random;
 mod registry;
 pub mod transactions;
+mod waived;
 
 pub use analysis::{Analysis, Undecided, Verdict, introduction};
 pub use anomaly::{Anomaly, Edge, EdgeKind};
@@ -53,13 +54,14 @@ pub use fencing::{FENCING_ANOMALIES, Fencing};
 pub use figures::{Challenges, DualLeaderWindow, Figures, Occurrences};
 pub use guarantees::{Guarantee, GuaranteeError, Guarantees};
 pub use invariants::{
-    Bank, CounterBounds, LastWrite, LeaseExpiry, QueueOrder, SetFull, TotalQueue, TxnDurability,
-    UniqueIds, Watch,
+    Bank, CounterBounds, LastWrite, LeaseExpiry, LogContents, QueueOrder, SetFull, TotalQueue,
+    TxnDurability, UniqueIds, Watch,
 };
 pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};
 pub use registry::{MODELS, ModelError, ModelOptions, NamedModel, checker, model_guarantees};
 pub use transactions::{ListAppend, LongFork, RwRegister};
+pub use waived::Waived;
 
 use deposed_history::History;
 
@@ -70,4 +72,11 @@ pub trait Checker: Send + Sync {
 
     /// Checks a history. Must not panic on malformed input, nor search beyond the budget.
     fn check(&self, history: &History, budget: &Budget) -> Analysis;
+
+    /// Checks a history in which some guarantees are not promised. Their anomalies are counted, and are no
+    /// violations. A checker overrides this if a weaker check remains, or if one kind of anomaly can break
+    /// different guarantees.
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        self.check(history, budget).waive(waived)
+    }
 }

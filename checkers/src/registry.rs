@@ -1,12 +1,14 @@
 //! The models available to `deposed check FILE --model MODEL`.
 
+use deposed_history::History;
+
 use crate::UnknownLevel;
 use crate::by_key::ByKey;
 use crate::linearizable::models::{MultiRegister, Register};
 use crate::{
-    Bank, Checker, Consistency, CounterBounds, Fencing, Guarantee, Guarantees, LeaseExpiry,
-    Linearizable, ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue,
-    UniqueIds,
+    Analysis, Bank, Budget, Checker, Consistency, CounterBounds, Fencing, Guarantee, Guarantees,
+    LeaseExpiry, Linearizable, ListAppend, LogContents, LongFork, ModelKind, RwRegister, SetFull,
+    Staleness, TotalQueue, UniqueIds, Waived,
 };
 
 /// The user's options for a model.
@@ -141,6 +143,30 @@ fn transactional<C: Checker + 'static>(
     Ok(Box::new(checker(level.unwrap_or(options.guarantees.level()))))
 }
 
+/// The two checkers of the workloads with logs, as one model.
+struct FencedLock(Fencing);
+
+impl Checker for FencedLock {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let mut analysis = self.0.check_without(waived, history, budget);
+        let contents = LogContents.check_without(waived, history, budget);
+        analysis.anomalies.extend(contents.anomalies);
+        analysis.anomaly_count += contents.anomaly_count;
+        analysis.undecided.extend(contents.undecided);
+        analysis.figures.violations.extend(contents.figures.violations);
+        analysis.figures.permitted.extend(contents.figures.permitted);
+        analysis.settled()
+    }
+}
+
 /// All built-in models.
 pub static MODELS: &[NamedModel] = &[
     NamedModel {
@@ -205,7 +231,7 @@ pub static MODELS: &[NamedModel] = &[
                 Some("linearizable") => true,
                 Some(level) => return Err(ModelError::OnlyLinearizable(level.into())),
             };
-            let set = SetFull { linearizable, ..SetFull::new(&options.guarantees) };
+            let set = SetFull { linearizable };
             by_key(&ModelOptions { consistency: None, ..options.clone() }, set)
         },
     },
@@ -217,7 +243,7 @@ pub static MODELS: &[NamedModel] = &[
     NamedModel {
         name: "counter-bounds",
         about: "each read of a counter lies between the acknowledged and the attempted sum",
-        make: |options| by_key(options, CounterBounds::new(&options.guarantees)),
+        make: |options| by_key(options, CounterBounds),
     },
     NamedModel {
         name: "unique-ids",
@@ -237,7 +263,7 @@ pub static MODELS: &[NamedModel] = &[
     NamedModel {
         name: "fenced-lock",
         about: "locks, leases, fencing tokens and failover",
-        make: |options| plain(options, Fencing::new(&options.guarantees)),
+        make: |options| plain(options, FencedLock(Fencing::new(&options.guarantees))),
     },
     NamedModel {
         name: "rw-register",

@@ -144,7 +144,7 @@ fn intermediate_internal_future_duplicate_and_garbage_reads() {
         "
         0 invoke [[:append :x 1] [:r :x nil]]
         0 ok [[:append :x 1] [:r :x []]]",
-        &["internal"],
+        &["missed-own-write"],
     );
     expect(
         "read-committed",

@@ -24,6 +24,26 @@ class Ok(dict):
     """Return this to add fields to an `ok` reply, as in `Ok(value=value, node=server, epoch=term)`."""
 
 
+class _Connection(socket.socket):
+    """A connection that remembers whether the store closed it, and how much came since the last request."""
+
+    is_closed, received = False, 0
+
+    def sendall(self, *arguments):
+        self.received = 0
+        return super().sendall(*arguments)
+
+    def recv(self, *arguments):
+        data = super().recv(*arguments)
+        self.is_closed, self.received = not data, self.received + len(data)
+        return data
+
+    def recv_into(self, *arguments):
+        count = super().recv_into(*arguments)
+        self.is_closed, self.received = not count, self.received + count
+        return count
+
+
 class Session:
     """The conversation with deposed. Iterating over it yields the requests, each of which needs a reply.
 
@@ -37,7 +57,7 @@ class Session:
         self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
         self.host = self.node.get("client_addr", self.node["addr"])
         self.process = hello.get("process")
-        self._has_connected, self.patience = False, 0
+        self._has_connected, self._connection, self.patience = False, None, 0
         # Whatever else the program prints goes to the log, where it cannot be taken for a reply.
         self._replies, sys.stdout = sys.stdout, sys.stderr
         self._send({"hello": 1, "supports": supports})
@@ -65,9 +85,12 @@ class Session:
         """
         is_first, self._has_connected = not self._has_connected, True
         try:
-            return socket.create_connection((host or self.host, int(port)), max(timeout, self.patience))
+            plain = socket.create_connection((host or self.host, int(port)), max(timeout, self.patience))
         except OSError as error:
             raise (Fail if is_first else Unknown)(f"connect: {error}") from error
+        self._connection = _Connection(fileno=plain.detach())
+        self._connection.settimeout(max(timeout, self.patience))
+        return self._connection
 
     def http(self, port, method, path, body=None, *, timeout, headers=None, expect=()):
         """Sends one request on a new connection, without a proxy, a redirection or a retry.
@@ -89,6 +112,14 @@ class Session:
             raise Unknown(f"HTTP {status}: {content[:200].decode(errors='replace')}")
         return status, content
 
+    def _was_cut_off(self, error):
+        """Returns whether an error in parsing comes from an answer that never came, or only in part."""
+        text, connection = getattr(error, "doc", None), self._connection
+        if text == "" or connection is None or not connection.is_closed:
+            return text == ""
+        is_incomplete = text is not None and (error.pos >= len(text) or error.msg.startswith("Unterminated"))
+        return connection.received == 0 or is_incomplete
+
     def _send(self, message):
         print(json.dumps(message), file=self._replies, flush=True)
 
@@ -108,8 +139,7 @@ def classified(perform):
         except Fail as error:
             return {"type": "fail", "error": str(error)}
         except (Unknown, OSError, EOFError, ValueError) as error:
-            # A connection that was closed before any answer leaves nothing to parse.
-            if isinstance(error, ValueError) and getattr(error, "doc", None) != "":
+            if isinstance(error, ValueError) and not session._was_cut_off(error):
                 return {"type": "info", "error": f"unparsed: {error}"}
             return {"type": "fail" if operation in READS else "info", "error": str(error) or repr(error)}
         fields = result if isinstance(result, Ok) else {"value": value if result is None else result}

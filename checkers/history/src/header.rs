@@ -34,6 +34,10 @@ pub struct Header {
     /// runs on thread `p % threads`, where `threads` is the sum over all of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Part>,
+    /// Whether the events are only the beginning of a test. What a checker would learn from the end, such as
+    /// whether a write that a read missed is lost, is then not known.
+    #[serde(skip)]
+    pub is_prefix: bool,
 }
 
 /// One of several workloads that share a history.
@@ -71,6 +75,7 @@ impl Default for Header {
             failover_ms: None,
             keyed: false,
             parts: Vec::new(),
+            is_prefix: false,
         }
     }
 }

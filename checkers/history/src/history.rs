@@ -139,7 +139,7 @@ impl History {
             _ => *call,
         };
         Self {
-            header: self.header.clone(),
+            header: Header { is_prefix: true, ..self.header.clone() },
             arena: self.arena.clone(),
             events: self.events.clone(),
             is_timed: self.is_timed,
@@ -171,16 +171,22 @@ impl History {
         let keys = std::collections::BTreeSet::from_iter(keys);
         let resource = |op: OpRef<'h>| op.value().as_map()?.get("resource")?.as_str();
         let header = Header { keyed, parts: Vec::new(), ..self.header.clone() };
+        self.select(header, |op| match op.process() {
+            Process::Client(_) => is_own(&op),
+            Process::Nemesis => true,
+            // A server's record concerns the workload that uses its resource.
+            Process::Log => resource(op).is_none_or(|key| keys.contains(key)),
+        })
+    }
+
+    /// The history of the events that `is_kept` accepts, under a new header. The others are replaced by
+    /// blank ones, so that every position keeps its meaning. A completion needs its invocation.
+    #[must_use]
+    pub fn select<'h>(&'h self, header: Header, is_kept: impl Fn(OpRef<'h>) -> bool) -> Self {
         let mut builder = HistoryBuilder::new(header);
-        let mut blank = Op::new(OpType::Info, Process::Nemesis, "other-workload", Value::Nil);
+        let mut blank = Op::new(OpType::Info, Process::Nemesis, "left-out", Value::Nil);
         for op in self.ops() {
-            let is_kept = match op.process() {
-                Process::Client(_) => is_own(&op),
-                Process::Nemesis => true,
-                // A server's record concerns the workload that uses its resource.
-                Process::Log => resource(op).is_none_or(|key| keys.contains(key)),
-            };
-            if is_kept {
+            if is_kept(op) {
                 builder.push_op(&op.to_op(), self.is_timed());
             } else {
                 (blank.index, blank.time) = (op.index(), op.time());

@@ -45,6 +45,7 @@ pub use payload::fault::{
     Effect, Evidence, FaultAction, FaultEvent, Injection, InjectionCounts, Moment, coverage,
     injections,
 };
+pub use payload::fault_family::FaultFamily;
 pub use payload::fencing::{self, LogEvent};
 pub use payload::leaderless::{Leaderless, leaderless};
 pub use payload::leadership::{

@@ -1,11 +1,21 @@
 //! Puts the events of a history from another tool into the order of their times.
 //!
 //! Checkers take the order of events for real time. A recorder that writes an invocation together
-//! with its completion, or one client after another, lists them in some other order.
+//! with its completion, or one client after another, lists them in some other order. And no order of the
+//! lines tells which of two clients acted first within one tick of the clock, so those are concurrent.
 
 use rustc_hash::FxHashMap;
 
 use crate::{Diagnostic, History, HistoryBuilder, OpRef, OpType};
+
+fn is_client(op: &OpRef<'_>) -> bool {
+    op.process().client_id().is_some()
+}
+
+/// Returns whether the times of the clients' events never decrease.
+pub(crate) fn has_ascending_times(history: &History) -> bool {
+    history.ops().filter(is_client).map(OpRef::time).is_sorted()
+}
 
 /// Returns the history in the order of its times, or `None` if the events of its clients are in
 /// that order already. Events keep their indices.
@@ -13,16 +23,18 @@ use crate::{Diagnostic, History, HistoryBuilder, OpRef, OpType};
 /// # Errors
 /// If the times contradict the order of the lines and also the order within one client.
 pub(crate) fn sort_by_time(history: &History) -> Result<Option<History>, Diagnostic> {
-    let is_client = |op: &OpRef<'_>| op.process().client_id().is_some();
-    if history.ops().filter(is_client).map(OpRef::time).is_sorted() {
+    // At equal times invocations come first, which makes the operations concurrent.
+    let rank = |op: OpRef<'_>| (op.time(), op.kind() != OpType::Invoke);
+    let times = || history.ops().filter(is_client).map(OpRef::time);
+    let has_no_clock = !history.is_timed() || times().min() == times().max();
+    if has_no_clock || history.ops().filter(is_client).map(rank).is_sorted() {
         return Ok(None);
     }
-    // At equal times invocations come first, which makes the operations concurrent.
     let (mut last, mut keys, mut backwards) = (FxHashMap::default(), Vec::new(), None);
     for op in history.ops() {
         let key = last.entry(op.process()).or_insert((0, false));
         backwards = backwards.or((is_client(&op) && op.time() < key.0).then_some(op));
-        *key = (op.time(), op.kind() != OpType::Invoke).max(*key);
+        *key = rank(op).max(*key);
         keys.push((*key, op.position()));
     }
     if let Some(op) = backwards {

@@ -24,6 +24,8 @@ pub(super) struct Tally {
     /// The durations of the occurrences that have one.
     pub(super) sizes_ns: Vec<i64>,
     pub(super) examples: Vec<Anomaly>,
+    /// As [`crate::Occurrences::breaks`].
+    pub(super) breaks: std::collections::BTreeSet<crate::Guarantee>,
 }
 
 /// The findings and measurements of the sweeps.
@@ -88,7 +90,7 @@ impl SweepResults {
                 self.undecided.push((first, reason));
             } else {
                 // The durations cannot be matched to the remaining examples.
-                let tally = Tally { count: examples.len() as u64, sizes_ns: Vec::new(), examples };
+                let tally = Tally { count: examples.len() as u64, examples, ..Tally::default() };
                 self.violations.insert(kind, tally);
             }
         }

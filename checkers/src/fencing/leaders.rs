@@ -20,7 +20,7 @@ use super::findings::SweepResults;
 use super::lookup::{BestOfOthers, MinAbove};
 use super::precedence::{Event, superseded_in_real_time};
 use crate::AnomalyKind::{DualLeader, DualLeaderEffect};
-use crate::{DualLeaderWindow, EdgeKind};
+use crate::{DualLeaderWindow, EdgeKind, Guarantee};
 
 /// A node's leadership in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -153,6 +153,11 @@ fn report_effect(
     let may_be_stale = guarantees.linearizable_reads && old.resource.log.is_empty();
     let is_violation =
         guarantees.checks_leases() || if old.is_read { may_be_stale } else { is_barred };
+    if is_violation && !guarantees.checks_leases() {
+        let at_risk =
+            if old.is_read { Guarantee::LinearizableReads } else { Guarantee::Durability };
+        findings.violations.entry(DualLeaderEffect).or_default().breaks.insert(at_risk);
+    }
     let late_ns = old.span.begin_ns.saturating_sub(new.span.end_ns);
     findings.note(DualLeaderEffect, is_violation, Some(late_ns), || {
         let (from, to) = (new.span.invocation, old.span.invocation);

@@ -50,8 +50,8 @@ use crate::AnomalyKind::{
 };
 use crate::analysis::{CHECKER_BUG, counted};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Figures, Guarantees,
-    Occurrences, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Figures, Guarantee, Guarantees,
+    Occurrences, Undecided, Waived,
 };
 use facts::Facts;
 use findings::{SweepResults, Tally};
@@ -96,6 +96,35 @@ impl Checker for Fencing {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         self.conclude(history, self.find(history), budget)
     }
+
+    /// The sweeps know which guarantee each occurrence breaks: a deposed leader's read is harmless where
+    /// its write is not.
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let mut weaker = self.clone();
+        let settings = &mut weaker.guarantees;
+        settings.durability &= !waived.contains(Guarantee::Durability);
+        settings.linearizable_reads &= !waived.contains(Guarantee::LinearizableReads);
+        settings.mutex &= !waived.has_lifted("mutex");
+        settings.fencing &= !waived.has_lifted("fencing");
+        settings.validated_tokens &= !waived.has_lifted("fencing");
+        if waived.has_lifted("lease") {
+            settings.lease = Some(false);
+        }
+        if waived.contains(Guarantee::WritesOnce) {
+            settings.writes_once = Some(false);
+        }
+        let mut analysis = weaker.check(history, budget);
+        for (kind, permitted) in &mut analysis.figures.permitted {
+            let was_waived = permitted.waived.as_deref().is_some_and(|name| !self.checks(name));
+            if permitted.waived.is_some()
+                && !was_waived
+                && let Some(reason) = waived.reason(kind.guarantees()[0])
+            {
+                permitted.waived = Some(reason.into());
+            }
+        }
+        analysis
+    }
 }
 
 impl Fencing {
@@ -109,6 +138,19 @@ impl Fencing {
     #[must_use]
     pub fn without_final_reads(self) -> Self {
         Self { without_final_reads: true, ..self }
+    }
+
+    /// Returns whether the checker was made with a setting that [`waiver`](Self::waiver) names turned on.
+    fn checks(&self, setting: &str) -> bool {
+        let settings = &self.guarantees;
+        match setting {
+            "durability" => settings.durability,
+            "linearizable_reads" => settings.linearizable_reads,
+            "writes_once" => settings.checks_writes_once(),
+            "mutex" => settings.mutex,
+            "lease" => settings.checks_leases(),
+            _ => settings.fencing,
+        }
     }
 
     /// Runs the sweeps, and notes what the history leaves undecided.
@@ -178,9 +220,15 @@ impl Fencing {
     /// Verifies the examples, and turns the findings into an analysis.
     fn conclude(&self, history: &History, mut findings: SweepResults, budget: &Budget) -> Analysis {
         let verifier = LazyCell::new(|| Verifier::new(history, &self.guarantees));
-        let mut verified = |Tally { count, sizes_ns, examples }| {
+        let mut verified = |Tally { count, sizes_ns, examples, breaks }| {
             let examples = confirm(&verifier, examples, budget, &mut findings.undecided);
-            Occurrences { count, examples, sizes: Distribution::of(&sizes_ns), waived: None }
+            Occurrences {
+                count,
+                examples,
+                sizes: Distribution::of(&sizes_ns),
+                breaks,
+                waived: None,
+            }
         };
         let (mut anomalies, mut figures) = (Vec::new(), Figures::default());
         for kind in &FENCING_ANOMALIES {

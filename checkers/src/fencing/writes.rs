@@ -124,6 +124,10 @@ impl<'a> Sweep<'a> {
     fn check_survival(&self, findings: &mut SweepResults) -> IndexVec<WriteId, bool> {
         let Resource { snapshots, log, writes, .. } = self.resource;
         let mut lost = self.per_write(false);
+        // Only the end of a test tells a write that is lost from one that a read has missed.
+        if self.facts.history.header().is_prefix {
+            return lost;
+        }
         let mut report = |attempt: &Attempt, evidence| {
             if !std::mem::replace(&mut lost[attempt.write], true) {
                 self.report_lost(attempt, evidence, findings);

@@ -13,16 +13,13 @@ use deposed_history::{History, Outcome, Position, ValueRef};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantees, Occurrences, Undecided};
+use crate::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Occurrences, Undecided, Waived,
+};
 
 /// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct CounterBounds {
-    /// Whether durability is waived, so that any read may be too low.
-    permits_loss: bool,
-    /// Whether linearizable reads are waived, so that all reads but the last may be too low.
-    permits_staleness: bool,
-}
+pub struct CounterBounds;
 
 /// An event of the sweep over the history.
 #[derive(Debug, Clone, Copy)]
@@ -49,30 +46,29 @@ impl Checker for CounterBounds {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_prefix(history, PrefixViolation::Final, |history| {
-            let result = self.analyze(history, budget);
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    /// A store that loses increments, or serves old sums, still must not count too high.
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let analysis = with_prefix(history, PrefixViolation::Final, |history| {
+            let result = self.analyze(waived, history, budget);
             Checked::by_functions(self.name(), &["add", "read"], history, result)
-        })
+        });
+        if waived.contains(Guarantee::Integrity) { analysis.waive(waived) } else { analysis }
     }
 }
 
+/// Names the setting that permits an out-of-bounds read, if there is one. The last read of a test has waited
+/// for the replicas, so it may not be stale.
+fn waiver(waived: &Waived, read: &Read, is_last: bool) -> Option<&'static str> {
+    let is_too_low = (0..read.lower).contains(&read.value);
+    let stale = waived.reason(Guarantee::LinearizableReads).filter(|_| !is_last);
+    waived.reason(Guarantee::Durability).or(stale).filter(|_| is_too_low)
+}
+
 impl CounterBounds {
-    /// Creates a checker that permits the missed increments which the guarantees waive.
-    pub fn new(guarantees: &Guarantees) -> Self {
-        Self {
-            permits_loss: !guarantees.durability,
-            permits_staleness: !guarantees.linearizable_reads,
-        }
-    }
-
-    /// Names the waived guarantee that permits an out-of-bounds read, if there is one.
-    fn waiver(&self, read: &Read, is_last: bool) -> Option<&'static str> {
-        let stale = (self.permits_staleness && !is_last).then_some("linearizable_reads");
-        let waiver = self.permits_loss.then_some("durability").or(stale);
-        waiver.filter(|_| (0..read.lower).contains(&read.value))
-    }
-
-    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+    fn analyze(self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         let Collected { mut steps, mut reads, mut malformed_reads, malformed_add, inexact_read } =
             collect(history);
         steps.sort_unstable_by_key(|&(position, _)| position);
@@ -87,10 +83,10 @@ impl CounterBounds {
         let mut anomalies: Vec<Anomaly> = listed
             .map(|&(invocation, completion)| explain_not_a_number(history, invocation, completion))
             .collect();
-        let (last, mut permitted) =
-            (reads.last().map(|read| read.invocation), Occurrences::default());
+        let last = reads.last().map(|read| read.invocation).filter(|_| !history.header().is_prefix);
+        let mut permitted = Occurrences::default();
         for read in reads.iter().filter(|r| r.value < r.lower || r.value > r.upper) {
-            if let Some(waiver) = self.waiver(read, Some(read.invocation) == last) {
+            if let Some(waiver) = waiver(waived, read, Some(read.invocation) == last) {
                 permitted.count += 1;
                 permitted.waived = Some(waiver.into());
                 continue;

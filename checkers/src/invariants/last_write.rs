@@ -18,31 +18,16 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{LISTED_MAX, classify, verify};
 use crate::AnomalyKind::{LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead};
 use crate::analysis::{counted, introduction};
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantees, Occurrences, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Occurrences, Undecided};
 
-/// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil.
+/// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil. A
+/// `cas` of `[key, [old, new]]` counts as a write of `new`.
 ///
 /// A key that ends outdated has a `lost-acked-write`, or a `resurrected-value` if the change that it
 /// lacks is a delete. An outdated read of any other key is a `stale-read`, and a value that nobody
 /// wrote is a `read-of-unwritten-value`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct LastWrite {
-    /// Whether durability is waived. A loss looks like a stale read after its key has been
-    /// overwritten, but only a fault can make it one, so that is not for this checker to permit.
-    pub permits_loss: bool,
-    /// Whether reads may be stale.
-    pub permits_stale_reads: bool,
-}
-
-impl LastWrite {
-    /// Creates the checker for a system's guarantees.
-    pub const fn new(guarantees: &Guarantees) -> Self {
-        Self {
-            permits_loss: !guarantees.durability,
-            permits_stale_reads: !guarantees.linearizable_reads,
-        }
-    }
-}
+pub struct LastWrite;
 
 impl Checker for LastWrite {
     fn name(&self) -> &str {
@@ -97,8 +82,14 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
         }
         let op = history.op(invocation);
         match (op.f(), op.value().as_pair(), acknowledged) {
-            ("write" | "delete", Some((key, value)), _) if call.outcome() != Outcome::Fail => {
-                let value = if op.f() == "write" { value } else { ValueRef::Nil };
+            (f @ ("write" | "cas" | "delete"), Some((key, argument)), _)
+                if call.outcome() != Outcome::Fail =>
+            {
+                let value = match (f, argument.as_pair()) {
+                    ("write", _) => argument,
+                    ("cas", Some((_, new))) => new,
+                    _ => ValueRef::Nil,
+                };
                 let earlier = sources.entry((key, value)).or_default();
                 let end = acknowledged.unwrap_or(Position::NEVER);
                 let end = earlier.last().map_or(end, |last| last.1.max(end));
@@ -155,7 +146,7 @@ fn flapping_keys<'h>(
 }
 
 impl LastWrite {
-    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+    fn analyze(self, history: &History, budget: &Budget) -> Analysis {
         let (reads, changes) = judge_reads(history);
         let start = final_phase(history).unwrap_or(Position::NEVER);
         let (mut answered, mut last_reads) = (FxHashSet::default(), FxHashMap::default());
@@ -174,24 +165,9 @@ impl LastWrite {
         flapping.retain(|key| !intact.contains(key));
         last_reads.retain(|key, _| !flapping.contains(key));
         let (mut counts, mut anomalies) = (BTreeMap::new(), Vec::new());
-        let (mut lost_writes, mut occurrences) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut lost_writes = Vec::new();
         for read in &reads {
             let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));
-            // A permitted loss must not hide that the key was served outdated before the final reads.
-            let must_be_fresh = self.permits_loss && !self.permits_stale_reads;
-            let loss = loss.filter(|_| !must_be_fresh || read.invocation > start);
-            // If reads are fresh, a key that ends up lost was already wrong at each outdated read.
-            if let (State::Outdated, Some(change)) = (read.state, read.latest)
-                && (!self.permits_stale_reads
-                    || loss.is_some_and(|it| it.invocation == read.invocation))
-            {
-                let kind = match loss.and_then(|last| last.latest) {
-                    Some(lost) if lost.value.is_nil() => ResurrectedValue,
-                    Some(_) => LostAckedWrite,
-                    None => StaleRead,
-                };
-                occurrences.entry(kind).or_default().push((change.invocation, read.invocation));
-            }
             let kind = match (read.state, read.latest, loss) {
                 (State::Unwritten, ..) => ReadOfUnwrittenValue,
                 (State::Outdated, _, None) => StaleRead,
@@ -213,13 +189,13 @@ impl LastWrite {
         }
         let checked = last_reads.values().filter(|read| read.latest.is_some()).count();
         let mut undecided = Vec::new();
-        if !self.permits_loss && !flapping.is_empty() {
+        if !flapping.is_empty() {
             let keys = counted(flapping.len(), "key");
             let reason = format!(
                 "in the final reads, {keys} flapped between the last change and an older state"
             );
             undecided.push(Undecided::whole(history, reason));
-        } else if !self.permits_loss && checked == 0 {
+        } else if checked == 0 {
             undecided
                 .push(Undecided::untested(history, "no final read covers an acknowledged write"));
         }
@@ -234,7 +210,6 @@ impl LastWrite {
             budget,
             |anomaly| verify::last_write(history, anomaly),
         );
-        analysis.figures.occurrences = occurrences;
         // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
         if analysis.anomalies.iter().any(|anomaly| anomaly.kind == LostAckedWrite) {
             lost_writes.sort_unstable();
@@ -243,21 +218,9 @@ impl LastWrite {
             figures.may_miss_losses = true;
         }
         for (kind, count) in counts {
-            let waived = self.waiver(&kind).map(String::from);
-            let permitted = waived.is_some();
-            let found = Occurrences { count, waived, ..Occurrences::default() };
-            analysis = classify(analysis, kind, found, permitted);
+            analysis = classify(analysis, kind, Occurrences { count, ..Default::default() }, false);
         }
         analysis
-    }
-
-    /// Returns the waived guarantee that permits a kind of anomaly.
-    const fn waiver(&self, kind: &AnomalyKind) -> Option<&'static str> {
-        match kind {
-            StaleRead if self.permits_stale_reads => Some("linearizable_reads"),
-            LostAckedWrite | ResurrectedValue if self.permits_loss => Some("durability"),
-            _ => None,
-        }
     }
 }
 
@@ -354,6 +317,12 @@ mod tests {
             })
     }
 
+    use crate::Waived;
+
+    fn stale_reads() -> Waived {
+        crate::Guarantees { linearizable_reads: false, ..Default::default() }.waived_always()
+    }
+
     #[test]
     fn verdicts_agree_with_the_oracle() {
         let mut kinds = BTreeSet::new();
@@ -384,17 +353,11 @@ mod tests {
             let is_intact = reads.iter().all(|read| oracle(&sent, None, read));
             let is_lost = !reads[1..].iter().any(is_legal);
             let history = history(&changes, &reads);
-            for (permits_loss, permits_stale_reads, expected) in [
-                (false, false, reads.iter().all(is_legal)),
-                (false, true, is_intact && !is_lost),
-                (
-                    true,
-                    false,
-                    is_intact && is_legal(&reads[0]) && (is_lost || reads.iter().all(is_legal)),
-                ),
+            for (waived, expected) in [
+                (Waived::default(), reads.iter().all(is_legal)),
+                (stale_reads(), is_intact && !is_lost),
             ] {
-                let checker = LastWrite { permits_loss, permits_stale_reads };
-                let analysis = checker.check(&history, &Budget::unlimited());
+                let analysis = LastWrite.check_without(&waived, &history, &Budget::unlimited());
                 assert_eq!(analysis.verdict != Verdict::Invalid, expected, "{seed}: {analysis:?}");
                 assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
                 kinds.extend(analysis.anomalies.into_iter().map(|anomaly| anomaly.kind));
@@ -420,8 +383,8 @@ mod tests {
         let verdict = |values: &[Option<i64>]| {
             let read = |(start, &value)| Timed { start, end: start + 1, value, ..write };
             let reads = Vec::from_iter((FINAL_PHASE + 1..).step_by(2).zip(values).map(read));
-            let checker = LastWrite { permits_loss: false, permits_stale_reads: true };
-            checker.check(&history_on(1, &[write], &reads), &Budget::unlimited()).verdict
+            let history = history_on(1, &[write], &reads);
+            LastWrite.check_without(&stale_reads(), &history, &Budget::unlimited()).verdict
         };
         assert_eq!(verdict(&[None, Some(1), None]), Verdict::Unknown);
         assert_eq!(verdict(&[Some(1), None, None]), Verdict::Invalid);
@@ -433,7 +396,7 @@ mod tests {
         let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1) };
         let verdict = |start| {
             let history = history(&[write], &[Timed { start, end: start + 1, ..write }]);
-            LastWrite::default().check(&history, &Budget::unlimited()).verdict
+            LastWrite.check(&history, &Budget::unlimited()).verdict
         };
         assert_eq!([2, FINAL_PHASE + 1].map(verdict), [Verdict::Unknown, Verdict::Valid]);
     }

@@ -6,6 +6,7 @@ mod bank;
 mod counter_bounds;
 mod last_write;
 mod lease_expiry;
+mod log_contents;
 mod queue_order;
 mod set_full;
 #[cfg(test)]
@@ -20,6 +21,7 @@ pub use bank::Bank;
 pub use counter_bounds::CounterBounds;
 pub use last_write::LastWrite;
 pub use lease_expiry::LeaseExpiry;
+pub use log_contents::LogContents;
 pub use queue_order::QueueOrder;
 pub use set_full::SetFull;
 pub use total_queue::TotalQueue;
@@ -52,16 +54,14 @@ fn is_f(history: &History, name: &str) -> impl Fn(Position) -> bool {
     move |position| history.op(position).f() == name
 }
 
-/// Records `count` lost elements in the figures of a verified analysis. If loss is `permitted`, they
-/// stop counting as violations.
-fn classify_loss(mut analysis: Analysis, count: u64, permitted: bool) -> Analysis {
+/// Records `count` lost elements in the figures of a verified analysis.
+fn count_losses(mut analysis: Analysis, count: u64) -> Analysis {
     let kind = AnomalyKind::LostElement;
     if !analysis.anomalies.iter().any(|anomaly| anomaly.kind == kind) {
         analysis.figures.lost_writes.clear();
     }
     analysis.figures.lost_writes.sort_unstable();
-    let waived = permitted.then(|| "durability".into());
-    classify(analysis, kind, Occurrences { count, waived, ..Occurrences::default() }, permitted)
+    classify(analysis, kind, Occurrences { count, ..Occurrences::default() }, false)
 }
 
 /// Records the occurrences of one kind in the figures of a verified analysis, if any of them was

@@ -23,7 +23,7 @@ use deposed_history::{History, Outcome, Position, ValueRef};
 use index_vec::IndexVec;
 use serde::Serialize;
 
-use super::{ByValue, LISTED_MAX, classify, classify_loss, is_f, verify};
+use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, verify};
 use crate::AnomalyKind::{
     DuplicateElements, LostElement, RolledBackRead, StaleElement, UnexpectedElement,
 };
@@ -31,8 +31,8 @@ use crate::analysis::{counted, introduction};
 use crate::id::id_type;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantees,
-    Occurrences, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantee,
+    Guarantees, Occurrences, Undecided, Waived,
 };
 
 /// Checks a grow-only set against all of its reads.
@@ -40,9 +40,6 @@ use crate::{
 pub struct SetFull {
     /// Whether a stale element is a violation, as it is for a linearizable set.
     pub linearizable: bool,
-    /// Whether durability is waived, so that lost and rolled-back elements are reported but
-    /// permitted.
-    pub permits_loss: bool,
 }
 
 id_type! {
@@ -102,22 +99,30 @@ impl Checker for SetFull {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let whole = history.len();
         with_prefix(history, PrefixViolation::Final, |history| {
-            let result = self.analyze(history, history.len() == whole, budget);
+            let result = self.analyze(history, budget);
             Checked::by_functions(self.name(), &["add", "read"], history, result)
         })
+    }
+
+    /// An element that is rolled back has been lost like any other, although its add was not acknowledged.
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let mut waived = waived.clone();
+        if let Some(reason) = waived.reason(Guarantee::Durability) {
+            waived.insert(Guarantee::Linearizability, reason);
+        }
+        self.check(history, budget).waive(&waived)
     }
 }
 
 impl SetFull {
-    /// Creates a checker that follows `linearizable_reads` and `durability`.
+    /// Creates a checker that follows `linearizable_reads`.
     pub const fn new(guarantees: &Guarantees) -> Self {
-        Self { linearizable: guarantees.linearizable_reads, permits_loss: !guarantees.durability }
+        Self { linearizable: guarantees.linearizable_reads }
     }
 
-    /// Checks a history, which is a prefix unless `is_whole`.
-    fn analyze(&self, history: &History, is_whole: bool, budget: &Budget) -> Analysis {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+        let is_whole = !history.header().is_prefix;
         let (reads, malformed) = collect_reads(history);
         let elements = collect_elements(history, &reads);
         let (mut counts, mut figures) = (Counts::default(), Figures::default());
@@ -164,10 +169,7 @@ impl SetFull {
                     figures.lost_writes.extend(element.acknowledged_add);
                     // A read that may be stale does not show that the element was gone by then.
                     let first = element.first_miss(&reads).filter(|_| self.linearizable);
-                    let gone = reads[first.unwrap_or(read)].completion;
-                    let losses = figures.occurrences.entry(LostElement).or_default();
-                    losses.extend(element.acknowledged_add.map(|add| (add, gone)));
-                    report(&mut counts.lost, &|| explain(LostElement, read));
+                    report(&mut counts.lost, &|| explain(LostElement, first.unwrap_or(read)));
                 }
                 Fate::Gone(read) if is_final(read) => {
                     report(&mut counts.rolled_back, &|| explain(RolledBackRead, read));
@@ -187,11 +189,13 @@ impl SetFull {
             }
         }
         let Counts { stable, stale, lost, rolled_back, duplicated, unexpected, .. } = counts;
+        // Stale reads may be waived later, and then must not have hidden a doubt.
+        let is_only_stale = anomalies.iter().all(|anomaly: &Anomaly| anomaly.kind == StaleElement);
         let undecided = if let Some(Success { invocation, .. }) = malformed {
             let reason =
                 format!("the read of op {} did not return a list", history.op(invocation).index());
             Some(Undecided::since(history, invocation, reason))
-        } else if let Some((value, miss)) = doubtful.filter(|_| anomalies.is_empty()) {
+        } else if let Some((value, miss)) = doubtful.filter(|_| is_only_stale) {
             let index = history.op(miss).index();
             let reason = format!(
                 "{value} may be lost: the last read (op {index}) misses it, and only reads that began \
@@ -203,7 +207,7 @@ impl SetFull {
                 history,
                 "no element was both acknowledged and read afterwards",
             ))
-        } else if is_whole && unconfirmed > 0 && !self.permits_loss {
+        } else if is_whole && unconfirmed > 0 {
             let elements = match unconfirmed_acknowledged {
                 0 => counted(unconfirmed, "element"),
                 count => counted(count, "acknowledged element"),
@@ -223,11 +227,17 @@ impl SetFull {
             details: serde_json::json!(counts),
             ..Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(undecided))
         };
-        let analysis = analysis.verified(history, budget, |anomaly| verify::set(history, anomaly));
-        let waived = self.permits_loss.then(|| "durability".into());
-        let rollbacks = Occurrences { count: rolled_back, waived, ..Occurrences::default() };
-        let analysis = classify(analysis, RolledBackRead, rollbacks, self.permits_loss);
-        classify_loss(analysis, lost, self.permits_loss)
+        let mut analysis =
+            analysis.verified(history, budget, |anomaly| verify::set(history, anomaly));
+        for (kind, count) in [
+            (RolledBackRead, rolled_back),
+            (StaleElement, stale),
+            (DuplicateElements, duplicated),
+            (UnexpectedElement, unexpected),
+        ] {
+            analysis = classify(analysis, kind, Occurrences { count, ..Default::default() }, false);
+        }
+        count_losses(analysis, lost)
     }
 }
 
@@ -285,7 +295,8 @@ impl Element {
     fn first_miss(&self, reads: &Reads) -> Option<ReadId> {
         let known = self.known_by?.completion;
         let later = reads.raw.partition_point(|read| read.invocation < known);
-        let unseen = self.seen_by.last().map_or(0, |read| read.index() + 1);
+        let last_seen = self.seen_by.iter().map(|&read| reads[read].completion).max();
+        let unseen = reads.raw.partition_point(|read| Some(read.invocation) < last_seen);
         reads.indices().nth(later.max(unseen))
     }
 }

@@ -7,7 +7,7 @@
 
 use deposed_history::{Call, History, Outcome, Position, ValueRef};
 
-use super::{ByValue, LISTED_MAX, classify, classify_loss, is_f, untested, verify};
+use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, untested, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
@@ -23,8 +23,6 @@ use crate::{
 /// event counts as dequeued.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TotalQueue {
-    /// Whether durability is waived, so that lost elements are reported but permitted.
-    pub permits_loss: bool,
     /// The setting `writes_once`. A second delivery is a violation only if it is `Some(true)`.
     pub delivers_once: Option<bool>,
 }
@@ -77,23 +75,22 @@ impl Checker for TotalQueue {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let whole = history.len();
         with_prefix(history, PrefixViolation::Final, |history| {
-            // An element missing from a prefix may be dequeued later.
-            let result = self.analyze(history, history.len() == whole, budget);
+            let result = self.analyze(history, budget);
             Checked::by_functions(self.name(), &["enqueue", "dequeue", "drain"], history, result)
         })
     }
 }
 
 impl TotalQueue {
-    /// Creates a checker that follows `durability` and `writes_once`.
+    /// Creates a checker that follows `writes_once`.
     pub const fn new(guarantees: &Guarantees) -> Self {
-        Self { permits_loss: !guarantees.durability, delivers_once: guarantees.writes_once }
+        Self { delivers_once: guarantees.writes_once }
     }
 
-    /// Checks a history, which is a prefix unless `is_whole`.
-    fn analyze(&self, history: &History, is_whole: bool, budget: &Budget) -> Analysis {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+        // An element missing from a prefix may be dequeued later.
+        let is_whole = !history.header().is_prefix;
         let (elements, unknowns) = collect(history);
         let (mut lost, mut unexpected, mut duplicated) = (0, 0, 0);
         let (mut acknowledged, mut still_queued) = (0, 0);
@@ -182,7 +179,7 @@ impl TotalQueue {
         let repeats = Occurrences { count: duplicated, waived, ..Occurrences::default() };
         let permitted = self.delivers_once != Some(true);
         let analysis = classify(analysis, AnomalyKind::DuplicateDelivery, repeats, permitted);
-        classify_loss(analysis, certainly_lost, self.permits_loss)
+        count_losses(analysis, certainly_lost)
     }
 }
 

@@ -11,7 +11,7 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{LISTED_MAX, classify_loss, verify};
+use super::{LISTED_MAX, count_losses, verify};
 use crate::analysis::{counted, introduction};
 use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Figures, Undecided};
 
@@ -22,10 +22,7 @@ use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Figures, Undecided}
 /// committed transaction overwrote and this write overwrote one of them. Keys without a final read
 /// are skipped.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct TxnDurability {
-    /// Whether durability is waived, so that lost writes are reported but permitted.
-    pub permits_loss: bool,
-}
+pub struct TxnDurability;
 
 impl Checker for TxnDurability {
     fn name(&self) -> &str {
@@ -114,7 +111,7 @@ impl Checker for TxnDurability {
             figures.acknowledged_writes = 0;
             "no key has vanished or reverted".into()
         };
-        let untested = (checked == 0 && !self.permits_loss)
+        let untested = (checked == 0)
             .then(|| Undecided::untested(history, "no final read covers a committed write"));
         let summary =
             format!("{} read back, {outcome}", counted(checked as usize, "committed transaction"));
@@ -125,7 +122,7 @@ impl Checker for TxnDurability {
         };
         let analysis = analysis
             .verified(history, budget, |anomaly| verify::lost_transaction(history, anomaly));
-        classify_loss(analysis, lost, self.permits_loss)
+        count_losses(analysis, lost)
     }
 }
 

@@ -13,7 +13,7 @@ use super::search_checker::{LockChecker, SearchChecker};
 use super::time::Time;
 use super::unique_queue;
 use crate::analysis::counted;
-use crate::{Analysis, Anomaly, Budget, Checker, Undecided};
+use crate::{Analysis, Anomaly, Budget, Checker, Undecided, Waived};
 
 /// The maximum number of violations listed; the rest are only counted.
 const ANOMALIES_MAX: usize = 32;
@@ -145,6 +145,27 @@ impl Checker for Linearizable {
             return analyze(history);
         }
         without_versions(history, keyed, analyze)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let mut waived = waived.clone();
+        let mut undecided = Vec::new();
+        if waived.spares_writes() {
+            let writes = super::writes::check_writes(self, history, budget);
+            if !writes.anomalies.is_empty() {
+                return writes;
+            }
+            undecided = writes.undecided;
+            waived.insert(crate::Guarantee::Linearizability, "linearizable_reads");
+        }
+        let mut analysis = self.check(history, budget).waive(&waived);
+        analysis.undecided.extend(undecided);
+        // For a model in general, nothing tells a read of an old state from one of a state that never was.
+        if analysis.has_waived_anomalies() {
+            let reason = "the check stops at the first anomaly, which is waived, so later reads are unchecked";
+            analysis.undecided.push(Undecided::whole(history, reason));
+        }
+        analysis.settled()
     }
 }
 

@@ -44,6 +44,7 @@ mod time;
 mod unique_queue;
 mod verify;
 mod witness;
+mod writes;
 
 pub(crate) use checker::vacuous;
 pub(crate) use object::{CallId, Object, Objects, Scope, split, without_key};

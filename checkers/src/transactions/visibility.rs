@@ -27,8 +27,8 @@ const EDGE_BYTES: u64 = 96;
 /// A history, and what its reads mean.
 pub(crate) struct Visibility<'a, 'h, R> {
     pub(crate) txns: &'a Txns<'h, R>,
-    /// The latest write that a read shows, if any.
-    pub(crate) newest: &'a dyn Fn(Read<R>) -> Option<ValueId>,
+    /// The writes that a read shows, the latest last: all elements of a list, or the value of a register.
+    pub(crate) shown: &'a dyn Fn(Read<R>) -> Vec<ValueId>,
     /// Whether a read certainly returned a version from before a write to its key.
     pub(crate) lacks: &'a dyn Fn(Read<R>, ValueId) -> bool,
     pub(crate) find_reason: &'a FindReason<'a, 'h>,
@@ -111,18 +111,23 @@ impl<'h, R: Copy> Visibility<'_, 'h, R> {
 
     /// The write that a read returned, with its transaction.
     fn source(&self, read: Read<R>) -> Option<(TxnId, ValueId)> {
-        let value = (self.newest)(read)?;
+        let value = (self.shown)(read).pop()?;
         Some((self.txns.writer(value)?, value))
     }
 
-    /// Makes all writes of the transaction behind a read visible to the reader.
+    /// Makes all writes of the transactions behind a read visible to the reader.
     fn extend(&self, view: &mut View, reader: TxnId, read: Read<R>, graph: &mut Graph) {
-        let Some((writer, seen)) = self.source(read) else { return };
-        if writer != reader && view.sources.insert(writer) {
+        // The writers of a list's earlier elements precede that of its newest, which has the edge.
+        if let Some((writer, _)) = self.source(read).filter(|&(writer, _)| writer != reader) {
             graph.add_edge(writer, reader, Relation::Wr);
-            for write in self.txns.final_writes(writer) {
-                let visible = Visible { writer, value: write.value, seen };
-                view.by_key.entry(write.key).or_default().push(visible);
+        }
+        for seen in (self.shown)(read).into_iter().rev() {
+            let Some(writer) = self.txns.writer(seen) else { continue };
+            if writer != reader && view.sources.insert(writer) {
+                for write in self.txns.final_writes(writer) {
+                    let visible = Visible { writer, value: write.value, seen };
+                    view.by_key.entry(write.key).or_default().push(visible);
+                }
             }
         }
     }

@@ -5,3 +5,4 @@ mod degenerate;
 mod documentation;
 mod malformed;
 mod own_model;
+mod waivers;

@@ -7,7 +7,7 @@ use deposed_history::Injection;
 use serde::{Deserialize, Serialize};
 
 use crate::findings::{Finding, Status};
-use crate::{Assessment, Impact, Signature};
+use crate::{Assessment, Crash, Impact, Signature};
 
 /// All occurrences in one run that have the same signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,9 +16,9 @@ pub struct FindingRecord {
     pub signature: Signature,
     /// The effect on the verdict.
     pub severity: Severity,
-    /// Whether it is waived only because a clock was beyond a bound that the system declares.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_beyond_clock_bound: bool,
+    /// The setting because of which it is waived, such as `durability` or `clock_error`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiver: Option<String>,
     /// The harm to the store's users.
     pub impact: Impact,
     /// The number of occurrences.
@@ -57,7 +57,7 @@ impl FindingRecord {
         Self {
             signature,
             severity,
-            is_beyond_clock_bound: false,
+            waiver: None,
             impact,
             count: 1,
             faults,
@@ -82,17 +82,14 @@ impl Assessment<'_> {
                 (&other.signature, other.severity) == (&record.signature, record.severity)
             };
             match records.iter_mut().find(is_same) {
-                Some(other) => {
-                    other.count += record.count;
-                    other.is_beyond_clock_bound |= record.is_beyond_clock_bound;
-                }
+                Some(other) => other.count += record.count,
                 None => records.push(record),
             }
         }
         records
     }
 
-    /// Returns one record for each example of a crash, or else one for the whole finding.
+    /// Returns one record for each crash, or else one for the whole finding.
     fn records_of(&self, finding: &Finding<'_>) -> Vec<FindingRecord> {
         // A write is dated by its acknowledgement, and is lost to a later fault.
         let observed = if finding.is_loss() {
@@ -117,7 +114,10 @@ impl Assessment<'_> {
                 Status::Waived(_) => Severity::Waived,
                 Status::Permitted => Severity::Permitted,
             },
-            is_beyond_clock_bound: finding.status == Status::BEYOND_CLOCK_BOUND,
+            waiver: match finding.status {
+                Status::Waived(setting) => Some(setting.into()),
+                Status::Violation | Status::Permitted => None,
+            },
             impact: self.impact(finding),
             count: finding.count,
             workload: finding.workload.map(Into::into),
@@ -125,16 +125,14 @@ impl Assessment<'_> {
             observed_ms: observed.map(|time| time / 1_000_000),
             faults: Vec::from_iter(BTreeSet::from_iter(causes.iter().map(|f| f.fault.clone()))),
         };
-        if finding.guarantees != [deposed_checkers::Guarantee::NoCrash] {
-            return vec![record];
-        }
         let nodes = Vec::from_iter(plan.cluster.nodes.iter().map(|node| &*node.name));
-        let messages = finding.examples.iter().map(|one| one.key.as_ref().unwrap_or(&one.summary));
-        let with_message = |message: &String| FindingRecord {
-            signature: record.signature.clone().with_message(message, &nodes),
+        let of_crash = |crash: &Crash| FindingRecord {
+            signature: crash.signature(record.signature.clone(), &nodes),
             count: 1,
             ..record.clone()
         };
-        messages.map(with_message).collect()
+        let crashes = self.run.crashes.found.iter().filter(|crash| crash.kind == *finding.kind);
+        let records = Vec::from_iter(crashes.map(of_crash));
+        if records.is_empty() { vec![record] } else { records }
     }
 }

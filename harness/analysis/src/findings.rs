@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
-use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
+use deposed_core::{FaultFamily, Waivers};
 use deposed_history::{History, Injection, Position};
 
-use crate::excuses::Excuses;
+use crate::excuses::{Excuses, Symptom};
 use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -35,8 +35,6 @@ pub struct Finding<'a> {
     pub count: u64,
     /// Whether there may be more: the checker cannot see all, or did not name the kind of each.
     pub is_lower_bound: bool,
-    /// The number of occurrences for which no cause was sought, because the checker did not date them.
-    pub unexamined: u64,
     /// The occurrences that have a witness, clearest first.
     pub examples: Vec<&'a Anomaly>,
     /// The times of the examples or, for lost writes, of all occurrences, ascending.
@@ -57,13 +55,10 @@ pub enum Status<'a> {
 }
 
 impl Status<'_> {
-    /// The status of what happened while a clock was beyond a bound that the system declares.
-    pub const BEYOND_CLOCK_BOUND: Self = Self::Waived("clock_error");
-
     /// Returns the reason why the anomaly is waived, as a clause: `durability is waived`.
     pub fn waiver(self) -> Option<String> {
         match self {
-            Self::Waived("clock_error") => Some("a clock was beyond its declared bound".into()),
+            Self::Waived("clock_error") => Some("a clock had been beyond its bounds".into()),
             Self::Waived("survives_amnesia") => Some("survives_amnesia is not declared".into()),
             Self::Waived(setting) => Some(format!("{setting} is waived")),
             Self::Violation | Self::Permitted => None,
@@ -127,24 +122,21 @@ impl<'a> Finding<'a> {
         nearby.into_iter().map(|i| &faults[i]).collect()
     }
 
-    /// Keeps the guarantees that the workload tests. A violation does not break those that are waived.
-    pub(crate) fn narrow(&mut self, plan: &Plan) {
+    /// Keeps the guarantees that the workload tests. A violation does not break those that were waived by then.
+    fn narrow(&mut self, plan: &Plan, history: &History, waivers: &Waivers) {
+        let witness = self.examples.first().into_iter().flat_map(|first| &first.witness);
+        let starts = witness.filter_map(|&position| Interval::of_event(history, position));
+        let waived = waivers.at(starts.map(|event| event.from).max().unwrap_or(u64::MAX));
         let is_violation = self.status == Status::Violation;
-        self.guarantees.retain(|&guarantee| {
-            plan.workload.guarantees_of(self.workload).contains(&guarantee)
-                && !(is_violation && plan.system.guarantees.waives(guarantee))
-        });
-        // With leases waived, a deposed leader's service is a violation of what it puts at risk.
-        if is_violation && *self.kind == AnomalyKind::DualLeaderEffect && self.guarantees.is_empty()
-        {
-            let at_risk = [Guarantee::Durability, Guarantee::LinearizableReads].into_iter();
-            let checked: Vec<_> = at_risk.filter(|&g| !plan.system.guarantees.waives(g)).collect();
-            if plan.system.guarantees.waives(Guarantee::OneLeader) && checked.len() == 1 {
-                self.guarantees = checked;
-            }
+        let is_broken = |guarantee: &Guarantee| !is_violation || !waived.contains(*guarantee);
+        let tested = plan.workload.guarantees_of(self.workload);
+        self.guarantees.retain(|guarantee| tested.contains(guarantee) && is_broken(guarantee));
+        if let Some(broken) = self.analysis.broken_by(self.kind).filter(|_| is_violation) {
+            self.guarantees = broken;
         }
         if self.guarantees.is_empty() {
-            self.guarantees.push(self.kind.guarantees()[0]);
+            let all = self.kind.guarantees();
+            self.guarantees.push(all.iter().copied().find(is_broken).unwrap_or(all[0]));
         }
         // A workload that does not name its guarantees may be testing anything that its checkers find.
         if plan.workload.guarantees.contains(&Guarantee::Other)
@@ -155,51 +147,21 @@ impl<'a> Finding<'a> {
         }
     }
 
-    /// Relates a violation to the damage that can have caused it, and waives it if each of its
-    /// occurrences has a waiver.
-    pub(crate) fn attribute(&mut self, history: &History, excuses: &Excuses) {
-        if self.status != Status::Violation || self.spans.is_empty() {
-            return;
-        }
-        let occurrences = self.occurrences(history);
-        self.unexamined = self.count.saturating_sub(occurrences.len() as u64);
-        self.damage = excuses.damage_behind(self.kind, &occurrences);
+    /// Relates a violation to the damage that can have caused its first example. One run cannot prove that this
+    /// is the cause; a validation's reduction trials show whether it is needed.
+    fn attribute(&mut self, history: &History, excuses: &Excuses) {
+        let first = self.examples.first().and_then(|first| span_of(history, first));
+        let Some(during) = first.filter(|_| self.status == Status::Violation) else { return };
+        let breaks = |guarantee| self.kind.guarantees().contains(&guarantee);
+        let is_about_contents = breaks(Guarantee::Integrity) || breaks(Guarantee::Convergence);
+        let symptom = if is_about_contents { Symptom::WrongContents } else { Symptom::Damage };
+        self.damage = excuses.cause(symptom, None, during).map(|fault| fault.id);
         if self.damage.is_some() && !self.guarantees.contains(&Guarantee::Damage) {
             self.guarantees.push(Guarantee::Damage);
         }
-
-        let waiver = |&during: &Interval| excuses.waiver(self.kind, during);
-        if let Some(waivers) = occurrences.iter().map(waiver).collect::<Option<Vec<_>>>() {
-            self.status = Status::Waived(waivers[0]);
-        } else if let Some(at) = self.spans.iter().position(|span| waiver(span).is_none())
-            && self.spans.len() == self.examples.len()
-        {
-            // The report shows the first example, which must be a violation.
-            self.spans[..=at].rotate_right(1);
-            self.examples[..=at].rotate_right(1);
-        }
-    }
-
-    /// Returns the time in which each occurrence came about, as far as the checker tells.
-    fn occurrences(&self, history: &History) -> Vec<Interval> {
-        let time = |position| history.op(position).time();
-        let dated = self.analysis.figures.occurrences.get(self.kind).into_iter().flatten();
-        let end =
-            |position| Interval::of_event(history, position).map_or(time(position), |it| it.to);
-        let dated =
-            Vec::from_iter(dated.map(|&(from, to)| Interval { from: time(from), to: end(to) }));
-        if !dated.is_empty() {
-            return dated;
-        }
-        // Only some lost writes have a witness, but all have the time of their acknowledgement.
-        let losses = self.times.iter().filter(|_| self.is_loss());
-        let losses = losses.map(|&from| Interval { from, to: u64::MAX });
-        self.spans.iter().copied().chain(losses).collect()
     }
 
     fn locate(&mut self, &Run { history, crashes, .. }: &Run<'a>) {
-        let mut witnesses = self.examples.iter().flat_map(|anomaly| &anomaly.witness);
-        self.workload = witnesses.find_map(|&at| history.get(at)?.workload());
         self.examples.sort_by_cached_key(|anomaly| Reverse(lateness(history, anomaly)));
         let time = |&at: &Position| Interval::of_event(history, at);
         let lost = self.analysis.figures.lost_writes.iter().filter(|_| self.is_loss());
@@ -220,17 +182,7 @@ impl<'a> Finding<'a> {
         if self.times.is_empty() {
             self.times = of_examples.collect();
         }
-        let span = |anomaly: &&Anomaly| {
-            let times = anomaly.witness.iter().filter_map(time);
-            let (starts, ends) = (times.clone().map(|time| time.from), times.map(|time| time.to));
-            // Of two terms, only the time between the later start and the earlier end matters.
-            let (a, b) = match self.kind {
-                AnomalyKind::DualLeader => (starts.max()?, ends.min()?),
-                _ => (starts.min()?, ends.max()?),
-            };
-            Some(Interval { from: a.min(b), to: a.max(b) })
-        };
-        self.spans = self.examples.iter().filter_map(span).collect();
+        self.spans = self.examples.iter().filter_map(|anomaly| span_of(history, anomaly)).collect();
         for crash in crashes.found.iter().filter(|crash| crash.kind == *self.kind) {
             let time = crash.time_ns.map(|time| time.max(0) as u64);
             self.times.extend(time);
@@ -238,6 +190,20 @@ impl<'a> Finding<'a> {
         }
         self.times.sort_unstable();
     }
+}
+
+/// Returns the time that the witness of an anomaly covers.
+fn span_of(history: &History, anomaly: &Anomaly) -> Option<Interval> {
+    let times =
+        anomaly.witness.iter().filter_map(|&position| Interval::of_event(history, position));
+    let starts = times.clone().map(|time| time.from);
+    let ends = times.map(|time| time.to);
+    // Of two terms, only the time between the later start and the earlier end matters.
+    let (a, b) = match anomaly.kind {
+        AnomalyKind::DualLeader => (starts.max()?, ends.min()?),
+        _ => (starts.min()?, ends.max()?),
+    };
+    Some(Interval { from: a.min(b), to: a.max(b) })
 }
 
 /// Returns the nanoseconds by which an operation that must come first began after the other had
@@ -249,10 +215,17 @@ fn lateness(history: &History, anomaly: &Anomaly) -> Option<u64> {
 }
 
 /// Groups the anomalies of all checkers: violations first, and data loss before other kinds.
-pub(crate) fn group<'a>(run: &Run<'a>) -> Vec<Finding<'a>> {
+pub(crate) fn group<'a>(run: &Run<'a>, waivers: &Waivers, excuses: &Excuses) -> Vec<Finding<'a>> {
     let mut findings: Vec<_> =
         run.checks.iter().flat_map(|check| by_kind(&check.analysis)).collect();
-    findings.iter_mut().for_each(|finding| finding.locate(run));
+    for finding in &mut findings {
+        let mut witnesses = finding.examples.iter().flat_map(|anomaly| &anomaly.witness);
+        finding.workload = witnesses.find_map(|&position| run.history.get(position)?.workload());
+        // These two read the checker's first example, which no limit on examples changes.
+        finding.narrow(run.plan, run.history, waivers);
+        finding.attribute(run.history, excuses);
+        finding.locate(run);
+    }
     findings.sort_by_key(|f| {
         let no_witness = f.examples.first().is_none_or(|example| example.witness.is_empty());
         (f.status != Status::Violation, f.status == Status::Permitted, !f.is_loss(), no_witness)
@@ -270,7 +243,6 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         status,
         count,
         is_lower_bound: false,
-        unexamined: 0,
         examples,
         times: Vec::new(),
         spans: Vec::new(),
@@ -320,7 +292,6 @@ mod tests {
             status: Status::Violation,
             count: 1,
             is_lower_bound: false,
-            unexamined: 0,
             examples: Vec::new(),
             times: vec![3 * SECOND],
             spans: vec![Interval { from: 2 * SECOND, to: 15 * SECOND }],

@@ -5,6 +5,8 @@ use std::fmt;
 use deposed_checkers::Guarantee;
 use serde::{Deserialize, Serialize};
 
+use crate::Impact;
+
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
@@ -17,6 +19,9 @@ pub struct Gap {
     /// The origin, which decides whether other runs can make up for it.
     #[serde(default)]
     pub cause: GapCause,
+    /// The worst harm that it may hide.
+    #[serde(default)]
+    pub impact: Impact,
 }
 
 /// The origin of a [`Gap`]. Every variant but the first two is a failure of deposed's own, which other runs
@@ -44,7 +49,13 @@ impl Gap {
     /// Creates a gap. A reason of several lines is shortened to one.
     pub fn new(reason: impl AsRef<str>) -> Self {
         let reason = one_line(reason.as_ref());
-        Self { reason, advice: None, guarantee: None, cause: GapCause::Store }
+        Self {
+            reason,
+            advice: None,
+            guarantee: None,
+            cause: GapCause::Store,
+            impact: Impact::Safety,
+        }
     }
 
     /// Declares the cause.

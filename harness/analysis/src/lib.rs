@@ -43,7 +43,6 @@ mod stale_writes;
 mod statistics;
 mod summary;
 mod timeline;
-mod unjudged;
 mod upgrade;
 pub mod validation;
 
@@ -65,9 +64,7 @@ pub use leadership::{DoubleClaim, EpochRegression};
 pub use logs::{Folder, LogExcerpt, LogLine, LogReader};
 pub use metrics::Metrics;
 pub use record::{CpuWait, Ending, FAIL_FAST, RunRecord};
-pub use recovery::{
-    Doubt, Excuse, Failure, Recovery, RecoveryResult, RecoveryState, Stall, Subject,
-};
+pub use recovery::{Doubt, Failure, Recovery, RecoveryResult, RecoveryState, Stall, Subject};
 pub use recurrence::Recurrence;
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};
@@ -77,5 +74,4 @@ pub use signature::Signature;
 pub use statistics::{percentile, round};
 pub use summary::{OUTAGE_WINDOWS, RunSummary};
 pub use timeline::{FailoverCost, Term, Timeline, Write};
-pub use unjudged::Unjudged;
 pub use upgrade::{BuildPeriod, Upgrade, UpgradeRecord};

@@ -48,9 +48,9 @@ pub struct Results {
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
     pub gaps: Vec<Gap>,
-    /// The guarantees that the run could not judge, through no failure of deposed's.
+    /// What the run could not judge, through no failure of deposed's. No other run takes that back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unjudged: Vec<crate::Unjudged>,
+    pub unjudged: Vec<Gap>,
     /// The state of each node and kind of operation after all faults were healed.
     pub recovery: Recovery,
     /// The way in which the run ended.

@@ -1,5 +1,6 @@
 //! The identity of a finding, which lets runs, nights and validations refer to the same defect.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
@@ -19,7 +20,7 @@ const CALENDAR: [&str; 19] = [
 ///
 /// Workloads, options, seeds and versions are left out, because one defect shows under many of them.
 /// So are the faults, until it is known which of them it needs.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Signature {
     /// The system's name.
     pub system: String,
@@ -28,6 +29,10 @@ pub struct Signature {
     /// The message of a crash, with `N` in place of times, numbers, addresses and node names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// The functions at the top of a crash's stack trace, innermost first. If there are any, they identify the
+    /// crash, and the message only describes it: every use of a nil pointer has the same one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub frames: Vec<String>,
     /// The crash point at which the last fault before the anomaly was injected. `None` if there is
     /// a message, because several points can lead to the same crash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,11 +65,16 @@ impl Signature {
         AnomalyKind::from(&*self.anomaly).guarantees()[0]
     }
 
-    /// Returns whether two are the same crash by their messages, or else break the same guarantee.
-    /// Each workload has its own names for that.
+    /// Returns whether two are the same crash, or else break the same guarantee. Each workload has its own
+    /// names for that.
     pub fn has_symptom_of(&self, other: &Self) -> bool {
-        self.message == other.message
+        self.crash() == other.crash()
             && (self.message.is_some() || self.guarantee() == other.guarantee())
+    }
+
+    /// Returns the lines that identify a crash: its frames, or else its message. Empty for any other anomaly.
+    pub fn crash(&self) -> &[String] {
+        if self.frames.is_empty() { self.message.as_slice() } else { &self.frames }
     }
 
     /// Returns whether a word that the user gave is the anomaly's name or the id.
@@ -78,11 +88,31 @@ impl Signature {
             // Which workload showed it first is chance, and so is the anomaly's name.
             return short_digest(&[&self.system, &self.guarantee().name(), &needs.join(", ")]);
         }
-        let [message, point] =
-            [&self.message, &self.crash_point].map(|part| part.as_deref().unwrap_or_default());
-        short_digest(&[&self.system, &self.anomaly, message, point])
+        let point = self.crash_point.as_deref().unwrap_or_default();
+        short_digest(&[&self.system, &self.anomaly, &self.crash().join(" "), point])
     }
 }
+
+impl Ord for Signature {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let own = (&self.system, &self.anomaly, self.crash(), &self.crash_point, &self.needs);
+        own.cmp(&(&other.system, &other.anomaly, other.crash(), &other.crash_point, &other.needs))
+    }
+}
+
+impl PartialOrd for Signature {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Signature {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Signature {}
 
 /// Returns the first eight hexadecimal digits of the SHA-256 of some lines.
 pub(crate) fn short_digest(lines: &[&str]) -> String {
@@ -93,7 +123,10 @@ pub(crate) fn short_digest(lines: &[&str]) -> String {
 impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.message, &self.crash_point) {
-            (Some(message), _) => write!(f, "{} “{message}”", self.anomaly),
+            (Some(message), _) => {
+                write!(f, "{} “{message}”", self.anomaly)?;
+                self.frames.first().map_or(Ok(()), |top| write!(f, " in {top}"))
+            }
             (None, Some(point)) => write!(f, "{} (crash point: {point})", self.anomaly),
             (None, None) => f.write_str(&self.anomaly),
         }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::figure::Figure;
 use crate::injected::Injected;
-use crate::{Excuse, FindingRecord, Gap, GuaranteeResult, Metrics, Results, Stall, Unjudged};
+use crate::{Doubt, FindingRecord, Gap, GuaranteeResult, Metrics, Results, Stall};
 
 /// The names under which [`RunSummary::longest`] has the outages of a run.
 pub const OUTAGE_WINDOWS: [&str; 2] = ["failover", "outage"];
@@ -46,20 +46,19 @@ pub struct RunSummary {
     pub gaps: Vec<Gap>,
     /// The guarantees that it could not judge, through no failure of deposed's.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unjudged: Vec<Unjudged>,
+    pub unjudged: Vec<Gap>,
     /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undecided: BTreeMap<String, String>,
     /// Its stalls of progress that are no violations, each as a clause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<String>,
-    /// The start of a stall whose only excuse is that it did not recur, in milliseconds.
+    /// The start of a stall that is no violation only because it did not recur, in milliseconds.
     pub single_stall_ms: Option<u64>,
     /// The experiments that it began, in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub experiments: Vec<ExperimentRecord>,
     /// The injections of their steps, in order.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub injections: Vec<Injected>,
     /// The faults that were left out because they cannot work on its nodes, with the reasons.
     pub unsupported: BTreeMap<String, String>,
@@ -79,7 +78,7 @@ impl RunSummary {
     /// Summarizes the results of a run.
     pub fn of(results: &Results) -> Self {
         let stalls = || results.recovery.excused_stalls();
-        let single_stall = stalls().find(|stall| stall.excuse == Some(Excuse::Once));
+        let single_stall = stalls().find(|stall| stall.doubt == Some(Doubt::Once));
         let mut summary = Self {
             seed: results.run.seed,
             version: results.run.version.clone(),

@@ -69,6 +69,15 @@ pub enum ClientError {
     /// recorded as `info` and the run stops. This says nothing about the store.
     #[error("client protocol error: {0}")]
     Protocol(String),
+    /// The reply has a value of the wrong shape. If the operation has returned data earlier in the run, this is
+    /// what the store answered, and is recorded as `garbled`. Otherwise it counts as [`Protocol`](Self::Protocol).
+    #[error("client protocol error: {reason}")]
+    WrongShape {
+        /// The value, as JSON.
+        value: String,
+        /// The request, the reply and the shape that was expected.
+        reason: String,
+    },
 }
 
 /// One connection to one node.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use deposed_checkers::Guarantees;
 use deposed_history::disturbance::Clock;
 use deposed_history::{Effect, Injection};
 
@@ -22,6 +23,48 @@ pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Ve
         }
     }
     wrong
+}
+
+/// Returns the greatest offset between two clocks during a fault, in nanoseconds, if that or the rate of a
+/// clock exceeds one of the `bounds`. It counts the `faults` that were active when this one began.
+///
+/// A suspend has no rate, so only `clock_error` bounds it. A fault that was not healed lasts for ever.
+pub fn excessive_clock_offset(
+    fault: &Injection,
+    faults: &[Injection],
+    bounds: &Guarantees,
+) -> Option<i64> {
+    const NEVER_NS: u64 = i64::MAX as u64;
+    if !fault.has(|disturbance| disturbance.clock != Clock::True) {
+        return None;
+    }
+    let healed_ns = |injection: &Injection| injection.healed.map_or(NEVER_NS, |end| end.time);
+    let mut active = faults.to_vec();
+    active.retain(|other| (other.begin.time..=healed_ns(other)).contains(&fault.begin.time));
+
+    // The clocks of the clients are right.
+    let mut behind_ns = 0;
+    let mut ahead_ns = 0;
+    for wrong in wrong_times(&active, NEVER_NS).values().flatten() {
+        behind_ns = wrong.ahead_min_ns.min(behind_ns);
+        ahead_ns = wrong.ahead_max_ns.max(ahead_ns);
+    }
+    let mut drift_ppm = 0;
+    for disturbance in fault.disturbances.values() {
+        match disturbance.clock {
+            Clock::Stopped => {
+                behind_ns = behind_ns.min(fault.begin.time as i64 - healed_ns(fault) as i64)
+            }
+            Clock::DriftPpm(ppm) => drift_ppm = ppm.unsigned_abs().max(drift_ppm),
+            _ => {}
+        }
+    }
+    let offset_ns = ahead_ns.saturating_sub(behind_ns);
+
+    let exceeds = |value: f64, bound: f64| bound > 0.0 && value > bound;
+    let is_excessive = exceeds(offset_ns as f64 / 1e6, bounds.clock_error_ms as f64)
+        || exceeds(drift_ppm as f64 / 1e6, bounds.clock_drift);
+    is_excessive.then_some(offset_ns)
 }
 
 /// Returns the smallest and largest offset, in nanoseconds, that a wrong clock reaches in `for_ns`.

@@ -10,7 +10,6 @@ mod damage;
 mod endpoint;
 mod event_sender;
 mod excerpt;
-mod fault_family;
 mod fault_plan;
 mod fault_spec;
 mod function;
@@ -41,22 +40,22 @@ mod system;
 mod target;
 pub mod text_value;
 mod upgrade;
+mod waivers;
 mod workload;
 
 pub use activity::{AcknowledgedWrite, Activity, Prolongation};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
-pub use clock_error::wrong_times;
+pub use clock_error::{excessive_clock_offset, wrong_times};
 pub use cluster::Cluster;
 pub use configuration::{Configuration, Upload};
 pub use damage::{DamageOutcome, DigestDifference, corruption_of};
-pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, When};
+pub use deposed_history::{Build, CrashPoint, FaultFamily, PointCall, Trigger, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,
     SettingError,
 };
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
-pub use fault_family::FaultFamily;
 pub use fault_plan::FaultPlan;
 pub use fault_spec::FaultSpec;
 pub use function::{
@@ -93,4 +92,5 @@ pub use system::{
 };
 pub use target::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
 pub use upgrade::{Upgradable, UpgradePlan};
+pub use waivers::{ProbeStart, Waivers};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -5,8 +5,10 @@ use deposed_analysis::{
     Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, Signature,
     Status as FindingStatus, checkers,
 };
+use deposed_core::Waivers;
 use deposed_core::plan::Plan;
-use deposed_history::{History, Injection, ReadOptions, injections};
+use deposed_history::fencing::final_phase;
+use deposed_history::{History, Injection, Position, ReadOptions, injections};
 use deposed_report::{Line, Report, ShrinkSummary};
 
 use super::check::{load_history, run_checker};
@@ -95,19 +97,24 @@ pub fn analyze(
     }
     let crashes = Crashes::search(&plan, &record, &history, |log| logs::open(dir, log));
 
-    let mut selected = match registry.workload(&plan.workload.name) {
-        Ok(workload) => workload.checkers(&plan.system.guarantees),
-        Err(error) => {
-            record.missing.push(format!("this binary cannot check the run: {error}"));
-            Vec::new()
-        }
-    };
-    if record.ended_before_load(&history) {
-        selected.clear();
+    let workload = registry.workload(&plan.workload.name);
+    if let Err(error) = &workload {
+        record.missing.push(format!("this binary cannot check the run: {error}"));
     }
-    let checks: Vec<Check> = (checkers(&plan, &record, &history, &crashes).iter().chain(&selected))
-        .map(|checker| run_checker(&history, &**checker, &plan.limits, events))
-        .collect();
+    let waivers = Waivers::new(&plan.system.guarantees, &history);
+    let mut all = checkers(&plan, &record, &history, &crashes, &waivers);
+    if let Ok(workload) = &workload
+        && !record.ended_before_load(&history)
+    {
+        all.extend(waivers.checkers_of(&**workload));
+    }
+    // Without its final reads, a run does not show that a write is lost for good.
+    let is_cut_short = record.ending != Ending::Normal && final_phase(&history).is_none();
+    let prefix = is_cut_short.then(|| history.prefix(Position::NEVER));
+    let checked = prefix.as_ref().unwrap_or(&history);
+    let checks = Vec::from_iter(
+        all.into_iter().map(|checker| run_checker(checked, &*checker, &plan.limits, events)),
+    );
     let (dir, logs, shrink) = (dir.clone(), Vec::new(), read_shrink(dir, events));
     let mut analyzed =
         Analyzed { dir, plan, history, checks, record, crashes, logs, shrink, subject: None };
@@ -156,14 +163,14 @@ impl Analyzed {
     pub(crate) fn lead_with(&mut self, finding: &Signature) {
         let nodes = Vec::from_iter(self.plan.cluster.nodes.iter().map(|node| &*node.name));
         // Crashes of one kind are one finding of a report, which shows the first.
-        let is_other = |line: &str| finding.clone().with_message(line, &nodes) != *finding;
-        self.crashes.found.sort_by_cached_key(|crash| {
-            let status = crash.status.map(|status| status.to_string());
-            is_other(crash.message.as_ref().or(status.as_ref()).unwrap_or(&crash.event))
-        });
-        for check in &mut self.checks {
-            let anomalies = &mut check.analysis.anomalies;
-            anomalies.sort_by_cached_key(|one| is_other(one.key.as_ref().unwrap_or(&one.summary)));
+        self.crashes
+            .found
+            .sort_by_cached_key(|crash| crash.signature(finding.clone(), &nodes) != *finding);
+        if let Some(first) = self.crashes.found.first() {
+            let summary = first.summary();
+            for check in &mut self.checks {
+                check.analysis.anomalies.sort_by_key(|anomaly| anomaly.summary != summary);
+            }
         }
         self.subject = Some(finding.anomaly.clone());
         self.logs = self.logs_around_finding();

@@ -5,10 +5,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use deposed_analysis::{Excuses, Interval, RunRecord};
 use deposed_checkers::{Anomaly, AnomalyKind, Guarantee, Guarantees};
-use deposed_core::Workload;
-use deposed_core::plan::{Limits, Plan};
+use deposed_core::plan::Limits;
+use deposed_core::{Waivers, Workload};
 use deposed_history::{Header, History, Op};
 
 use super::check::run_checker;
@@ -34,7 +33,7 @@ pub(crate) fn first_violation(
             continue;
         }
         let start = Instant::now();
-        let history = History::from_ops(header.clone(), &ops);
+        let history = History::from_ops(Header { is_prefix: true, ..header.clone() }, &ops);
         let found = match workload.parts() {
             [] => violation(&history, &**workload, guarantees),
             parts => {
@@ -56,22 +55,19 @@ fn violation(history: &History, workload: &dyn Workload, settings: &Guarantees) 
         check_threads: Some(1),
         ..Limits::default()
     };
-    // Only the final reads show that a write is lost, unless no read at all may miss one.
+    let waivers = Waivers::new(settings, history);
+    // Only the last of the final reads shows that a write is lost, unless no read at all may miss one.
     let reads_are_fresh = workload.guarantees(settings).contains(&Guarantee::LinearizableReads)
-        && !settings.waives(Guarantee::LinearizableReads);
-    let checkers = workload.checkers(settings);
-    let checks = checkers.iter().map(|it| run_checker(history, &**it, &limits, &Events::new(drop)));
-    let checks = Vec::from_iter(checks);
-    let mut plan = Plan::default();
-    plan.system.guarantees = settings.clone();
-    let excuses = Excuses::new(&plan, &RunRecord::default(), history, &checks);
-    let mut anomalies = checks.into_iter().flat_map(|check| check.analysis.anomalies);
-    anomalies.find(|Anomaly { kind, .. }| {
-        // Whether a fault so far explains this very witness is left to the offline analysis.
-        let may_be_waived = excuses.waiver(kind, Interval { from: 0, to: u64::MAX }).is_some();
+        && !waivers.at_end().contains(Guarantee::LinearizableReads);
+    let checkers = waivers.checkers_of(workload);
+    let checks = checkers
+        .iter()
+        .map(|checker| run_checker(history, &**checker, &limits, &Events::new(drop)));
+    checks.flat_map(|check| check.analysis.anomalies).find(|anomaly| {
         // The audit log, which is collected at the end, may show that the resource kept the write.
-        let awaits_log = *kind == AnomalyKind::DualLeaderEffect && workload.needs_audit_log();
-        !may_be_waived && !awaits_log && (reads_are_fresh || !kind.is_loss())
+        let awaits_log =
+            anomaly.kind == AnomalyKind::DualLeaderEffect && workload.needs_audit_log();
+        !awaits_log && (reads_are_fresh || !anomaly.kind.is_loss())
     })
 }
 

@@ -9,8 +9,8 @@ use deposed_checkers::{
     Analysis, Checker, Guarantee, Guarantees, MODELS, ModelError, ModelOptions, Stats, Verdict,
     checker, model_guarantees,
 };
-use deposed_core::Function;
 use deposed_core::plan::{Limits, Plan};
+use deposed_core::{Function, Waivers};
 use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
 use deposed_report::{check_line, wrap};
 
@@ -152,10 +152,15 @@ impl Args {
         let (plan, events) = (self.apply(plan)?, stderr_events());
         let guarantees = &plan.system.guarantees;
         let model = |name: &String, keyed| self.model(name, keyed, guarantees);
-        let mut checkers =
-            Vec::from_iter(self.model.as_ref().map(|name| model(name, self.keyed)).transpose()?);
+        let chosen = self.model.as_ref().map(|name| model(name, self.keyed)).transpose()?;
         let history =
             load_history(path, &ReadOptions { format: self.format, keyed: self.keyed }, &events)?;
+        let waivers = match history.header().plan {
+            Some(_) => Waivers::new(guarantees, &history),
+            None => Waivers::with_unknown_faults(guarantees),
+        };
+        let workload;
+        let mut checkers = Vec::from_iter(chosen.map(|checker| waivers.apply(checker)));
         match (&self.model, &history.header().workload) {
             (Some(name), _) => {
                 // A `kv` history is read as keyed in any case.
@@ -164,12 +169,12 @@ impl Args {
                     return Err(Failure::usage(anyhow!("{}: {problem}", path.display())));
                 }
             }
-            (None, Some(workload)) => {
+            (None, Some(name)) => {
                 checkers.push(Box::new(Stats::default()));
-                let workload = registry.workload(workload)?;
+                workload = registry.workload(name)?;
                 let subject = format!("the {} workload", workload.name());
                 self.refuse_unchecked(&workload.guarantees(guarantees), &subject)?;
-                checkers.extend(workload.checkers(guarantees));
+                checkers.extend(waivers.checkers_of(&*workload));
             }
             (None, None) => {
                 return Err(Failure::usage(anyhow!(
@@ -195,7 +200,7 @@ impl Args {
         let options = ModelOptions {
             keyed,
             consistency: self.guarantees.consistency.clone(),
-            guarantees: guarantees.clone(),
+            guarantees: guarantees.before_faults(),
         };
         let checker = checker(name, &options).map_err(|error| match error {
             ModelError::UnknownModel => Failure::nothing_selected(anyhow!(

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use deposed_core::generator::{Threads, nanos};
 use deposed_core::scenario::Load;
 use deposed_core::{
-    AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, LoadControl,
+    AcknowledgedWrite, Answer, ClientError, Function, GARBLED, Generator, Invocation, LoadControl,
     NemesisEvent, Next, Node, NotRecorded, Thread,
 };
 use deposed_history::{
@@ -21,6 +21,7 @@ use super::inbox::{Completion, Message, Reply};
 use super::load::{Steered, writes};
 use super::patience::Patience;
 use super::probe::{Prober, Seat};
+use super::returned_data::ReturnedData;
 use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
 use super::tasks::Tasks;
@@ -131,6 +132,7 @@ pub(super) struct Interpreter {
     generator: Box<dyn Generator>,
     /// A failure of the generator or a client, after which nothing more is invoked.
     failure: Option<Ended>,
+    returned_data: ReturnedData,
     cut_short: Arc<AtomicBool>,
     final_generator: Option<Box<dyn Generator>>,
     recovery: Option<RecoveryWait>,
@@ -199,6 +201,7 @@ impl Interpreter {
             control: spec.control,
             cut_short: spec.cut_short,
             failure: None,
+            returned_data: ReturnedData::default(),
             final_generator: spec.final_generator,
             recovery: spec.recovery,
             recovered: Recovered::Unknown,
@@ -536,18 +539,29 @@ impl Interpreter {
     }
 
     fn completed(&mut self, Completion { thread, ticket, at, reply, server }: Completion) {
-        let current = &self.slots[thread].in_flight;
-        if current.as_ref().is_none_or(|flight| flight.ticket != ticket) {
+        let Slot { in_flight, seat, .. } = &self.slots[thread];
+        let Some(InFlight { op, .. }) = in_flight.as_ref().filter(|flight| flight.ticket == ticket)
+        else {
             return; // The worker was abandoned and its operation has already timed out.
-        }
+        };
         let (kind, value, error) = match reply {
-            Reply::Done(Ok(value)) => (OpType::Ok, Some(value), Value::Nil),
+            Reply::Done(Ok(value)) => {
+                self.returned_data.note(&seat.workload, op, &value);
+                (OpType::Ok, Some(value), Value::Nil)
+            }
+            Reply::Done(Err(ClientError::WrongShape { value, .. }))
+                if self.returned_data.contains(&seat.workload, op) =>
+            {
+                (OpType::Info, None, format!("{GARBLED}{value}").into())
+            }
             Reply::Done(Err(ClientError::Definite(why))) => (OpType::Fail, None, why.into()),
             Reply::Done(Err(ClientError::Precondition)) => {
                 (OpType::Fail, None, PRECONDITION.into())
             }
             Reply::Done(Err(ClientError::Indefinite(why))) => (OpType::Info, None, why.into()),
-            Reply::Done(Err(error @ ClientError::Protocol(_)))
+            Reply::Done(Err(
+                error @ (ClientError::Protocol(_) | ClientError::WrongShape { .. }),
+            ))
             | Reply::NoClient(error @ ClientError::Protocol(_)) => {
                 let reason = format!("{}: {error}", self.slots[thread].node.name);
                 self.failure.get_or_insert(Ended::ClientFailed { reason });
@@ -662,7 +676,10 @@ impl Interpreter {
         slot.has_client &= kind != OpType::Info;
         // Only a recorded result is ever acknowledged, so this operation cannot take effect.
         let (kind, error) = match kind {
-            OpType::Info if flight.op.then_ack => {
+            OpType::Info
+                if flight.op.then_ack
+                    && !error.as_str().is_some_and(|why| why.starts_with(GARBLED)) =>
+            {
                 let reason = error.as_str().unwrap_or_default();
                 (OpType::Fail, format!("{}{reason}", deposed_history::UNACKNOWLEDGED).into())
             }

@@ -33,6 +33,7 @@ mod load;
 mod patience;
 mod probe;
 mod recorder;
+mod returned_data;
 mod stats;
 mod takeover;
 mod tasks;

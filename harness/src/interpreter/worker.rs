@@ -131,9 +131,11 @@ impl WorkerTask {
             let succeeded = self.client.as_ref().filter(|_| matches!(reply, Reply::Done(Ok(_))));
             let server = succeeded.and_then(|client| client.server()).map(Server::to_value).into();
             let broken = match &reply {
-                Reply::Done(Err(ClientError::Indefinite(_) | ClientError::Protocol(_))) => {
-                    self.client.take()
-                }
+                Reply::Done(Err(
+                    ClientError::Indefinite(_)
+                    | ClientError::Protocol(_)
+                    | ClientError::WrongShape { .. },
+                )) => self.client.take(),
                 Reply::Panicked(_) => {
                     self.client = None;
                     None

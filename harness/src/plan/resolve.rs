@@ -220,7 +220,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     };
     if has_default_workload
         && plan.workload.name == DEFAULT_WORKLOADS[0]
-        && !can_run(&*registry.workload(DEFAULT_WORKLOADS[0])?)
+        && !(has_fresh_reads && can_run(&*registry.workload(DEFAULT_WORKLOADS[0])?))
     {
         plan.workload.name = DEFAULT_WORKLOADS[1].into();
     }
@@ -547,8 +547,9 @@ mod tests {
         };
         assert_eq!(workloads("", &[]), "overwrite");
         assert_eq!(workloads("", &["linearizable_reads=true"]), "register");
-        assert!(workloads("all", &[]).split(',').all(|name| name != "register"));
-        assert!(workloads("register", &[]).contains("linearizable_reads is waived"));
+        assert!(workloads("all", &[]).split(',').all(|name| name != "lease-expiry"));
+        assert_eq!(workloads("register", &[]), "register");
+        assert!(workloads("lease-expiry", &[]).contains("linearizable_reads is waived"));
     }
 
     #[test]
@@ -587,7 +588,7 @@ mod tests {
             let text = format!(
                 r#"schema = 2
                 name = "toy"
-                supports = ["set-add", "set-read", "enqueue", "dequeue", {more}]
+                supports = ["counter-add", "counter-read", "enqueue", "dequeue", {more}]
                 service = {{ start = "toy", ports = {{ a = 7000 }}, ready = {{ port = "a" }} }}
                 client.run = ["toy-client"]"#
             );
@@ -600,7 +601,7 @@ mod tests {
         for guarantee in ["fifo=true", "writes_once=true"] {
             assert!(is_accepted("", "queue", guarantee));
             assert_eq!(is_accepted(r#""ack""#, "queue", guarantee), guarantee == "fifo=true");
-            assert!(!is_accepted("", "set", guarantee));
+            assert!(!is_accepted("", "counter", guarantee));
         }
     }
 

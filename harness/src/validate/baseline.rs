@@ -5,7 +5,10 @@
 //! follower for [longer than all timers](Timers::long), whatever the seed. And each fault of storage
 //! strikes a node that every write needs, and the largest minority is replaced at once.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use deposed_checkers::Guarantee;
 
 use deposed_core::FaultFamily::{self, Clock, Damage, Partition, Pause, PowerLoss, Suspend};
 
@@ -73,6 +76,17 @@ impl Subject {
         }
     }
 
+    /// Returns the guarantees that a store does not promise after it.
+    pub(super) fn ends(&self, store: &Store) -> BTreeSet<Guarantee> {
+        store.probes.ended_by(match self {
+            Self::Long(long) => long.parts.clone(),
+            Self::Storage { fault, .. } => {
+                vec![(store.family_of(fault), None), (FaultFamily::Crash, None)]
+            }
+            Self::Minority => vec![(FaultFamily::Membership, None)],
+        })
+    }
+
     /// The time that it is expected to take, with its ending.
     pub(super) fn time(&self, timers: Timers) -> Duration {
         match self {
@@ -120,11 +134,6 @@ impl LongFault {
         can_last && fault.family == family && skew.is_none_or(|it| fault.skews.contains(&it))
     }
 
-    /// Whether it puts a clock off by more than a store may declare as its bound.
-    fn has_large_skew(&self) -> bool {
-        self.parts.iter().any(|part| part.1.is_some_and(|skew| !skew.is_small()))
-    }
-
     /// The name in the coverage: `Clock Slow and Pause on leader`.
     pub(super) fn name(&self) -> String {
         let name = |(family, skew): &Part| match skew {
@@ -148,22 +157,29 @@ pub(super) fn time_alone(budget: Duration) -> Duration {
 }
 
 /// Returns the faults of a store's baseline in order, divided into trials. `cluster` has the faults that work.
+///
+/// The experiments of one trial end the same guarantees, and the trials that end any come last.
 pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec<Subject>)> {
     let (all, variants) = (LongFault::all(cluster), store.variants());
     let is_deposing = |long: &&LongFault| {
         long.target == all[0].target && matches!(long.parts[..], [only] if DEPOSING.contains(&only))
     };
     let (deposing, others) = all.split_at(all.iter().take_while(is_deposing).count());
-    let in_one_trial = |faults: &[LongFault]| {
-        let mut faults = faults.to_vec();
-        // A clock beyond the store's bound excuses what follows it for a while, so it comes last.
-        faults.sort_by_key(LongFault::has_large_skew);
-        Vec::from_iter(faults.into_iter().map(Subject::Long))
+    let long = |faults: &[LongFault]| Vec::from_iter(faults.iter().cloned().map(Subject::Long));
+    let mut trials = Vec::new();
+    let mut add = |variant: &Variant, experiments: Vec<Subject>, per_trial: usize| {
+        let mut by_ended = BTreeMap::<_, Vec<_>>::new();
+        for experiment in experiments {
+            by_ended.entry(experiment.ends(store)).or_default().push(experiment);
+        }
+        let parts = by_ended.values().flat_map(|alike| alike.chunks(per_trial));
+        trials.extend(parts.map(|part| (variant.clone(), part.to_vec())));
     };
-    let mut trials = Vec::from_iter(variants.iter().map(|it| (it.clone(), in_one_trial(deposing))));
+    for variant in &variants {
+        add(variant, long(deposing), DEPOSING.len());
+    }
     if let Some(main) = variants.first() {
-        let storage = storage_experiments(cluster);
-        trials.extend(storage.chunks(FAULTS_PER_TRIAL).map(|some| (main.clone(), some.to_vec())));
+        add(main, storage_experiments(cluster), FAULTS_PER_TRIAL);
         let resizable = store
             .clusters
             .iter()
@@ -171,13 +187,11 @@ pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec
         if let Some(largest) =
             resizable.max_by_key(|other| other.replicas).filter(|_| cluster.membership().is_some())
         {
-            trials
-                .push((Variant { nodes: largest.nodes, ..main.clone() }, vec![Subject::Minority]));
+            add(&Variant { nodes: largest.nodes, ..main.clone() }, vec![Subject::Minority], 1);
         }
-        trials
-            .extend(others.chunks(FAULTS_PER_TRIAL).map(|some| (main.clone(), in_one_trial(some))));
+        add(main, long(others), FAULTS_PER_TRIAL);
     }
-    trials.retain(|(_, experiments)| !experiments.is_empty());
+    trials.sort_by_key(|(_, experiments)| !experiments[0].ends(store).is_empty());
     trials
 }
 

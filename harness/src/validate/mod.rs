@@ -16,6 +16,7 @@ mod coverage;
 mod crash_points;
 pub(crate) mod dir;
 pub(crate) mod findings;
+mod probes;
 mod reduction;
 pub(crate) mod scorecard;
 pub(crate) mod search;

@@ -70,10 +70,7 @@ impl Validation<'_> {
             judgement,
             findings,
             declared: plan.system.guarantees.clone(),
-            beyond_clock_bounds: (outcomes().flat_map(|outcome| &outcome.findings))
-                .filter(|finding| finding.is_beyond_clock_bound)
-                .map(|finding| finding.signature.anomaly.clone())
-                .collect(),
+            waived_anomalies: self.waived_anomalies(),
             failovers: self.failovers(),
             depth: self.depth(),
             left_out: self.left_out(),
@@ -137,6 +134,17 @@ impl Validation<'_> {
             command: format!("deposed run {}", Vec::from_iter(flags).join(" ")),
         };
         scorecard::ScorecardFinding { title: described.word_title(&played, family), ..described }
+    }
+
+    fn waived_anomalies(&self) -> BTreeMap<String, BTreeMap<String, u64>> {
+        let mut by_waiver = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for finding in self.checked().flat_map(|(_, outcome)| &outcome.findings) {
+            if let Some(waiver) = &finding.waiver {
+                let counts = by_waiver.entry(waiver.clone()).or_default();
+                *counts.entry(finding.signature.anomaly.clone()).or_default() += finding.count;
+            }
+        }
+        by_waiver
     }
 
     /// Returns what can be tested here. Only a `valid` trial can show that something cannot.
@@ -322,7 +330,14 @@ pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverag
     let site = Site::taking_writes(&store.clusters[0]).name();
     let (guarantees, waived) = (store.guarantees(), store.waived.clone());
     let (unsupported, writes_unseen) = (BTreeSet::new(), coverage.has_no_points(&site));
-    Scope { columns, unsupported, guarantees, waived, writes_unseen }
+    Scope {
+        columns,
+        unsupported,
+        guarantees,
+        waived,
+        waived_under: store.probes.by_family.clone(),
+        writes_unseen,
+    }
 }
 
 /// Returns the table of a scorecard, without the ids of its findings.

@@ -9,6 +9,7 @@ use deposed_core::plan::{Plan, WorkloadPlan};
 use deposed_report::scorecard::Omission;
 
 use super::cluster::SizedCluster;
+use super::probes::Probes;
 use super::timers::Timers;
 use crate::plan::{self, Consent, Search, Test};
 use crate::shrink::TrialConfig;
@@ -27,6 +28,8 @@ pub(crate) struct Store {
     pub(super) workloads: Vec<StoreWorkload>,
     /// The guarantees that it does not promise.
     pub(super) waived: BTreeSet<Guarantee>,
+    /// Those that it does not promise under some faults.
+    pub(super) probes: Probes,
     /// The stress values of the options that the user has not set.
     pub(super) stress: BTreeMap<String, String>,
     /// The alternative values of those options.
@@ -147,9 +150,12 @@ impl Store {
             longest,
             clock_error: Duration::from_millis(plan.system.guarantees.clock_error_ms),
         };
-        let mut waived = BTreeSet::from(Guarantee::ALL);
-        waived.retain(|&it| plan.system.guarantees.waives(it));
-        Self { workloads, waived, stress, alternatives, clusters, timers, left_out }
+        let settings = &plan.system.guarantees;
+        let waived = settings.waived_always().guarantees().collect();
+        let tested = workloads.iter().flat_map(|workload| workload.guarantees.clone()).collect();
+        let shows_lag = system.primaries().is_some() || system.state_probe().is_some();
+        let probes = Probes::new(settings, &clusters[0], timers, &tested, shows_lag);
+        Self { workloads, waived, probes, stress, alternatives, clusters, timers, left_out }
     }
 
     /// Returns the guarantees that the workloads exist to test.

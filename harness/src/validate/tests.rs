@@ -376,6 +376,33 @@ fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
 }
 
 #[test]
+fn a_guarantee_gets_trials_without_the_faults_under_which_it_is_waived() {
+    let mut test = test_of("etcd");
+    test.plan.system.guarantees.apply("durability=except crash").unwrap();
+    let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new("etcd", 1) };
+    let store = Store::new(&test, &base, Consent::default(), false);
+    let flawless = |trial: &Trial, outcome: &mut Outcome| {
+        outcome.run = play_with(&store, &trial.config, |_, _| false).run;
+    };
+    let records = simulate_for(default_budget(&store), 1, &store, &Coverage::default(), flawless);
+    let is_judged_throughout = |record: &Record| {
+        let faults =
+            record.trial.config.faults.scenario.iter().flat_map(|scenario| scenario.faults());
+        let families = faults.map(|fault| (store.family_of(&fault.kind), None));
+        !store.probes.ended_by(families).contains(&deposed_checkers::Guarantee::Durability)
+    };
+    let judged = |purpose| {
+        let own = records.iter().filter(|record| record.trial.purpose == purpose);
+        Vec::from_iter(own.map(is_judged_throughout))
+    };
+    assert!(
+        judged(Purpose::Baseline).starts_with(&[true; 3])
+            && judged(Purpose::Baseline).contains(&false)
+    );
+    assert!(judged(Purpose::Walk).contains(&true) && judged(Purpose::Walk).contains(&false));
+}
+
+#[test]
 fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
     let mut store = store_of("etcd");
     store.timers.clock_error = Duration::from_millis(100);

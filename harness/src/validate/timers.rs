@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use deposed_checkers::Guarantees;
+
 /// The least length of a long fault. A shorter one would see too few operations.
 const LONG_MIN: Duration = Duration::from_secs(2);
 /// The time that the restarts in the ending of an experiment are expected to take.
@@ -10,6 +12,9 @@ const RESTARTS: Duration = Duration::from_secs(3);
 const LARGE_JUMP: u32 = 10;
 /// The least length of a small one, unless the store declares its own bound.
 const SMALL_JUMP_MIN: Duration = Duration::from_millis(200);
+
+/// The rate error of a drifting clock, in percent.
+const DRIFT_PERCENT: u32 = 90;
 
 /// The times that a store and its clients measure.
 #[derive(Debug, Clone, Copy, Default)]
@@ -55,6 +60,11 @@ impl Timers {
         self.failover * 2 + RESTARTS
     }
 
+    /// Returns whether the store declares a bound on the error of its clocks, and an offset is beyond it.
+    pub(super) fn exceeds_clock_error(self, offset: Duration) -> bool {
+        !self.clock_error.is_zero() && offset > self.clock_error
+    }
+
     /// Returns the option of the `clock` fault for a skew, such as `jump=-100ms`.
     pub(super) fn option(self, skew: Skew) -> Option<String> {
         let mut small = self.clock_error;
@@ -68,8 +78,8 @@ impl Timers {
             Skew::SmallJumpAhead => format!("jump={small}ms"),
             Skew::LargeJumpBack => format!("jump=-{large}ms"),
             Skew::LargeJumpAhead => format!("jump={large}ms"),
-            Skew::Slow => "drift=-90%".into(),
-            Skew::Fast => "drift=90%".into(),
+            Skew::Slow => format!("drift=-{DRIFT_PERCENT}%"),
+            Skew::Fast => format!("drift={DRIFT_PERCENT}%"),
             Skew::Random => return None,
         })
     }
@@ -86,8 +96,15 @@ impl Skew {
         Self::Random,
     ];
 
-    /// Whether a store has to tolerate it even if it declares a bound on the error of its clocks.
-    pub(super) const fn is_small(self) -> bool {
-        matches!(self, Self::SmallJumpBack | Self::SmallJumpAhead)
+    /// Whether it can take a clock beyond a store's bounds.
+    pub(super) fn may_exceed(self, bounds: &Guarantees) -> bool {
+        let bounds_offset = bounds.clock_error_ms > 0;
+        let bounds_rate =
+            bounds.clock_drift > 0.0 && bounds.clock_drift * 100.0 < f64::from(DRIFT_PERCENT);
+        match self {
+            Self::SmallJumpBack | Self::SmallJumpAhead => false,
+            Self::LargeJumpBack | Self::LargeJumpAhead => bounds_offset,
+            Self::Slow | Self::Fast | Self::Random => bounds_offset || bounds_rate,
+        }
     }
 }

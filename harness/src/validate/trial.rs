@@ -240,6 +240,7 @@ pub(crate) struct Outcome {
     #[serde(with = "humantime_serde")]
     pub(crate) ended_after: Duration,
     /// The summary of its run, which is empty if that has no results.
+    #[serde(flatten)]
     pub(crate) run: RunSummary,
 }
 

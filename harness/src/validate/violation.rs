@@ -32,7 +32,16 @@ const ROWS: &[&[Guarantee]] = &[
     &[Durability],
     &[Convergence, OneLeader],
     &[LinearizableReads, Integrity],
-    &[Linearizability, Isolation, CounterBounds, Fifo, ChangeEvents, MutualExclusion, LeaseExpiry],
+    &[
+        Linearizability,
+        Isolation,
+        CounterBounds,
+        Fifo,
+        Guarantee::LogOrder,
+        ChangeEvents,
+        MutualExclusion,
+        LeaseExpiry,
+    ],
     &[Fencing],
 ];
 

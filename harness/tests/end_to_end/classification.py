@@ -24,6 +24,11 @@ def perform(session, operation, outcomes):
     for outcome in outcomes:
         if outcome == "garbage":
             return json.loads("<html>")
+        if outcome in ("silence", "half"):
+            with session.connect(server.server_port, timeout=60) as connection:
+                connection.shutdown(socket.SHUT_WR)
+                line = connection.makefile().readline()
+                return int(line) if outcome == "silence" else json.loads('{"value": ' + line)
         port = refusing.getsockname()[1] if outcome == "refuse" else server.server_port
         session.http(port, "PUT", f"/{outcome}", timeout=60, expect=[404])
 
@@ -38,6 +43,8 @@ CASES = [
     ("read", [404], "ok"),
     ("read", [503], "fail"),
     ("read", ["drop"], "fail"),
+    ("read", ["silence"], "fail"),
+    ("read", ["half"], "fail"),
     ("read", ["garbage"], "info"),
 ]
 hello = {"node": {"addr": "127.0.0.1"}, "nodes": [], "settings": {}}

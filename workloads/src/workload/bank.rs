@@ -26,7 +26,7 @@ pub(super) const BANK: Definition = Definition {
     requires: &["bank-transfer", "bank-read"],
     properties: &[],
     generators,
-    guarantees: |_| vec![Guarantee::Isolation],
+    guarantees: |_| vec![Guarantee::Isolation, Guarantee::Integrity],
     checkers: |guarantees| vec![Box::new(BankAtLevel(guarantees.level()))],
 };
 
@@ -46,7 +46,7 @@ impl Checker for BankAtLevel {
         if analysis.verdict == Verdict::Valid && balances.all(|balance| balance.as_int() == Some(0))
         {
             let reason = "no read ever showed the effect of a transfer";
-            analysis.undecided.push(Undecided::whole(history, reason));
+            analysis.undecided.push(Undecided::untested(history, reason));
             analysis.verdict = Verdict::Unknown;
         }
         let only_totals =

@@ -39,7 +39,14 @@ pub(super) const SET: Definition = Definition {
     requires: &["set-add", "set-read"],
     properties: &[],
     generators: set,
-    guarantees: |_| vec![Guarantee::Durability, Guarantee::LinearizableReads],
+    guarantees: |_| {
+        vec![
+            Guarantee::Durability,
+            Guarantee::LinearizableReads,
+            Guarantee::WritesOnce,
+            Guarantee::Integrity,
+        ]
+    },
     checkers: |guarantees| vec![Box::new(SetFull::new(guarantees))],
 };
 
@@ -55,7 +62,7 @@ pub(super) const QUEUE: Definition = Definition {
         let declared = settings.writes_once.map(|_| Guarantee::WritesOnce);
         let ordered = settings.fifo.then_some(Guarantee::Fifo);
         let linearizable = is_linearizable(settings).then_some(Guarantee::Linearizability);
-        [Some(Guarantee::Durability), declared, ordered, linearizable]
+        [Some(Guarantee::Durability), declared, ordered, linearizable, Some(Guarantee::Integrity)]
             .into_iter()
             .flatten()
             .collect()
@@ -80,12 +87,12 @@ pub(super) const COUNTER: Definition = Definition {
     properties: &[],
     generators: counter,
     guarantees: |_| vec![Guarantee::CounterBounds],
-    checkers: |guarantees| vec![Box::new(CounterBounds::new(guarantees))],
+    checkers: |_| vec![Box::new(CounterBounds)],
 };
 
 /// Whether a queue is declared to return every element exactly once, oldest first.
 fn is_linearizable(settings: &Guarantees) -> bool {
-    settings.fifo && settings.durability && settings.writes_once == Some(true)
+    settings.fifo && settings.writes_once == Some(true)
 }
 
 fn set(options: &WorkloadOptions) -> Generators {

@@ -6,7 +6,7 @@
 
 use std::iter::repeat_with;
 
-use deposed_checkers::{Fencing, Guarantee};
+use deposed_checkers::{Fencing, Guarantee, LogContents};
 use deposed_core::generator::{from_fn, independent, mix, reserve};
 use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
@@ -43,10 +43,12 @@ pub(super) const FAILOVER_LOG: Definition = Definition {
             Guarantee::Durability,
             Guarantee::LinearizableReads,
             Guarantee::WritesOnce,
+            Guarantee::LogOrder,
+            Guarantee::Integrity,
             Guarantee::OneLeader,
         ]
     },
-    checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
+    checkers: |guarantees| vec![Box::new(Fencing::new(guarantees)), Box::new(LogContents)],
 };
 
 pub(super) const LEASE_READS: Definition = Definition {

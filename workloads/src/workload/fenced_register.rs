@@ -3,7 +3,7 @@
 //! Clients send writes to the primary, which passes them on under its own fencing token. The
 //! resource's audit log is collected after the run and compared with what the clients saw.
 
-use deposed_checkers::{Fencing, Guarantee};
+use deposed_checkers::{Fencing, Guarantee, LogContents};
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use rand::RngExt;
@@ -27,11 +27,13 @@ pub(super) const FENCED_REGISTER: Definition = Definition {
         vec![
             Guarantee::Durability,
             Guarantee::LinearizableReads,
+            Guarantee::WritesOnce,
+            Guarantee::Integrity,
             Guarantee::Fencing,
             Guarantee::OneLeader,
         ]
     },
-    checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
+    checkers: |guarantees| vec![Box::new(Fencing::new(guarantees)), Box::new(LogContents)],
 };
 
 pub(super) const EXTERNAL_CALLS: Definition = Definition {

@@ -4,22 +4,18 @@
 //! key ends with its last acknowledged change. Most operations go to recent keys, where they overlap.
 //! The rest reach keys of any age, whose earlier values the store may have moved or compacted.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
-
 use deposed_checkers::{Guarantee, LastWrite};
 use deposed_core::generator::from_fn;
 use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
-use deposed_core::{Function, Generators, Invocation, WorkloadOption, WorkloadOptions};
-use deposed_history::{ClientId, Op, OpType, Value};
+use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_history::{Op, Value};
 use rand::RngExt;
 
 use super::definition::Property::{Keyed, WritesText};
 use super::definition::{
-    Definition, Sequence, delete, distance, key_and_payload, numbered_keys, option, read_percent,
-    script_key,
+    Definition, Sequence, delete, distance, numbered_keys, option, read_percent, script_key,
 };
-use super::final_phase::{Expected, ReadBack, with_final_phase};
+use super::final_phase::{ReadBack, with_final_phase};
 
 const OBJECTS: WorkloadOption =
     option("objects", 500, 1, "Keys after which the first is used again");
@@ -38,7 +34,7 @@ pub(super) const OVERWRITE: Definition = Definition {
     properties: &[Keyed, WritesText],
     generators,
     guarantees: |_| vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Integrity],
-    checkers: |guarantees| vec![Box::new(LastWrite::new(guarantees))],
+    checkers: |_| vec![Box::new(LastWrite)],
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
@@ -74,56 +70,5 @@ fn generators(options: &WorkloadOptions) -> Generators {
         1 if can_delete => Some(delete(script_key(done, &mut keys)?)),
         _ => None,
     };
-    let changes = Mutex::new(Changes::default());
-    let read_back = ReadBack {
-        track: Arc::new(move |expected: &mut Expected, event: &Op| {
-            changes.lock().expect("not poisoned").observe(expected, event);
-        }),
-        read: Box::new(read),
-        is_complete: |value, possible| possible.contains(value),
-    };
-    with_final_phase(options, main, script, Some(read_back))
-}
-
-/// The changes of each key that no acknowledged one has replaced. The final reads wait for a value
-/// that one of them leaves. Times count events.
-#[derive(Default)]
-struct Changes {
-    now: u64,
-    by_key: BTreeMap<Value, Vec<Change>>,
-}
-
-/// A write or a delete. The default is the absence with which a key begins.
-#[derive(Default)]
-struct Change {
-    client: Option<ClientId>,
-    value: Value,
-    invoked: u64,
-    /// `u64::MAX` until it is acknowledged.
-    acknowledged: u64,
-}
-
-impl Changes {
-    fn observe(&mut self, expected: &mut Expected, event: &Op) {
-        if Function::named(&event.f) == Some(Function::Read) {
-            return;
-        }
-        self.now += 1;
-        let ((key, value), client) = (key_and_payload(event), event.process.client_id());
-        let changes = self.by_key.entry(key.clone()).or_insert_with(|| vec![Change::default()]);
-        match (event.kind, changes.iter().rposition(|change| change.client == client)) {
-            (OpType::Invoke, _) => {
-                let (value, invoked) = (value.clone(), self.now);
-                changes.push(Change { client, value, invoked, acknowledged: u64::MAX });
-            }
-            (OpType::Fail, Some(own)) => drop(changes.remove(own)),
-            (OpType::Ok, Some(own)) => {
-                changes[own].acknowledged = self.now;
-                let invoked = changes[own].invoked;
-                changes.retain(|change| change.acknowledged > invoked);
-            }
-            _ => {}
-        }
-        expected.insert(key.clone(), changes.iter().map(|change| change.value.clone()).collect());
-    }
+    with_final_phase(options, main, script, Some(ReadBack::of_registers(read)))
 }

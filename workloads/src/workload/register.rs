@@ -21,11 +21,11 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 
-use super::definition::Property::{Keyed, NeedsFreshReads, TwoClientsPerNode};
+use super::definition::Property::{Keyed, TwoClientsPerNode};
 use super::definition::{
     Definition, key_and_payload, numbered_keys, ops_per_key, option, read, script_key,
 };
-use super::final_phase::{ReadBack, track_key, with_final_phase};
+use super::final_phase::{ReadBack, with_final_phase};
 
 const WRITERS: WorkloadOption =
     option("clients-per-key", 5, 1, "Maximum number of writers that share a key");
@@ -39,10 +39,15 @@ pub(super) const REGISTER: Definition = Definition {
     about: "reads, writes and compare-and-set must be linearizable",
     options: &[WRITERS, OPS_PER_KEY, READERS, VALUES],
     requires: &["read", "write", "cas"],
-    properties: &[Keyed, NeedsFreshReads, TwoClientsPerNode],
+    properties: &[Keyed, TwoClientsPerNode],
     generators,
     guarantees: |_| {
-        vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability]
+        vec![
+            Guarantee::Durability,
+            Guarantee::LinearizableReads,
+            Guarantee::Linearizability,
+            Guarantee::Integrity,
+        ]
     },
     checkers: |_| vec![Box::new(Registers), Box::new(Staleness { keyed: true })],
 };
@@ -126,7 +131,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
             trace.observe(event);
         }
     });
-    with_final_phase(options, main, script, Some(ReadBack::new(track_key, read)))
+    with_final_phase(options, main, script, Some(ReadBack::of_registers(read)))
 }
 
 /// The writers' operations on one key. [`independent`] adds the key to their values.

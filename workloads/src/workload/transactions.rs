@@ -7,9 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use deposed_checkers::{
-    Checker, Consistency, Guarantee, Guarantees, ListAppend, RwRegister, TxnDurability,
-};
+use deposed_checkers::{Consistency, Guarantee, ListAppend, RwRegister, TxnDurability};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -44,9 +42,9 @@ pub(super) const LIST_APPEND: Definition = Definition {
     requires: &["list-txn"],
     properties: &[],
     generators: |options| generators(options, LISTS, Mix::new(options)),
-    guarantees: |_| vec![Guarantee::Durability, Guarantee::Isolation],
+    guarantees: |_| vec![Guarantee::Durability, Guarantee::Isolation, Guarantee::Integrity],
     checkers: |guarantees| {
-        vec![Box::new(ListAppend { consistency: level(guarantees) }), durability(guarantees)]
+        vec![Box::new(ListAppend { consistency: guarantees.level() }), Box::new(TxnDurability)]
     },
 };
 
@@ -56,7 +54,7 @@ pub(super) const RW_REGISTER: Definition = Definition {
     requires: &["register-txn"],
     generators: |options| generators(options, REGISTERS, Mix::new(options)),
     checkers: |guarantees| {
-        vec![Box::new(RwRegister { consistency: level(guarantees) }), durability(guarantees)]
+        vec![Box::new(RwRegister { consistency: guarantees.level() }), Box::new(TxnDurability)]
     },
     ..LIST_APPEND
 };
@@ -70,21 +68,13 @@ pub(super) const REPLICA_READS: Definition = Definition {
     generators: |options| generators(options, LISTS, Mix::with_replicas(options)),
     checkers: |guarantees| {
         let consistency = level_with_replicas(guarantees.level());
-        vec![Box::new(ListAppend { consistency }), durability(guarantees)]
+        vec![Box::new(ListAppend { consistency }), Box::new(TxnDurability)]
     },
     ..LIST_APPEND
 };
 
 /// The name of a `list-txn` that only reads, and that the client's own node serves even as a replica.
 const REPLICA_TXN: &str = "replica-txn";
-
-/// Returns the level to check. If reads may be stale, real time orders no transaction that only reads.
-fn level(guarantees: &Guarantees) -> Consistency {
-    let declared = guarantees.level();
-    let real_time = Consistency::parse("strong-snapshot-isolation").expect("the level exists");
-    let needs_fresh_reads = declared.implies(real_time) && !guarantees.linearizable_reads;
-    if needs_fresh_reads { level_with_replicas(declared) } else { declared }
-}
 
 /// Weakens a store's level to what remains of it when replicas are read. They lag, so nothing about
 /// real time remains, and they take no part in the primary's checks for serializability. A level that
@@ -130,10 +120,6 @@ impl Mix {
             first_reader: options.concurrency.div_ceil(2),
         }
     }
-}
-
-fn durability(guarantees: &Guarantees) -> Box<dyn Checker> {
-    Box::new(TxnDurability { permits_loss: !guarantees.durability })
 }
 
 /// The type of the objects that transactions work on.

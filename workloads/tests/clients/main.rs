@@ -12,3 +12,4 @@ mod stdio;
 mod support;
 mod system;
 mod workloads;
+mod wrong_replies;

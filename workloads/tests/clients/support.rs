@@ -93,7 +93,8 @@ pub(crate) fn check(name: &str, ops: &[Op], overrides: &[&str]) -> Analysis {
     let (workload, mut guarantees) = (workload(name).unwrap(), Guarantees::default());
     overrides.iter().for_each(|assignment| guarantees.apply(assignment).unwrap());
     let history = History::from_ops(Header { keyed: workload.keyed(), ..Header::default() }, ops);
-    let checkers = workload.checkers(&guarantees);
+    let waivers = deposed_core::Waivers::with_unknown_faults(&guarantees);
+    let checkers = waivers.checkers_of(&*workload);
     let results = checkers.iter().map(|checker| checker.check(&history, &Budget::unlimited()));
     results.rev().max_by_key(|analysis| analysis.verdict).unwrap()
 }

@@ -13,9 +13,9 @@ use serde_json::json;
 use crate::simulator::{Reply, Simulation, simulate};
 use crate::support::{check, connect, invoke, run, run_on_nodes, spec};
 
-const REFERENCE: &str = include_str!("../../examples/client.py");
+pub(crate) const REFERENCE: &str = include_str!("../../examples/client.py");
 
-async fn python(source: &str) -> Box<dyn Client> {
+pub(crate) async fn python(source: &str) -> Box<dyn Client> {
     let source =
         source.replace("from deposed_client import Fail, Ok, Session, classified", PYTHON_CLIENT);
     let argv = ["python3", "-c", source.as_str()].map(String::from).into();

@@ -9,7 +9,7 @@ use crate::diagnostic::Location;
 use crate::storage::arena::Arena;
 use crate::storage::event::{EVENTS_MAX, Event, repeated_indices};
 use crate::storage::word::{Word, tag};
-use crate::time_order::sort_by_time;
+use crate::time_order::{has_ascending_times, sort_by_time};
 use crate::validate::{Rules, validate};
 use crate::{Diagnostic, Diagnostics, Header, History, HistoryBuilder, OpType, Process, ReadError};
 
@@ -233,6 +233,7 @@ impl Assembly {
         if self.rules == Rules::Foreign {
             match sort_by_time(&history) {
                 Ok(None) => {}
+                Ok(Some(sorted)) if has_ascending_times(&history) => history = sorted,
                 Ok(Some(sorted)) => {
                     history = sorted;
                     let message =

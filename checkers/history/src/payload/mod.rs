@@ -3,6 +3,7 @@
 pub(crate) mod crash_point;
 pub mod disturbance;
 pub(crate) mod fault;
+pub(crate) mod fault_family;
 pub mod fencing;
 pub(crate) mod leaderless;
 pub(crate) mod leadership;

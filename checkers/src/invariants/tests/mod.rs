@@ -22,6 +22,13 @@ const OK: OpType = OpType::Ok;
 const FAIL: OpType = OpType::Fail;
 const INFO: OpType = OpType::Info;
 
+/// Checks a history in which durability is not promised.
+fn check_without_durability(checker: &dyn Checker, events: &[Event]) -> Analysis {
+    let mut waived = crate::Waived::default();
+    waived.insert(crate::Guarantee::Durability, "durability");
+    checker.check_without(&waived, &history(events), &Budget::unlimited())
+}
+
 fn history(events: &[Event]) -> History {
     let ops: Vec<Op> = events
         .iter()
@@ -55,7 +62,7 @@ fn names(analysis: &Analysis) -> Vec<&str> {
 #[test]
 fn an_empty_history_proves_nothing() {
     let checkers: [&dyn Checker; 4] =
-        [&SetFull::default(), &TotalQueue::default(), &CounterBounds::default(), &UniqueIds];
+        [&SetFull::default(), &TotalQueue::default(), &CounterBounds, &UniqueIds];
     for checker in checkers {
         let analysis = check(checker, &[]);
         assert_eq!(analysis.verdict, Verdict::Unknown, "{}", checker.name());
@@ -112,7 +119,7 @@ fn a_stale_element_violates_only_linearizability() {
     assert_eq!(lenient.verdict, Verdict::Valid);
     assert_eq!(lenient.details["stale"], 1);
     assert_eq!(lenient.details["worst_stale_ns"], 10);
-    let strict = check(&SetFull { linearizable: true, ..SetFull::default() }, &events);
+    let strict = check(&SetFull { linearizable: true }, &events);
     assert_eq!(names(&strict), ["stale-element"]);
 }
 
@@ -159,7 +166,7 @@ fn an_indeterminate_add_is_never_reported_as_acknowledged() {
     let gone = check(&SetFull::default(), &events);
     assert_eq!((gone.verdict, names(&gone)), (Verdict::Invalid, vec!["rolled-back-read"]));
     assert_eq!((gone.figures.acknowledged_writes, gone.figures.lost_writes.len()), (1, 0));
-    let waived = check(&SetFull { permits_loss: true, ..SetFull::default() }, &events);
+    let waived = check_without_durability(&SetFull::default(), &events);
     assert_eq!(waived.verdict, Verdict::Valid);
     assert_eq!(waived.figures.waived(), ["1 rolled-back-read anomaly; durability is waived"]);
 }
@@ -260,7 +267,7 @@ fn counter_bounds_handle_failed_batched_and_negative_adds() {
     ] {
         let events =
             [base.clone(), call(2, "read", OK, Value::Nil, value.into()).to_vec()].concat();
-        assert_eq!(check(&CounterBounds::default(), &events).verdict, verdict, "read {value}");
+        assert_eq!(check(&CounterBounds, &events).verdict, verdict, "read {value}");
     }
 }
 
@@ -272,15 +279,9 @@ fn unknown_functions_leave_open_what_they_may_explain() {
         |checker: &dyn Checker, calls: &[[Event; 2]]| check(checker, &calls.concat()).verdict;
     let increment = call("increment", 5.into(), 5.into());
     let read = |value: Value| call("read", Value::Nil, value);
-    assert_eq!(
-        verdict(&CounterBounds::default(), &[increment.clone(), read(5.into())]),
-        Verdict::Unknown
-    );
-    assert_eq!(
-        verdict(&CounterBounds::default(), &[increment.clone(), read(0.into())]),
-        Verdict::Valid
-    );
-    assert_eq!(verdict(&CounterBounds::default(), &[read(5.into()), increment]), Verdict::Invalid);
+    assert_eq!(verdict(&CounterBounds, &[increment.clone(), read(5.into())]), Verdict::Unknown);
+    assert_eq!(verdict(&CounterBounds, &[increment.clone(), read(0.into())]), Verdict::Valid);
+    assert_eq!(verdict(&CounterBounds, &[read(5.into()), increment]), Verdict::Invalid);
     let (add, remove) = (call("add", 1.into(), 1.into()), call("remove", 1.into(), 1.into()));
     let removed = [add, remove, read(ints(&[]))];
     assert_eq!(verdict(&SetFull::default(), &removed), Verdict::Unknown);
@@ -295,13 +296,13 @@ fn only_violations_before_an_unknown_operation_are_reported() {
         call(0, "increment", OK, 5.into(), 5.into()),
         call(0, "read", OK, Value::Nil, 5.into()),
     ];
-    let both = check(&CounterBounds::default(), &events.concat());
+    let both = check(&CounterBounds, &events.concat());
     assert_eq!(
         (both.anomaly_count, &both.anomalies[0].witness[..]),
         (1, &[Position::FIRST][..]),
         "{both:#?}"
     );
-    let later = check(&CounterBounds::default(), &events[1..].concat());
+    let later = check(&CounterBounds, &events[1..].concat());
     assert_eq!(later.verdict, Verdict::Unknown, "{later:#?}");
 }
 
@@ -314,7 +315,7 @@ fn a_read_concurrent_with_a_malformed_add_is_undecided() {
         (0, OK, "read", "foo".into()),
         (1, OK, "add", "x".into()),
     ];
-    let analysis = check(&CounterBounds::default(), &events);
+    let analysis = check(&CounterBounds, &events);
     let reasons: Vec<&str> = analysis.undecided.iter().map(|open| &*open.reason).collect();
     assert_eq!(reasons, ["op 1: expected an integer amount, found \"x\""]);
 }
@@ -340,7 +341,7 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     };
     let (one, malformed) = (call("add", 1.into(), 1.into()), call("add", "x".into(), "x".into()));
     let open = |reason: &str| (Verdict::Unknown, reason.to_owned());
-    let (bounds, set) = (&CounterBounds::default(), &SetFull::default());
+    let (bounds, set) = (&CounterBounds, &SetFull::default());
     let (seven, malformed_read) = (read(7.into()), read("x".into()));
     let added = open("op 2: expected an integer amount, found \"x\"");
     assert_eq!(analyze(bounds, &[one.clone(), malformed.clone(), seven.clone()]), added);
@@ -385,8 +386,8 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
         (set, "add", 1.into(), 1.into(), Some(unread)),
         (set, "read", nil(), ints(&[]), Some(unread)),
         (&TotalQueue::default(), "dequeue", nil(), nil(), Some("no enqueue succeeded")),
-        (&CounterBounds::default(), "add", 1.into(), 1.into(), Some("no read succeeded")),
-        (&CounterBounds::default(), "read", nil(), 0.into(), None),
+        (&CounterBounds, "add", 1.into(), 1.into(), Some("no read succeeded")),
+        (&CounterBounds, "read", nil(), 0.into(), None),
         (&UniqueIds, "generate", nil(), 1.into(), None),
         (&LeaseExpiry { late_max_ns: 0 }, "put-leased", lease(), lease(), Some(unended)),
     ];
@@ -462,7 +463,8 @@ fn waived_loss_is_counted_and_hides_no_violation() {
         for (seen, verdict) in [(&[0][..], Verdict::Valid), (&[0, 99], Verdict::Invalid)] {
             let writes = (0..40).flat_map(|n: i64| call(0, write, OK, n.into(), n.into()));
             let events: Vec<_> = writes.chain(call(0, read, OK, Value::Nil, ints(seen))).collect();
-            let Analysis { verdict: found, figures, .. } = check(checker, &events);
+            let Analysis { verdict: found, figures, .. } =
+                check_without_durability(checker, &events);
             assert_eq!(
                 (found, figures.acknowledged_writes, figures.lost_writes[0]),
                 (verdict, 40, Position::new(2))
@@ -483,9 +485,7 @@ fn a_second_delivery_is_a_violation_only_if_writes_once_is_declared() {
     };
     let [enqueue, dequeue] = ["enqueue", "dequeue"].map(|f| (f, Value::Int(1)));
     let twice = history(&[enqueue.clone(), dequeue.clone(), dequeue.clone()]);
-    let check = |delivers_once| {
-        TotalQueue { delivers_once, ..TotalQueue::default() }.check(&twice, &Budget::unlimited())
-    };
+    let check = |delivers_once| TotalQueue { delivers_once }.check(&twice, &Budget::unlimited());
     let declared = check(Some(true));
     assert_eq!(
         (names(&declared), &*declared.anomalies[0].witness),
@@ -504,6 +504,8 @@ fn a_queue_may_both_repeat_and_lose_elements_if_that_is_waived() {
     let mut calls = Vec::from_iter((1..=4).map(|n| call(0, "enqueue", OK, n.into(), n.into())));
     calls.push(call(2, "dequeue", INFO, Value::Nil, Value::Nil));
     calls.extend([1.into(), 1.into(), Value::Nil].map(|it| call(1, "dequeue", OK, Value::Nil, it)));
-    let queue = TotalQueue { permits_loss: true, delivers_once: None };
-    assert_eq!(check(&queue, &calls.concat()).verdict, Verdict::Valid);
+    assert_eq!(
+        check_without_durability(&TotalQueue::default(), &calls.concat()).verdict,
+        Verdict::Valid
+    );
 }

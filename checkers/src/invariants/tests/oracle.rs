@@ -213,7 +213,7 @@ fn counter_differs(random: &mut Random) -> Result<Verdict, String> {
         },
     );
     let history = history(&events);
-    let analysis = CounterBounds::default().check(&history, &Budget::unlimited());
+    let analysis = CounterBounds.check(&history, &Budget::unlimited());
     let expected = counter_oracle(&history);
     let agrees = (analysis.verdict != Verdict::Invalid) == expected
         && accepts_any_witness(&history, "counter-out-of-bounds", verify::counter) != expected;

@@ -20,7 +20,9 @@ pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anom
     let of_key = |pair: ValueRef<'h>| pair.as_pair().filter(|it| it.0 == key).map(|it| it.1);
     let writes = operations(history, "write").filter_map(|op| Some((op, of_key(op.argument)?)));
     let deletes = operations(history, "delete").filter(|op| of_key(op.argument).is_some());
-    let changes = Vec::from_iter(writes.chain(deletes.map(|op| (op, ValueRef::Nil))));
+    let swaps = operations(history, "cas");
+    let swaps = swaps.filter_map(|op| Some((op, of_key(op.argument)?.as_pair()?.1)));
+    let changes = Vec::from_iter(writes.chain(swaps).chain(deletes.map(|op| (op, ValueRef::Nil))));
     // The changes that can have left the value that a read found.
     let sources = |read: &Operation<'h>| -> Vec<Operation<'h>> {
         let found = of_key(read.result);

@@ -130,7 +130,10 @@ fn check_key(history: &History, ops: &KeyHistory, budget: &Budget) -> Result<(),
     }
     check_real_time(&log)?;
     check_deletes_were_sent(&log, ops)?;
-    check_undelivered(&log, ops, budget)?;
+    check_undelivered(&log, ops, history.header().is_prefix, budget)?;
+    if history.header().is_prefix {
+        return Ok(());
+    }
     let newest = log.by_revision.values().rfind(|event| event.write.acknowledged.is_some());
     newest.map_or(Ok(()), |newest| check_caught_up(history, ops, newest.revision))
 }
@@ -298,16 +301,23 @@ impl Neighbours {
 
 /// Checks the acknowledged writes and deletes that nobody received. Such a change is missing if the
 /// watches cover every revision that it could have; it is excused if it may lie in a compacted range.
-fn check_undelivered(log: &Log<'_>, ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
+fn check_undelivered(
+    log: &Log<'_>,
+    ops: &KeyHistory,
+    is_prefix: bool,
+    budget: &Budget,
+) -> Result<(), Stop> {
     let (neighbours, mut outcome) = (Neighbours::new(log), Ok(()));
     for (value, &write) in &ops.writes {
         if write.acknowledged.is_none() || log.by_value.contains_key(value) {
             continue;
         }
         let Some(next) = neighbours.next(write) else {
-            outcome = Err(Stop::Undecided(format!(
-                "no watcher received value {value} or any later write"
-            )));
+            if !is_prefix {
+                outcome = Err(Stop::Undecided(format!(
+                    "no watcher received value {value} or any later write"
+                )));
+            }
             continue;
         };
         if let Some(witness) = coverage(ops, neighbours.previous(write), write, next, budget)? {

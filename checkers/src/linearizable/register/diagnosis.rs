@@ -20,9 +20,10 @@ use indexmap::IndexMap;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::analysis::{counted, introduction};
+use crate::linearizable::writes::check_writes;
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Linearizable, ModelKind,
-    Occurrences, Verdict,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, LastWrite, Linearizable,
+    ModelKind, Occurrences, Verdict, Waived,
 };
 
 /// At most this many keys are listed for each kind; all are counted.
@@ -71,6 +72,29 @@ impl Checker for Registers {
             analysis.summary += &format!("; {kind} on {}", counted(all.count as usize, "key"));
         }
         analysis
+    }
+
+    /// Reads that may be stale must still return what was written, and the final ones show a loss.
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        if !waived.spares_writes() {
+            let mut analysis = self.check(history, budget).waive(waived);
+            // The check of a key has stopped at its first anomaly. A waived one must not hide a made-up value.
+            if analysis.has_waived_anomalies() && analysis.anomalies.is_empty() {
+                let reads = LastWrite.check_without(waived, history, budget);
+                analysis.anomalies = reads.anomalies;
+                analysis.anomaly_count = reads.anomaly_count;
+                analysis.figures.violations = reads.figures.violations;
+            }
+            return analysis.settled();
+        }
+        let writes = check_writes(self, history, budget);
+        if writes.verdict == Verdict::Invalid {
+            return writes;
+        }
+        let mut reads = LastWrite.check_without(waived, history, budget);
+        reads.undecided.extend(writes.undecided);
+        let summary = format!("{}; {}", writes.summary, reads.summary);
+        Analysis { checker: writes.checker, summary, ..reads }.settled()
     }
 }
 

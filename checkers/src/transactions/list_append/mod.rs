@@ -49,6 +49,15 @@ impl Checker for ListAppend {
             report.conclude(&lists.txns, found, budget)
         })
     }
+
+    fn check_without(
+        &self,
+        waived: &crate::Waived,
+        history: &History,
+        budget: &Budget,
+    ) -> Analysis {
+        Self { consistency: self.consistency.under(waived) }.check(history, budget).waive(waived)
+    }
 }
 
 impl<'h> Lists<'h> {
@@ -65,10 +74,9 @@ impl<'h> Lists<'h> {
         let graph = self.dependency_graph(order);
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(find_cycles(&graph, order, &txns.spans, budget)?, txns, &find_reason);
-        let newest = &|read| self.elements_read(read).last().copied();
+        let shown = &|read| self.elements_read(read).to_vec();
         let lacks = &|read, value| !self.contains(read, value);
-        Visibility { txns, newest, lacks, find_reason: &find_reason }
-            .check(level, found, budget)?;
+        Visibility { txns, shown, lacks, find_reason: &find_reason }.check(level, found, budget)?;
         if found.rules_out(level) {
             return Ok(None);
         }

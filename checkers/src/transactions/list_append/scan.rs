@@ -5,7 +5,8 @@
 //! | `G1a`, `garbage-read` | `r(x) = [1]`, but the append of 1 failed or was never made |
 //! | `G1b` | `r(x) = [1]`, but one other transaction appended 1 and then 2 |
 //! | `duplicate-elements` | `r(x) = [1, 1]` |
-//! | `internal` | `append(x, 1), r(x) = []` in one transaction |
+//! | `missed-own-write` | `append(x, 1), r(x) = []` in one transaction |
+//! | `internal` | `r(x) = [1], r(x) = [1, 2]` in one transaction |
 //! | `future-read` | `r(x) = [1], append(x, 1)` in one transaction |
 //! | `incompatible-order` | `r(x) = [1, 2]` and `r(x) = [2]` |
 //! | `dirty-update` | `r(x) = [1, 2]`, where 1 failed and 2 was acknowledged |
@@ -34,6 +35,8 @@ struct KeyUse {
     reads: Vec<(usize, Read<ListRead>)>,
     /// Its appends since the last read.
     appended: Vec<ValueId>,
+    /// All its appends.
+    own: Vec<ValueId>,
 }
 
 impl<'h> Lists<'h> {
@@ -112,11 +115,12 @@ impl<'h> Lists<'h> {
     fn check_own_accesses(&self, txn: TxnId, found: &mut FoundAnomalies<'h>) {
         let txns = &self.txns;
         let mut uses: FxHashMap<KeyId, KeyUse> = FxHashMap::default();
-        let (mut internal, mut future) = (None, None);
+        let (mut internal, mut missed, mut future) = (None, None, None);
         for (index, &mop) in txns.mops(txn).iter().enumerate() {
             match mop {
                 Mop::Write(Write { key, value }) => {
-                    let KeyUse { reads, appended } = uses.entry(key).or_default();
+                    let KeyUse { reads, appended, own } = uses.entry(key).or_default();
+                    own.push(value);
                     if future.is_none() && txns.writer(value).is_some() {
                         let early = reads.iter().find(|&&(_, read)| self.contains(read, value));
                         future = early.map(|&(index, _)| (index, value));
@@ -124,7 +128,10 @@ impl<'h> Lists<'h> {
                     appended.push(value);
                 }
                 Mop::Read(read) => {
-                    let KeyUse { reads, appended } = uses.entry(read.key).or_default();
+                    let KeyUse { reads, appended, own } = uses.entry(read.key).or_default();
+                    if !own.iter().all(|value| self.elements_read(read).contains(value)) {
+                        missed.get_or_insert(index);
+                    }
                     let before_own = self.elements_read(read).strip_suffix(appended.as_slice());
                     let previous = reads.last().map(|&(_, previous)| self.elements_read(previous));
                     if before_own.is_none() || previous.is_some() && previous != before_own {
@@ -136,8 +143,11 @@ impl<'h> Lists<'h> {
             }
         }
         let txn = txns.invocation(txn);
-        if let Some(mop) = internal {
+        if let Some(mop) = internal.filter(|_| missed.is_none()) {
             found.add("internal", || Proof::Internal { txn, mop });
+        }
+        if let Some(mop) = missed {
+            found.add("missed-own-write", || Proof::MissedOwn { txn, mop });
         }
         if let Some((mop, value)) = future {
             let (key, value) = txns.recorded_pair(value);

@@ -47,6 +47,15 @@ impl Checker for RwRegister {
             report.conclude(&registers.txns, found, budget)
         })
     }
+
+    fn check_without(
+        &self,
+        waived: &crate::Waived,
+        history: &History,
+        budget: &Budget,
+    ) -> Analysis {
+        Self { consistency: self.consistency.under(waived) }.check(history, budget).waive(waived)
+    }
 }
 
 /// The result of a read of a register, where `None` is the initial nil.
@@ -92,10 +101,9 @@ impl<'h> Registers<'h> {
         let cycles = find_cycles(&facts.graph(order), order, &txns.spans, budget)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(cycles, txns, &find_reason);
-        let (newest, lacks) =
-            (&|read: Read<_>| read.result, &|read: Read<RegisterRead>, _| read.result.is_none());
-        Visibility { txns, newest, lacks, find_reason: &find_reason }
-            .check(level, found, budget)?;
+        let shown = &|read: Read<RegisterRead>| Vec::from_iter(read.result);
+        let lacks = &|read: Read<RegisterRead>, _| read.result.is_none();
+        Visibility { txns, shown, lacks, find_reason: &find_reason }.check(level, found, budget)?;
         let decider = Decider { txns, facts: &facts, find_reason: &find_reason, budget };
         Ok(match RequiredOrder::of(level) {
             Some(required) if !found.rules_out(level) => decider.decide(required, found),

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `G1a`, `garbage-read` | `r(x) = 1`, but the write of 1 failed or was never made |
 //! | `G1b` | `r(x) = 1`, but one other transaction wrote 1 and then 2 |
-//! | `internal` | `w(x, 1), r(x) = 2` or `r(x) = 1, r(x) = 2` in one transaction |
+//! | `missed-own-write` | `w(x, 1), r(x) = 2` in one transaction |
+//! | `internal` | `r(x) = 1, r(x) = 2` in one transaction |
 //! | `future-read` | `r(x) = 1, w(x, 1)` in one transaction |
 
 use index_vec::{IndexVec, index_vec};
@@ -21,19 +22,26 @@ impl<'h> Registers<'h> {
         let txns = &self.txns;
         // What the current transaction last read from or wrote to each key.
         let mut expected = FxHashMap::default();
+        // What it last wrote.
+        let mut own = FxHashMap::default();
         let mut is_written_yet: IndexVec<ValueId, _> = index_vec![false; txns.value_count()];
         for reader in txns.acknowledged() {
-            let (txn, mut internal) = (txns.invocation(reader), None);
+            let (txn, mut internal, mut missed) = (txns.invocation(reader), None, None);
             expected.clear();
+            own.clear();
             for (index, &mop) in txns.mops(reader).iter().enumerate() {
                 match mop {
                     Mop::Write(Write { key, value }) => {
                         expected.insert(key, Some(value));
+                        own.insert(key, value);
                         is_written_yet[value] = true;
                     }
                     Mop::Read(Read { key, result }) => {
                         if expected.insert(key, result).is_some_and(|expected| expected != result) {
                             internal.get_or_insert(index);
+                        }
+                        if own.get(&key).is_some_and(|&written| Some(written) != result) {
+                            missed.get_or_insert(index);
                         }
                         let Some(value) = result else { continue };
                         check_origin(txns, reader, value, found);
@@ -50,7 +58,9 @@ impl<'h> Registers<'h> {
                     }
                 }
             }
-            if let Some(mop) = internal {
+            if let Some(mop) = missed {
+                found.add("missed-own-write", || Proof::MissedOwn { txn, mop });
+            } else if let Some(mop) = internal {
                 found.add("internal", || Proof::Internal { txn, mop });
             }
         }

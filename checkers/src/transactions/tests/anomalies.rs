@@ -21,6 +21,7 @@ const NAMES: &[&str] = &[
     "incompatible-order",
     "internal",
     "lost-update",
+    "missed-own-write",
 ];
 
 /// A random history, sometimes with one transaction changed to a failure.
@@ -95,7 +96,10 @@ fn shown(small: &SmallHistory) -> BTreeSet<&'static str> {
         };
         note(small.append && reads().any(|(_, other)| disagrees(other)), "incompatible-order");
     }
-    note(!acknowledged().all(|txn| agrees_with_itself(small.append, txn)), "internal");
+    let sees_own_writes = |txn: &&Txn| super::oracle::phenomena::sees_own_writes(small.append, txn);
+    let mut others = acknowledged().filter(sees_own_writes);
+    note(!others.all(|txn| agrees_with_itself(small.append, txn)), "internal");
+    note(small.misses_own_write(), "missed-own-write");
     note(loses_an_update(small), "lost-update");
     names
 }

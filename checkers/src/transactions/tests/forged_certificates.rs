@@ -92,6 +92,7 @@ impl Forger<'_> {
         match self.below(20) {
             0 => Proof::Aborted { reader, writer, key, value },
             1 => Proof::Intermediate { reader, writer, key, value, next: other },
+            2 if reader < writer => Proof::MissedOwn { txn: reader, mop },
             2 => Proof::Internal { txn: reader, mop },
             3 => Proof::Future { txn: reader, mop, key, value },
             4 => {
@@ -170,6 +171,7 @@ const OTHERS: &[&str] = &[
     "G1a",
     "G1b",
     "internal",
+    "missed-own-write",
     "future-read",
     "dirty-update",
     "lost-update",

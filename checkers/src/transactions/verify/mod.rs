@@ -65,7 +65,10 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
         &Proof::Intermediate { key, value, next, .. } => pairs.extend([(key, value), (key, next)]),
         &Proof::DirtyUpdate { key, value, after, .. } => pairs.extend([(key, value), (key, after)]),
         &Proof::OwnOrder { key, first, second, .. } => pairs.extend([(key, first), (key, second)]),
-        Proof::Internal { .. } | Proof::LostUpdate { .. } | Proof::Incompatible { .. } => {}
+        Proof::Internal { .. }
+        | Proof::MissedOwn { .. }
+        | Proof::LostUpdate { .. }
+        | Proof::Incompatible { .. } => {}
     }
     pairs
 }
@@ -188,6 +191,19 @@ impl<'h> Raw<'h> {
                     format!("the read {mop} of the transaction at {txn} is as expected")
                 })
             }
+            Proof::MissedOwn { txn, mop } => {
+                let mops = self.acknowledged_mops(txn)?;
+                let &(f, key, read) = mops.get(mop).ok_or("there is no such read")?;
+                let mut own = mops[..mop].iter().filter(|&&(f, k, _)| f != "r" && k == key);
+                let is_missing = |&(.., value): &RawMop<'h>| !self.workload.shows(read, value);
+                let missed = match self.workload {
+                    Workload::Append => own.any(is_missing),
+                    Workload::Register => own.next_back().is_some_and(is_missing),
+                };
+                ensure(f == "r" && missed, || {
+                    format!("the transaction at {txn} saw its own writes")
+                })
+            }
             Proof::Future { txn, mop, key, value } => {
                 self.verify_wrote(txn, key, value)?;
                 let mops = self.acknowledged_mops(txn)?;
@@ -300,7 +316,11 @@ impl<'h> Raw<'h> {
             }
             EdgeReason::ReadFrom { key, value } => {
                 self.verify_wrote(from, key, value)?;
-                self.verify_saw_newest(to, key, value)
+                // A list also shows the writes before its newest, which only visibility counts.
+                match certificate.name {
+                    "OTV" | "fractured-read" => self.verify_saw(to, key, value),
+                    _ => self.verify_saw_newest(to, key, value),
+                }
             }
             EdgeReason::Overwrote { key, before, after, reader, seen } => {
                 self.verify_wrote(from, key, before)?;
@@ -317,7 +337,7 @@ impl<'h> Raw<'h> {
                 self.verify_wrote(from, key, before)?;
                 self.verify_wrote(from, seen_key, seen)?;
                 self.verify_wrote(to, key, after)?;
-                self.verify_saw_newest(reader, seen_key, seen)?;
+                self.verify_saw(reader, seen_key, seen)?;
                 self.verify_saw_newest(reader, key, after)?;
                 ensure(from != to && reader != from && reader != to, || {
                     "it needs three transactions".into()
@@ -343,23 +363,28 @@ impl<'h> Raw<'h> {
         steps: &[Step<'h>],
         only_afterwards: bool,
     ) -> Result<(), Rejection> {
-        let reads_of = |txn, (key, value): Pair<'h>| -> Result<Vec<usize>, Rejection> {
-            let mops = self.acknowledged_mops(txn)?.into_iter().enumerate();
-            let reads = mops.filter(|&(_, (f, k, read))| {
-                f == "r" && k == key && self.workload.newest(read) == value
-            });
-            Ok(reads.map(|(mop, _)| mop).collect())
-        };
+        let reads_of =
+            |txn, (key, value): Pair<'h>, as_newest: bool| -> Result<Vec<usize>, Rejection> {
+                let mops = self.acknowledged_mops(txn)?.into_iter().enumerate();
+                let reads = mops.filter(|&(_, (f, k, read))| {
+                    let is_newest = self.workload.newest(read) == value;
+                    f == "r"
+                        && k == key
+                        && self.workload.shows(read, value)
+                        && (is_newest || !as_newest)
+                });
+                Ok(reads.map(|(mop, _)| mop).collect())
+            };
         for (at, step) in steps.iter().enumerate() {
             let (seen, read) = match (step.because, steps[(at + 1) % steps.len()].because) {
                 (EdgeReason::ReadFrom { .. }, _) => continue,
                 (EdgeReason::Superseded { key, after, reader, seen, .. }, _) => {
-                    (reads_of(reader, seen)?, reads_of(reader, (key, after))?)
+                    (reads_of(reader, seen, false)?, reads_of(reader, (key, after), true)?)
                 }
                 (EdgeReason::Missed { mop, .. }, EdgeReason::ReadFrom { key, value })
                     if steps.len() == 2 =>
                 {
-                    (reads_of(step.from, (key, value))?, vec![mop])
+                    (reads_of(step.from, (key, value), false)?, vec![mop])
                 }
                 _ => return Err("the cycle does not follow from what was visible".into()),
             };
@@ -399,6 +424,7 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
         Proof::Aborted { .. } => &["G1a"],
         Proof::Intermediate { .. } => &["G1b"],
         Proof::Internal { .. } => &["internal"],
+        Proof::MissedOwn { .. } => &["missed-own-write"],
         Proof::Future { .. } => &["future-read"],
         Proof::DirtyUpdate { .. } => &["dirty-update"],
         Proof::LostUpdate { .. } => &["lost-update"],

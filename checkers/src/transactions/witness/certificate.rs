@@ -55,6 +55,8 @@ pub(crate) enum Proof<'h> {
     },
     /// A read contradicts earlier reads or writes of its own transaction.
     Internal { txn: Position, mop: usize },
+    /// The read at index `mop` lacks what its own transaction had written.
+    MissedOwn { txn: Position, mop: usize },
     /// A transaction read a value that it wrote only later.
     Future { txn: Position, mop: usize, key: ValueRef<'h>, value: ValueRef<'h> },
     /// `after` was appended on top of the aborted `value`.
@@ -141,7 +143,9 @@ impl<'h> Proof<'h> {
             Self::Aborted { reader, writer, .. } | Self::Intermediate { reader, writer, .. } => {
                 vec![*writer, *reader]
             }
-            Self::Internal { txn, .. } | Self::Future { txn, .. } => vec![*txn],
+            Self::Internal { txn, .. } | Self::MissedOwn { txn, .. } | Self::Future { txn, .. } => {
+                vec![*txn]
+            }
             Self::DirtyUpdate { failed, txn, reader, .. } => vec![*failed, *txn, *reader],
             Self::LostUpdate { one, other, .. } | Self::Incompatible { one, other, .. } => {
                 vec![*one, *other]

@@ -244,6 +244,15 @@ impl<'a> Explainer<'a> {
                     ),
                 )
             }
+            Proof::MissedOwn { txn, mop } => {
+                let name = self.name(txn);
+                sentences.push(format!(
+                    "The read in micro-operation {} of {name} lacks what {name} had written before: a contradiction!",
+                    mop + 1
+                ));
+                let process = self.history.op(txn).process();
+                (None, format!("a transaction of process {process} did not see its own write"))
+            }
             Proof::Future { txn, mop, key, value } => {
                 let name = self.name(txn);
                 sentences.push(format!(

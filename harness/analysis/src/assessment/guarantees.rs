@@ -3,7 +3,7 @@
 //! The absence of anomalies is not enough for a guarantee to hold. Its checkers must have decided,
 //! no gap may concern it, and something in the history must have [challenged](super::challenges) it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
 
@@ -59,18 +59,28 @@ fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) 
     if !anomalies.is_empty() {
         return GuaranteeStatus::Violated { anomalies };
     }
-    let is_waived = assessment.run.plan.system.guarantees.waives(guarantee);
+    let is_waived = assessment.waivers.at_end().contains(guarantee);
     let anomalies = kinds(&|f| match f.status {
         Status::Violation => is_waived && f.kind.guarantees().contains(&guarantee),
         Status::Waived(_) => f.guarantees.contains(&guarantee),
         Status::Permitted => false,
     });
-    if is_waived || !anomalies.is_empty() {
-        return GuaranteeStatus::Waived { anomalies };
-    }
-    match obstacle(assessment, guarantee) {
+    let judged = || match obstacle(assessment, guarantee) {
         Some(gap) => GuaranteeStatus::not_tested(gap, true),
         None => scene.weigh(guarantee),
+    };
+    if !is_waived && anomalies.is_empty() {
+        return judged();
+    }
+    let probe = assessment.waivers.probe_of(guarantee);
+    let challenges = match probe.map(|_| judged()) {
+        Some(GuaranteeStatus::Held { challenges, .. }) => challenges,
+        _ => BTreeMap::new(),
+    };
+    GuaranteeStatus::Waived {
+        anomalies,
+        from_ms: probe.map(|probe| probe.begin.time / 1_000_000),
+        challenges,
     }
 }
 
@@ -160,7 +170,8 @@ mod tests {
         );
         assert_eq!(check(&[], "ok:n1 ok-write:n1"), (Verdict::Unknown, vec!["not tested"; 2]));
         let waived = ["durability=false", "linearizable_reads=false"];
-        assert_eq!(check(&waived, "ok:n1 ok-write:n1"), (Verdict::Valid, vec!["waived"; 2]));
+        let script = "kill:n1 heal:n1 final: ok:n1 ok-write:n1";
+        assert_eq!(check(&waived, script), (Verdict::Valid, vec!["waived"; 2]));
     }
 
     #[test]
@@ -205,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_breaks_its_own_guarantees_unless_they_are_waived() {
+    fn a_violation_breaks_its_own_guarantees() {
         let all = [Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability];
         let check = |settings, one_per_key| {
             let mut stale = finding(AnomalyKind::StaleRead);
@@ -213,10 +224,27 @@ mod tests {
             results(&plan(&all, settings), "ok-write:n1 ok:n1", vec![stale]).1
         };
         assert_eq!(check(&[], false), ["not challenged", "violated", "violated"]);
-        assert_eq!(
-            check(&["linearizable_reads=false"], true),
-            ["not tested", "waived", "violated"]
-        );
+        assert_eq!(check(&[], true), ["not tested", "violated", "violated"]);
+    }
+
+    #[test]
+    fn only_what_can_follow_from_damage_counts_against_it() {
+        use AnomalyKind::{StaleRead, UnexpectedElement};
+        for (script, kind, follows) in [
+            ("corrupt:n1 ok:n2 reverted:n1", StaleRead, true),
+            ("corrupt:n1 kept:n1 ok:n2", StaleRead, true),
+            ("corrupt:n1 caught-up:n1 ok:n2", UnexpectedElement, true),
+            ("corrupt:n1 ok:n1 refused:n1 ok:n2", UnexpectedElement, true),
+            ("corrupt:n1 refused:n1 ok:n2", UnexpectedElement, false),
+            ("corrupt:n1 caught-up:n1 ok:n2", StaleRead, false),
+        ] {
+            let mut analysis = finding(kind);
+            analysis.anomalies[0]
+                .witness
+                .extend(history(script).calls().last().map(|call| call.invocation()));
+            let (_, rows) = results(&plan(&[Guarantee::Damage], &[]), script, vec![analysis]);
+            assert_eq!(rows == ["violated"], follows, "{script}");
+        }
     }
 
     #[test]

@@ -10,8 +10,8 @@ mod status;
 use std::collections::BTreeMap;
 
 use deposed_checkers::{Analysis, Guarantee, Verdict};
-use deposed_core::Span;
 use deposed_core::scenario::ExperimentRecord;
+use deposed_core::{Span, Waivers};
 use deposed_history::{Effect, Injection, InjectionCounts, coverage, injections};
 
 use crate::counts::Counts;
@@ -54,6 +54,8 @@ pub struct Assessment<'a> {
     pub faults: Vec<Injection>,
     /// The symptoms that those injections explain.
     pub excuses: Excuses,
+    /// The guarantees that are not promised, and from when.
+    pub waivers: Waivers,
     /// The injections that were skipped, in order.
     pub skipped_faults: Vec<Injection>,
     /// The injection counts by fault.
@@ -79,14 +81,11 @@ impl<'a> Assessment<'a> {
             injections(run.history).into_iter().partition(|e| e.effect() == Effect::Skipped);
         let coverage = coverage(run.history);
         let counts = Counts::new(run.history, &faults);
-        let mut findings = findings::group(&run);
+        let excuses = Excuses::new(run.plan, run.record, run.history);
+        let waivers = Waivers::new(&run.plan.system.guarantees, run.history);
+        let mut findings = findings::group(&run, &waivers, &excuses);
         if gaps::full_disk(run, &faults).is_some() {
             findings.clear();
-        }
-        let excuses = Excuses::new(run.plan, run.record, run.history, run.checks);
-        for finding in &mut findings {
-            finding.narrow(run.plan);
-            finding.attribute(run.history, &excuses);
         }
         let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
         let service = Service::new(run.plan, run.history, run.checks);
@@ -106,6 +105,7 @@ impl<'a> Assessment<'a> {
             upgrade: Upgrade::new(&faults),
             faults,
             excuses,
+            waivers,
             skipped_faults,
             coverage,
             counts,
@@ -116,32 +116,20 @@ impl<'a> Assessment<'a> {
         };
         assessment.gaps = gaps::find(&assessment);
         assessment.guarantees = guarantees::table(&assessment);
-        assessment.gaps.extend(guarantees::further_gaps(&assessment));
+        let gaps = [assessment.gaps.clone(), guarantees::further_gaps(&assessment)].concat();
+        assessment.gaps = gaps.into_iter().map(|gap| assessment.with_impact(gap)).collect();
         assessment
     }
 
-    /// Returns the worst verdict of any guarantee. A gap or an undecided check prevents `valid` even
-    /// if its guarantee is waived, because what is waived is still measured and reported.
+    /// Returns the worst verdict of any guarantee. A gap or an undecided check prevents `valid`.
     pub fn verdict(&self) -> Verdict {
         if gaps::full_disk(self.run, &self.faults).is_some() {
             return Verdict::Unknown;
         }
         let guarantees = self.guarantees.iter().map(|result| result.status.verdict());
-        let checks = self.analyses().map(|analysis| self.verdict_of(analysis));
+        let checks = self.analyses().map(|analysis| analysis.verdict);
         let gaps = self.gaps.iter().map(|_| Verdict::Unknown);
         guarantees.chain(checks).chain(gaps).max().unwrap_or(Verdict::Unknown)
-    }
-
-    /// Returns a checker's verdict without the violations that are waived for what has caused them.
-    fn verdict_of(&self, analysis: &Analysis) -> Verdict {
-        let own = || self.findings.iter().filter(|it| std::ptr::eq(it.analysis, analysis));
-        let is_waived = !analysis.anomalies.is_empty()
-            && own().all(|finding| finding.status != Status::Violation);
-        match (is_waived, analysis.undecided.is_empty()) {
-            (false, _) => analysis.verdict,
-            (true, true) => Verdict::Valid,
-            (true, false) => Verdict::Unknown,
-        }
     }
 
     /// Returns the guarantees that nothing broke, and that no fault challenged.

@@ -47,10 +47,16 @@ pub enum GuaranteeStatus {
         /// The kinds of anomaly that break it, worst first.
         anomalies: Vec<AnomalyKind>,
     },
-    /// The system does not give the guarantee.
+    /// The system does not give the guarantee, at all or after one of the run's faults.
     Waived {
         /// The kinds of anomaly that would otherwise break it.
         anomalies: Vec<AnomalyKind>,
+        /// The start of its probe, in milliseconds. `None` if it was never judged.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        from_ms: Option<u64>,
+        /// The ids of the injections under which it held before that, by fault.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        challenges: BTreeMap<String, Vec<u64>>,
     },
     /// The run lacks the operations that test it, or its checks did not decide.
     NotTested {
@@ -87,7 +93,9 @@ impl GuaranteeStatus {
 
     /// Returns whether the guarantee held, and an injection was among its challenges.
     pub fn withstood(&self, injection: &Injection) -> bool {
-        let Self::Held { challenges, .. } = self else { return false };
+        let (Self::Held { challenges, .. } | Self::Waived { challenges, .. }) = self else {
+            return false;
+        };
         challenges.get(&injection.fault).is_some_and(|ids| ids.contains(&injection.id))
     }
 

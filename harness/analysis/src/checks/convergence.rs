@@ -78,7 +78,6 @@ impl Checker for Convergence<'_> {
         let analysis =
             Analysis { anomaly_count: count, ..analysis }
                 .verified(history, budget, |anomaly| verify(history, anomaly, self.limit));
-        let analysis = super::apply_waivers(analysis, self.guarantees);
         if self.nodes > 1 { analysis.about(Guarantee::Convergence) } else { analysis }
     }
 }
@@ -270,7 +269,7 @@ mod tests {
         let history = History::from_ops(Header::default(), &ops);
         let checker =
             Convergence { limit: Duration::from_secs(10), guarantees, nodes: nodes.len() };
-        checker.check(&history, &Budget::unlimited())
+        checker.check_without(&guarantees.waived_always(), &history, &Budget::unlimited())
     }
 
     fn verdict(nodes: &[&str]) -> Verdict {

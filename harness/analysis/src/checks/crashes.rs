@@ -29,9 +29,9 @@ impl Checker for &Crashes {
     }
 }
 
-/// The anomaly's key is what identifies the defect: the message, or else the exit status.
+/// The anomaly's key is the message, or else the exit status.
 fn anomaly(crash: &Crash) -> Anomaly {
-    let Crash { kind, event, message, status, file, pattern, lines, .. } = crash;
+    let Crash { kind, message, status, file, pattern, lines, .. } = crash;
     let evidence = match (lines.first(), file, pattern) {
         (Some(line), Some(file), Some(pattern)) => {
             format!("Line {} of {file} matches `{pattern}`, which marks a crash.", line.number)
@@ -44,7 +44,7 @@ fn anomaly(crash: &Crash) -> Anomaly {
     Anomaly {
         kind: kind.clone(),
         key: message.clone().or(status.map(|status| status.to_string())),
-        summary: message.as_ref().map_or(event.clone(), |message| format!("{event}: {message}")),
+        summary: crash.summary(),
         sentences: vec![evidence],
         witness: Vec::new(),
         edges: Vec::new(),

@@ -2,7 +2,7 @@
 //! repair.
 
 use deposed_checkers::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, Undecided, introduction,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Undecided, introduction,
 };
 use deposed_core::{DamageOutcome, DigestDifference, GARBLED};
 use deposed_history::{Call, History, injections};
@@ -56,9 +56,9 @@ impl Checker for GarbledValues {
 }
 
 /// The checker for a `digest-mismatch` that a fault saw just before it healed the damage.
-pub(super) struct Differences<'a>(pub(super) &'a Guarantees);
+pub(super) struct Differences;
 
-impl Differences<'_> {
+impl Differences {
     pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
         let mut anomalies = Vec::new();
         for damage in injections(history) {
@@ -86,7 +86,7 @@ impl Differences<'_> {
     }
 }
 
-impl Checker for Differences<'_> {
+impl Checker for Differences {
     fn name(&self) -> &str {
         "damaged-replicas"
     }
@@ -95,7 +95,7 @@ impl Checker for Differences<'_> {
         let summary = "a node that ran on damaged data differed from its peers";
         let analysis =
             Analysis::from_findings(self.name(), summary, Self::anomalies(history), vec![]);
-        super::apply_waivers(analysis, self.0).about(Guarantee::Convergence)
+        analysis.about(Guarantee::Convergence)
     }
 }
 
@@ -155,7 +155,7 @@ mod tests {
             ("partition:n2 corrupt:n1 refused:n1", Verdict::Unknown),
         ] {
             let history = &history(script);
-            let excuses = Excuses::new(&Default::default(), &Default::default(), history, &[]);
+            let excuses = Excuses::new(&Default::default(), &Default::default(), history);
             assert_eq!(Repairs(excuses).check(history, &Budget::unlimited()).verdict, expected);
         }
     }
@@ -164,8 +164,7 @@ mod tests {
     fn a_difference_that_healing_has_removed_is_still_an_anomaly() {
         for (end, expected) in [("differed", Verdict::Invalid), ("reverted", Verdict::Valid)] {
             let history = history(&format!("corrupt:n1 {end}:n1 digest:n1 digest:n2"));
-            let analysis =
-                Differences(&Guarantees::default()).check(&history, &Budget::unlimited());
+            let analysis = Differences.check(&history, &Budget::unlimited());
             assert_eq!(analysis.verdict, expected);
         }
     }

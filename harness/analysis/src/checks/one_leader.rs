@@ -18,10 +18,8 @@ use crate::{is_write, split};
 const NAME: &str = "one-leader";
 const EXAMPLES_MAX: usize = 3;
 
-/// The checker. `is_waived` makes its anomalies permitted.
-pub(super) struct OneLeader {
-    pub(super) is_waived: bool,
-}
+/// The checker.
+pub(super) struct OneLeader;
 
 /// A write that names its primary's epoch.
 #[derive(Clone, Copy)]
@@ -63,18 +61,10 @@ impl Checker for OneLeader {
             }
         }
         let summary = format!("{total} writes name their primary and epoch");
-        let mut analysis = if self.is_waived {
-            found.values_mut().for_each(|kind| kind.waived = Some("lease".into()));
-            let mut analysis = Analysis::valid(NAME, summary);
-            analysis.figures.permitted = found;
-            analysis
-        } else {
-            let examples = found.values_mut().flat_map(|kind| kind.examples.drain(..)).collect();
-            let mut analysis = Analysis::from_findings(NAME, summary, examples, Vec::new());
-            analysis.anomaly_count = found.values().map(|kind| kind.count).sum();
-            analysis.figures.violations = found;
-            analysis
-        };
+        let examples = found.values_mut().flat_map(|kind| kind.examples.drain(..)).collect();
+        let mut analysis = Analysis::from_findings(NAME, summary, examples, Vec::new());
+        analysis.anomaly_count = found.values().map(|kind| kind.count).sum();
+        analysis.figures.violations = found;
         analysis.figures.dual_leader_windows = windows.into_values().collect();
         analysis.figures.dual_leader_windows.sort_unstable();
         analysis.about(Guarantee::OneLeader)
@@ -174,7 +164,7 @@ mod tests {
     use crate::leadership::script::history;
 
     #[test]
-    fn a_write_by_a_deposed_leader_is_a_violation_unless_that_is_waived() {
+    fn a_write_by_a_deposed_leader_is_a_violation() {
         for (script, expected) in [
             ("w:a1 w:b2 w:a3", Verdict::Valid),
             ("w:a1 w:b2 w:a1@other", Verdict::Valid),
@@ -182,11 +172,11 @@ mod tests {
             ("w:a1 w:b2 w:a1", Verdict::Invalid),
             ("w:a1 w:b1", Verdict::Invalid),
         ] {
-            let check =
-                |is_waived| OneLeader { is_waived }.check(&history(script), &Budget::unlimited());
-            assert_eq!(check(false).verdict, expected, "{script}");
-            assert_eq!(check(true).verdict, Verdict::Valid);
-            assert_eq!(check(true).figures.waived().is_empty(), expected == Verdict::Valid);
+            assert_eq!(
+                OneLeader.check(&history(script), &Budget::unlimited()).verdict,
+                expected,
+                "{script}"
+            );
         }
     }
 
@@ -212,7 +202,7 @@ mod tests {
             let history = History::from_ops(Header { keyed: true, ..Header::default() }, &ops);
             let invokes = || history.calls().iter().map(|call| call.invocation());
             let expected = invokes().filter(|&b| invokes().any(|a| is_witness(&history, &[a, b])));
-            let found = OneLeader { is_waived: false }.check(&history, &Budget::unlimited());
+            let found = OneLeader.check(&history, &Budget::unlimited());
             assert_eq!(found.anomaly_count, expected.count() as u64, "{order:?} {servers}");
         }
     }

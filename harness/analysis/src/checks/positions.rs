@@ -47,8 +47,10 @@ impl Checker for Positions<'_> {
         let regression = samples.stale_answer().or_else(|| samples.all_went_back());
         let (mut anomalies, mut undecided) = (Vec::from_iter(regression), Vec::new());
         // After a regression, lag is only its consequence.
-        let is_explained = !anomalies.is_empty() && self.guarantees.durability;
-        for node in samples.nodes.iter().filter(|_| !is_explained) {
+        let is_explained =
+            !anomalies.is_empty() && !self.guarantees.exceptions().contains_key("durability");
+        let has_end = !history.header().is_prefix;
+        for node in samples.nodes.iter().filter(|_| has_end && !is_explained) {
             match samples.stays_behind(node, self.limit) {
                 Some(Ok(anomaly)) => anomalies.push(anomaly),
                 Some(Err(lag)) if self.guarantees.convergence => undecided.push(lag),
@@ -56,7 +58,7 @@ impl Checker for Positions<'_> {
             }
         }
         anomalies.extend(samples.lasting_mismatch().or_else(|| samples.digest_mismatch()));
-        if self.record.ending == Ending::Normal {
+        if has_end && self.record.ending == Ending::Normal {
             undecided.extend(samples.missing(self.record));
         }
         let digests = compared_digests(samples.all).len();
@@ -68,9 +70,10 @@ impl Checker for Positions<'_> {
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided)
             .verified(history, budget, |anomaly| verify(history, anomaly));
         // Missing samples leave the workload's own guarantees decided.
-        match super::apply_waivers(analysis, self.guarantees) {
-            decided if decided.undecided.is_empty() => decided,
-            undecided => undecided.about(Guarantee::Convergence),
+        if analysis.undecided.is_empty() {
+            analysis
+        } else {
+            analysis.about(Guarantee::Convergence)
         }
     }
 }

@@ -2,25 +2,24 @@
 
 use std::time::Duration;
 
-use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee, Guarantees};
+use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee};
 use deposed_history::History;
 
 use crate::recovery::Recovery;
 
 /// The checker for `no-progress`, `no-catch-up` and `never-quiet`.
-pub(super) struct Violations<'a> {
+pub(super) struct Violations {
     pub(super) recovery: Recovery,
     pub(super) bound: Duration,
-    pub(super) guarantees: &'a Guarantees,
 }
 
-impl Checker for Violations<'_> {
+impl Checker for Violations {
     fn name(&self) -> &str {
         "progress"
     }
 
     fn check(&self, _: &History, _: &Budget) -> Analysis {
-        let violations = || self.recovery.stalls().filter(|(_, stall)| stall.excuse.is_none());
+        let violations = || self.recovery.stalls().filter(|(_, stall)| stall.doubt.is_none());
         let mut anomalies = Vec::new();
         for (subject, stall) in violations() {
             let times = violations().filter(|(other, _)| *other == subject).count();
@@ -41,6 +40,6 @@ impl Checker for Violations<'_> {
         }
         let summary = "the store repeatedly made no progress";
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, vec![]);
-        super::apply_waivers(analysis, self.guarantees).about(Guarantee::Progress)
+        analysis.about(Guarantee::Progress)
     }
 }

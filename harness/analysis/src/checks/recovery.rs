@@ -1,8 +1,6 @@
 //! Presents the failures to recover for which the store is to blame as the anomalies of a checker.
 
-use deposed_checkers::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, introduction,
-};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, introduction};
 use deposed_core::scenario::Duty;
 use deposed_history::History;
 
@@ -10,22 +8,19 @@ use crate::SECOND;
 use crate::recovery::{Failure, Recovery, RecoveryResult, Subject};
 
 /// The checker for `no-recovery`, `unreadable-data`, and the other failures at a checkpoint.
-pub(super) struct Violations<'a> {
-    pub(super) recovery: Recovery,
-    pub(super) guarantees: &'a Guarantees,
-}
+pub(super) struct Violations(pub(super) Recovery);
 
-impl Checker for Violations<'_> {
+impl Checker for Violations {
     fn name(&self) -> &str {
         "recovery"
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let violations = self.recovery.violations().into_iter();
+        let violations = self.0.violations().into_iter();
         let anomalies = violations.map(|(result, failure)| anomaly(history, result, failure));
         let summary = "a part of the store did not come back";
         let analysis = Analysis::from_findings(self.name(), summary, anomalies.collect(), vec![]);
-        super::apply_waivers(analysis, self.guarantees).about(Guarantee::Recovery)
+        analysis.about(Guarantee::Recovery)
     }
 }
 

@@ -6,7 +6,7 @@ use regex::Regex;
 
 use crate::LogLine;
 
-fn regex(pattern: &str) -> Regex {
+pub(super) fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is valid")
 }
 

@@ -10,6 +10,7 @@
 //! None of these counts if a fault [explains](crate::excuses) it.
 
 mod deaths;
+mod frames;
 mod message;
 mod scan;
 #[cfg(test)]
@@ -44,7 +45,7 @@ const MEMORY_ERRORS: [&str; 6] = [
 ];
 /// The end of a process by SIGSEGV. SIGBUS is how a mapped file reports a disk error.
 const SEGMENTATION_FAULT: ExitStatus = ExitStatus::Signal(11);
-/// The number of crashes after which `results.json` quotes only those with a new message.
+/// The number of crashes after which `results.json` quotes only the lines of new ones.
 const LISTED_MAX: usize = 16;
 
 /// A crash, an exit or a failure to restart.
@@ -62,6 +63,9 @@ pub struct Crash {
     pub event: String,
     /// The one line of the log that names the cause, if there is one.
     pub message: Option<String>,
+    /// The functions at the top of its stack trace, innermost first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub frames: Vec<String>,
     /// The exit status, if the process ended and its status could be seen.
     pub status: Option<ExitStatus>,
     /// The log that `lines` come from, relative to the run directory.
@@ -96,8 +100,7 @@ impl Crashes {
         history: &History,
         open: impl Fn(&CollectedLog) -> io::Result<R>,
     ) -> Self {
-        let (excuses, reader) =
-            (&Excuses::new(plan, record, history, &[]), LogReader::new(history));
+        let (excuses, reader) = (&Excuses::new(plan, record, history), LogReader::new(history));
         let mut result = Self::default();
         let mut compile = |patterns: &[String]| {
             RegexSet::new(patterns).unwrap_or_else(|error| {
@@ -141,15 +144,13 @@ impl Crashes {
         result
     }
 
-    /// Returns a copy for display: the first crashes, and the first with each further message.
+    /// Returns a copy in which only the first crashes, and the first of each further kind, keep all their lines.
     pub(crate) fn abridged(&self) -> Self {
-        let (mut abridged, mut messages) = (self.clone(), BTreeSet::new());
-        let all = std::mem::take(&mut abridged.found);
-        for (position, crash) in all.into_iter().enumerate() {
-            if messages.insert(crash.message.clone()) || position < LISTED_MAX {
-                abridged.found.push(crash);
-            } else {
-                abridged.unlisted += 1;
+        let mut abridged = self.clone();
+        let mut seen = BTreeSet::new();
+        for (position, crash) in abridged.found.iter_mut().enumerate() {
+            if !seen.insert(crash.signature(Signature::default(), &[])) && position >= LISTED_MAX {
+                crash.lines.truncate(1);
             }
         }
         abridged
@@ -306,7 +307,9 @@ impl Judge<'_> {
             Some((message, log, lines)) => (message, Some(log.file.clone()), lines),
             None => Default::default(),
         };
-        Crash { message, file, lines, ..Crash::on(node) }
+        // A trace among lines that name no error may be an old one.
+        let frames = if message.is_some() { frames::top(&lines) } else { Vec::new() };
+        Crash { message, frames, file, lines, ..Crash::on(node) }
     }
 
     /// Whether a line announced this stop. Each line announces one.
@@ -376,10 +379,7 @@ impl Judge<'_> {
 
     fn add_excused(&mut self, crash: Crash) {
         let nodes = Vec::from_iter(self.plan.cluster.nodes.iter().map(|node| &*node.name));
-        let identity = |crash: &Crash| {
-            Signature::default()
-                .with_message(crash.message.as_ref().unwrap_or(&crash.event), &nodes)
-        };
+        let identity = |crash: &Crash| crash.signature(Signature::default(), &nodes);
         self.result.excused += 1;
         let examples = &mut self.result.excused_examples;
         if examples.len() < LISTED_MAX && examples.iter().all(|it| identity(it) != identity(&crash))
@@ -396,6 +396,20 @@ impl Judge<'_> {
 }
 
 impl Crash {
+    /// Adds what identifies the crash to the signature of its kind. `nodes` are the names of all nodes.
+    pub fn signature(&self, of_kind: Signature, nodes: &[&str]) -> Signature {
+        let status = self.status.map(|status| status.to_string());
+        let line = self.message.as_ref().or(status.as_ref()).unwrap_or(&self.event);
+        Signature { frames: self.frames.clone(), ..of_kind.with_message(line, nodes) }
+    }
+
+    /// Describes the event and its message in a clause.
+    pub fn summary(&self) -> String {
+        let place = self.frames.first().map(|top| format!(" (in {top})")).unwrap_or_default();
+        let cause = self.message.as_ref().map(|message| format!(": {message}{place}"));
+        self.event.clone() + &cause.unwrap_or_default()
+    }
+
     /// A crash about which nothing but the node is known.
     pub(crate) fn on(node: &str) -> Self {
         Self {
@@ -405,6 +419,7 @@ impl Crash {
             restart_after: None,
             event: format!("{node} logged a crash"),
             message: None,
+            frames: Vec::new(),
             status: None,
             file: None,
             pattern: None,
@@ -427,6 +442,7 @@ fn logged(log: &CollectedLog, CrashReport { pattern, lines, .. }: CrashReport) -
     Crash {
         time_ns: lines[0].time_ns,
         message: Some(message::of_report(&lines)),
+        frames: frames::top(&lines),
         file: Some(log.file.clone()),
         pattern: Some(pattern),
         lines,

@@ -36,7 +36,7 @@ pub(super) struct Scan<'a> {
     pub(super) unlisted: u64,
     /// The number of further reports that a fault excuses.
     pub(super) excused: u64,
-    /// The times of the lines that announce a stop on purpose.
+    /// The times of the lines that announce a stop on purpose, for which the store had a reason.
     pub(super) shutdowns: Vec<Span>,
     /// The times of the polls that found a process dead, ascending, and the last lines until then.
     before_deaths: Vec<(i64, Option<Vec<LogLine>>)>,
@@ -73,7 +73,8 @@ impl<'a> Scan<'a> {
         for (_, lines) in due {
             lines.get_or_insert_with(|| self.last.clone().into());
         }
-        let is_shutdown = !patterns.shutdown.is_empty() && patterns.shutdown.is_match(&line.text);
+        let is_shutdown =
+            patterns.shutdown.is_match(&line.text) && excuses.explain_shutdown(written);
         if is_shutdown {
             self.shutdowns.push(written);
         }

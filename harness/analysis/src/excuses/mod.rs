@@ -1,21 +1,16 @@
-//! The symptoms that injected faults explain: the source of every excuse and waiver with a cause.
+//! The crashes and outages that injected faults explain.
 //!
 //! A fault that merely overlaps an observation excuses nothing. [`rules`] states for each kind of
 //! fault which [`Symptom`]s it can cause, on which nodes, and from when until when. The judges of
-//! crashes, recovery and progress ask [`Excuses`] for a cause, and [`waivers`] does so for findings.
+//! crashes, recovery and progress ask [`Excuses`] for a cause. No wrong answer is excused here: see
+//! [`deposed_core::Waivers`] for those.
 
 mod rules;
 mod symptom;
-#[cfg(test)]
-mod tests;
-mod waivers;
-
-use deposed_checkers::{Guarantee, Guarantees};
 use deposed_core::Span;
 use deposed_core::plan::Plan;
 use deposed_history::{Effect, History, Injection, injections};
 
-use crate::checker_result::Check;
 use crate::record::RunRecord;
 use rules::{ExcusedSpan, Rules};
 pub(crate) use rules::{active, failed_on, time};
@@ -31,18 +26,19 @@ pub struct Excuses {
     faults: Vec<Injection>,
     /// The excuses of each of them.
     excuses: Vec<Vec<ExcusedSpan>>,
-    guarantees: Guarantees,
+    /// The time of the last event of the history, in nanoseconds.
+    end_ns: i64,
 }
 
 impl Excuses {
-    /// Applies the rules to the faults of a run. `checks` only add evidence of a
-    /// [`Symptom::Rollback`], so they may be empty if nobody asks for that.
-    pub fn new(plan: &Plan, record: &RunRecord, history: &History, checks: &[Check]) -> Self {
+    /// Applies the rules to the faults of a run.
+    pub fn new(plan: &Plan, record: &RunRecord, history: &History) -> Self {
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
-        let rules = Rules::new(plan, record, history, checks, &faults);
+        let rules = Rules { plan, deaths: &record.deaths, history, faults: &faults };
         let excuses = faults.iter().map(|fault| rules.excuses_of(fault)).collect();
-        Self { faults, excuses, guarantees: plan.system.guarantees.clone() }
+        let end_ns = history.ops().map(|op| op.time() as i64).max().unwrap_or(0);
+        Self { faults, excuses, end_ns }
     }
 
     /// Returns the faults that explain a symptom at some time in `during`, in order. With a `node`,
@@ -74,11 +70,11 @@ impl Excuses {
         self.cause(symptom, Some(node), during).is_some()
     }
 
-    /// Returns a fault because of which a violation of the guarantee in that time might not have
-    /// counted. Such a time is no evidence that the guarantee holds.
-    pub fn excused(&self, guarantee: Guarantee, during: impl Into<Span>) -> Option<&Injection> {
-        let (during, symptoms) = (during.into(), waivers::symptoms_of(guarantee, &self.guarantees));
-        symptoms.into_iter().find_map(|symptom| self.cause(symptom, None, during))
+    /// Returns whether a store had a reason to stop on purpose: a fault, or the setup or the end of the run.
+    pub(crate) fn explain_shutdown(&self, announced: Span) -> bool {
+        announced.to_ns < 0
+            || announced.from_ns > self.end_ns
+            || self.cause(Symptom::Shutdown, None, announced).is_some()
     }
 
     /// Returns the faults that may stop and restart the services of a node, in order.

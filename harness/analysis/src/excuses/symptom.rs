@@ -24,10 +24,8 @@ pub enum Symptom {
     Unhealthy,
     /// The store stalls, and may stay so after healing.
     Stall,
-    /// The store forgets its latest writes.
-    Rollback,
-    /// A majority forgets committed writes.
-    Amnesia,
+    /// A process announces that it stops, for example because it has lost its lease, and exits.
+    Shutdown,
     /// A node acts on damaged data.
     Damage,
     /// The store holds data that nobody wrote, or its replicas differ.

@@ -25,7 +25,7 @@ pub struct KnownIssue {
     /// The affected versions. `3.4` covers `3.4.23`, but not `3.40`.
     #[serde(default)]
     pub versions: Vec<String>,
-    /// A part of the crash message, as it is logged or as the dashboard shows it.
+    /// A part of the crash message, as it is logged or as the dashboard shows it, or of one of its top frames.
     pub message: Option<String>,
     /// The names of faults, of which one must precede the anomaly. `none` stands for no fault.
     #[serde(default)]
@@ -66,6 +66,7 @@ impl KnownIssue {
             let forms = [part.as_str()].into_iter().chain(normalized.as_deref());
             let message = found.signature.message.as_deref().unwrap_or_default();
             forms.filter(|form| !form.is_empty()).any(|form| message.contains(form))
+                || found.signature.frames.iter().any(|frame| frame.contains(part))
         };
         self.system == subject.system
             && self.anomalies.contains(&found.signature.anomaly)

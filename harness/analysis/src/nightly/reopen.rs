@@ -28,7 +28,7 @@ pub(super) fn growth(found: &FindingRecord, earlier: &[&FindingRecord]) -> Optio
 /// oldest first.
 ///
 /// An entry is taken to be written for the findings that it would have covered before it was added,
-/// or else for those of the first night on which it covered any. A finding with another message,
+/// or else for those of the first night on which it covered any. Another crash, or a finding
 /// without faults, or ten times as large stays a failure until the entry is edited.
 pub fn reopen_known_issues(nights: &mut [Night]) {
     let mut reopened = Vec::new();
@@ -99,9 +99,15 @@ fn departure(
     found: &FindingRecord,
     precedents: &[&FindingRecord],
 ) -> Option<String> {
-    let has_message = |other: &&FindingRecord| other.signature.message == found.signature.message;
-    let other_crash = issue.message.is_none() && !precedents.iter().any(has_message);
-    (other_crash.then(|| "it has another message than before".to_owned()))
+    let is_same_crash = |other: &&FindingRecord| other.signature.crash() == found.signature.crash();
+    let frames = &found.signature.frames;
+    // A message that many crashes share, such as that of a nil pointer, states no place.
+    let is_stated =
+        |part: &String| frames.is_empty() || frames.iter().any(|frame| frame.contains(part));
+    let other_crash =
+        !issue.message.as_ref().is_some_and(is_stated) && !precedents.iter().any(is_same_crash);
+    let difference = if frames.is_empty() { "another message" } else { "another stack trace" };
+    (other_crash.then(|| format!("it has {difference} than before")))
         .or_else(|| first_without_faults(found, precedents).filter(|_| issue.faults.is_empty()))
         .or_else(|| growth(found, precedents).filter(|_| issue.max_count.is_none()))
 }

@@ -80,12 +80,13 @@ impl<'a> Calls<'a> {
         let lasted = Duration::from_nanos(failure.lasted_ns);
         let recovery_time = self.plan.limits.recovery_time();
         let to = calls.last().map_or(self.final_start, |call| self.time(call).to);
-        let share = self
-            .record
-            .processor_share(Interval { from: to.saturating_sub(failure.lasted_ns), to });
+        let during = Interval { from: to.saturating_sub(failure.lasted_ns), to };
+        let share = self.record.processor_share(during);
         if self.has_death() {
             Some(Doubt::Died)
-        } else if self.is_outage_explained(node) {
+        } else if self.is_outage_explained(node)
+            || self.excuses.cause(Symptom::WrongClock, None, during).is_some()
+        {
             Some(Doubt::Fault)
         } else if !self.faults.iter().all(Injection::is_healed)
             || !self.record.missing.is_empty()

@@ -55,7 +55,7 @@ impl<'a> Calls<'a> {
             history,
             crashes,
             faults,
-            excuses: Excuses::new(plan, record, history, &[]),
+            excuses: Excuses::new(plan, record, history),
             stalls: Interval::union(stalls),
             healed,
             final_start,

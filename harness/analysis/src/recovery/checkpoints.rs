@@ -47,7 +47,7 @@ impl<'a> Checkpoints<'a> {
         if self.failed_times().is_empty() {
             return Vec::new();
         }
-        let excuses = Excuses::new(self.plan, self.record, self.history, &[]);
+        let excuses = Excuses::new(self.plan, self.record, self.history);
         let causes = Causes { faults: injections(self.history), excuses };
         let mut results = Vec::new();
         for record in &self.experiments {

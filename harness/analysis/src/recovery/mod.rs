@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Crashes, Ending, RunRecord};
 use calls::Calls;
 use checkpoints::Checkpoints;
-pub use progress::{Excuse, Stall};
+pub use progress::Stall;
 
 /// The most keys that a description names.
 const NAMED_KEYS_MAX: usize = 3;
@@ -138,7 +138,7 @@ pub struct Failure {
     pub doubt: Option<Doubt>,
 }
 
-/// A reason why a [`Failure`] may not be a defect of the store.
+/// A reason why a [`Failure`] or a [`Stall`] may not be a defect of the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Doubt {
@@ -164,6 +164,10 @@ pub enum Doubt {
     BusyMachine,
     /// Only reads failed, and they timed out. There may be more data than one read can fetch in time.
     SlowReads,
+    /// The stall was the only one of its kind without another doubt.
+    Once,
+    /// The stall began with a fault whose effect may outlast its healing, such as a jump of a clock.
+    Aftereffect,
 }
 
 impl Recovery {
@@ -203,7 +207,7 @@ impl Recovery {
 
     /// Returns the stalls that are no violations.
     pub fn excused_stalls(&self) -> impl Iterator<Item = &Stall> {
-        self.stalls().map(|(_, stall)| stall).filter(|stall| stall.excuse.is_some())
+        self.stalls().map(|(_, stall)| stall).filter(|stall| stall.doubt.is_some())
     }
 
     /// Returns whether the store as a whole, or some kind of operation, stayed out of service.

@@ -33,10 +33,12 @@ fn problem(record: &RunRecord, history: &History) -> (String, Option<Doubt>) {
 /// Returns the kinds of the violations that an assessment finds.
 fn violations(record: &RunRecord, history: &History) -> Vec<String> {
     let (plan, crashes) = (&three_nodes(), &NO_CRASHES);
-    let checks = crate::checkers(plan, record, history, crashes).into_iter().map(|checker| Check {
-        analysis: checker.check(history, &Budget::unlimited()),
-        elapsed_ms: 0,
-    });
+    let waivers = &deposed_core::Waivers::new(&plan.system.guarantees, history);
+    let checks =
+        crate::checkers(plan, record, history, crashes, waivers).into_iter().map(|checker| Check {
+            analysis: checker.check(history, &Budget::unlimited()),
+            elapsed_ms: 0,
+        });
     let checks = &Vec::from_iter(checks);
     let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
     assert_eq!(assessment.verdict() == Verdict::Invalid, !assessment.findings.is_empty());

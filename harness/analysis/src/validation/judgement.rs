@@ -9,9 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CellResult, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
-use crate::{
-    FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary, Unjudged,
-};
+use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
 #[derive(Debug, Clone, Default)]
@@ -24,6 +22,8 @@ pub struct Scope {
     pub guarantees: BTreeSet<Guarantee>,
     /// The guarantees that the store does not promise with the user's settings.
     pub waived: BTreeSet<Guarantee>,
+    /// The guarantees that it does not promise under some fault of a family.
+    pub waived_under: BTreeMap<FaultFamily, BTreeSet<Guarantee>>,
     /// Whether the store takes writes without passing any crash point.
     pub writes_unseen: bool,
 }
@@ -42,12 +42,33 @@ impl Scope {
         column.can_challenge(guarantee)
     }
 
+    /// Returns whether a guarantee is not promised under a column's faults, so that no trial has to challenge it.
+    fn waives(&self, guarantee: Guarantee, column: Column) -> bool {
+        let under = |family| {
+            self.waived_under.get(&family).is_some_and(|waived| waived.contains(&guarantee))
+        };
+        let is_fillable =
+            |other: &Column| matches!(*other, Column::Family(family) if !under(family));
+        self.waived.contains(&guarantee)
+            || match column {
+                Column::NoFaults => false,
+                Column::Family(family) => under(family),
+                Column::CrashPoints => under(FaultFamily::Crash),
+                Column::Mixes => {
+                    self.waived_under.keys().copied().any(under)
+                        && !self.columns.iter().any(is_fillable)
+                }
+            }
+    }
+
     /// Marks the cells of some columns that no further trial could fill.
     fn mark_inapplicable(&self, table: &mut GuaranteeTable, columns: &BTreeSet<Column>) {
         for Row { guarantee, cells } in table.rows.clone() {
-            // Many stores show neither their replicas' data nor their leader.
-            let is_hidden = matches!(guarantee, Guarantee::Convergence | Guarantee::OneLeader)
-                && !self.guarantees.contains(&guarantee)
+            // Many stores show neither their replicas' data nor their leader, and a lock returns no data.
+            let is_hidden = matches!(
+                guarantee,
+                Guarantee::Convergence | Guarantee::OneLeader | Guarantee::Integrity
+            ) && !self.guarantees.contains(&guarantee)
                 && !cells.iter().any(|cell| {
                     matches!(cell, CellResult::Held { .. } | CellResult::Violated { .. })
                 });
@@ -58,7 +79,7 @@ impl Scope {
             for &column in columns {
                 if !self.applies(guarantee, column) {
                     table.record(guarantee, column, CellResult::NotApplicable { why: None });
-                } else if self.waived.contains(&guarantee) {
+                } else if self.waives(guarantee, column) {
                     table.record(guarantee, column, CellResult::Waived { anomalies: 0 });
                 } else if is_hidden {
                     table.record(guarantee, column, CellResult::NotApplicable { why: why.clone() });
@@ -83,16 +104,14 @@ pub struct TrialResult<'a> {
     pub finding_ids: Vec<String>,
 }
 
-/// Something suspicious that the store did in a trial, short of a violation.
+/// A gap in one of the trials.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Suspicion {
+pub struct TrialGap {
     /// The trial's number.
     pub trial: usize,
-    /// The store's behaviour, as a clause without a full stop.
-    pub reason: String,
-    /// The worst harm that it may stand for.
-    #[serde(default)]
-    pub impact: Impact,
+    /// The gap.
+    #[serde(flatten)]
+    pub gap: Gap,
 }
 
 /// Everything that is decided about a validation.
@@ -101,10 +120,10 @@ pub struct Judgement {
     /// The outcome for each guarantee under each family of faults.
     pub guarantees: GuaranteeTable,
     /// The worst thing that each trial could not judge, the worst first.
-    pub doubts: Vec<Suspicion>,
+    pub doubts: Vec<TrialGap>,
     /// The stalls of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub stalls: Vec<Suspicion>,
+    pub stalls: Vec<TrialGap>,
     /// The headings of the columns in the scope whose faults took effect in no trial that is evidence.
     pub untested_families: Vec<String>,
     /// The headings of the columns whose faults do not work on the nodes. They do not affect the verdict.
@@ -118,7 +137,7 @@ pub struct Judgement {
 
 /// Returns the verdict with which a run counts as a trial. One that is `unknown` only because deposed
 /// left particular guarantees untested is `valid` evidence for the others. Other trials must test those.
-pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap], unjudged: &[Unjudged]) -> Verdict {
+pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap], unjudged: &[Gap]) -> Verdict {
     match verdict {
         Verdict::Unknown if unjudged.is_empty() && gaps.iter().all(is_local) => Verdict::Valid,
         _ => verdict,
@@ -139,7 +158,7 @@ impl Judgement {
         }
         let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
         for trial in trials {
-            trial.record_bad_news(&mut table);
+            trial.record_bad_news(&mut table, scope);
             trial.record_doubts(&mut table, scope);
             if trial.is_evidence() {
                 for (column, injections) in trial.proven_by_column() {
@@ -158,7 +177,7 @@ impl Judgement {
         }
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
         let mut doubts = Vec::from_iter(trials.iter().filter_map(TrialResult::doubt));
-        doubts.sort_by_key(|doubt| doubt.impact);
+        doubts.sort_by_key(|doubt| doubt.gap.impact);
         Self {
             guarantees: table,
             doubts,
@@ -188,7 +207,7 @@ impl Judgement {
         let is_complete = self.interrupted.is_none()
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
-        let is_in_doubt = self.doubts.iter().any(|doubt| fail_on.includes(doubt.impact));
+        let is_in_doubt = self.doubts.iter().any(|doubt| fail_on.includes(doubt.gap.impact));
         if has_evidence && is_complete && !is_in_doubt { Verdict::Valid } else { Verdict::Unknown }
     }
 
@@ -213,10 +232,10 @@ impl TrialResult<'_> {
     }
 
     /// Records the guarantees that the trial broke.
-    fn record_bad_news(&self, table: &mut GuaranteeTable) {
+    fn record_bad_news(&self, table: &mut GuaranteeTable, scope: &Scope) {
         for GuaranteeResult { guarantee, status } in &self.run.guarantees {
-            let (GuaranteeStatus::Violated { anomalies } | GuaranteeStatus::Waived { anomalies }) =
-                status
+            let (GuaranteeStatus::Violated { anomalies }
+            | GuaranteeStatus::Waived { anomalies, .. }) = status
             else {
                 continue;
             };
@@ -226,9 +245,15 @@ impl TrialResult<'_> {
             let is_violated = matches!(status, GuaranteeStatus::Violated { .. });
             let mut own = Vec::from_iter(self.among(anomalies));
             own.retain(|(found, _)| found.is_violation() || !is_violated);
+            let is_probe = matches!(status, GuaranteeStatus::Waived { from_ms: Some(_), .. });
             let is_cause = |injection: &Injected| {
-                own.is_empty() || own.iter().any(|(found, _)| injection.precedes(found))
+                (own.is_empty() || own.iter().any(|(found, _)| injection.precedes(found)))
+                    && (!is_probe || scope.waives(*guarantee, injection.column()))
             };
+            // What a clock beyond its bounds brings about says nothing about clocks within them.
+            if is_probe && self.column_of(is_cause) == Column::NoFaults {
+                continue;
+            }
             let outcome = if is_violated {
                 CellResult::Violated { findings: own.iter().map(|(_, id)| (*id).clone()).collect() }
             } else {
@@ -241,13 +266,16 @@ impl TrialResult<'_> {
 
     /// Records the guarantees that the trial could not judge, under each of its faults.
     fn record_doubts(&self, table: &mut GuaranteeTable, scope: &Scope) {
-        for Unjudged { guarantee, .. } in &self.run.unjudged {
+        for Gap { guarantee, .. } in &self.run.unjudged {
             let mut columns = BTreeSet::from_iter(self.run.applied().flat_map(Injected::columns));
             columns.insert(self.column_of(|_| true));
             let rows = self.run.guarantees.iter().map(|result| result.guarantee);
             let rows = guarantee.map_or(Vec::from_iter(rows), |only| vec![only]);
-            for row in rows.into_iter().filter(|row| !scope.waived.contains(row)) {
-                for &column in columns.iter().filter(|&&column| scope.applies(row, column)) {
+            for row in rows {
+                for &column in columns
+                    .iter()
+                    .filter(|&&column| scope.applies(row, column) && !scope.waives(row, column))
+                {
                     table.record(row, column, CellResult::InDoubt { trials: [self.number].into() });
                 }
             }
@@ -287,9 +315,10 @@ impl TrialResult<'_> {
                 GuaranteeStatus::NotTested { reason, .. } => {
                     CellResult::NotChallenged { why: Some(reason.clone()) }
                 }
-                GuaranteeStatus::Waived { .. } => CellResult::NotChallenged {
-                    why: Some("a fault or a setting excused the store".into()),
-                },
+                GuaranteeStatus::Waived { .. } if !challenges.is_empty() => {
+                    CellResult::Held { trials: 1, challenges }
+                }
+                GuaranteeStatus::Waived { .. } => CellResult::NotChallenged { why: None },
                 GuaranteeStatus::Violated { .. } => continue,
             };
             table.record(*guarantee, column, outcome);
@@ -331,14 +360,16 @@ impl TrialResult<'_> {
             .filter(move |(found, _)| names.contains(&found.signature.anomaly))
     }
 
-    fn stalls(&self) -> impl Iterator<Item = Suspicion> {
-        let (trial, impact) = (self.number, Impact::Availability);
-        self.run.stalls.iter().map(move |stall| Suspicion { trial, reason: stall.clone(), impact })
+    fn stalls(&self) -> impl Iterator<Item = TrialGap> {
+        self.run.stalls.iter().map(|stall| {
+            let gap =
+                Gap { impact: Impact::Availability, ..Gap::new(stall).of(Guarantee::Progress) };
+            TrialGap { trial: self.number, gap }
+        })
     }
 
-    fn doubt(&self) -> Option<Suspicion> {
-        let Unjudged { reason, impact, .. } =
-            self.run.unjudged.iter().min_by_key(|it| it.impact)?;
-        Some(Suspicion { trial: self.number, reason: reason.clone(), impact: *impact })
+    fn doubt(&self) -> Option<TrialGap> {
+        let worst = self.run.unjudged.iter().min_by_key(|gap| gap.impact)?;
+        Some(TrialGap { trial: self.number, gap: worst.clone() })
     }
 }

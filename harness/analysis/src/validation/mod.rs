@@ -11,6 +11,6 @@ mod tests;
 
 pub use crate::column::Column;
 pub use crate::injected::Injected;
-pub use judgement::{Judgement, Scope, Suspicion, TrialResult, verdict_of_trial};
+pub use judgement::{Judgement, Scope, TrialGap, TrialResult, verdict_of_trial};
 pub use needs::FaultsNeeded;
 pub use table::{CellResult, GuaranteeTable, Row};

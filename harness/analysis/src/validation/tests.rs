@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     FailOn, FindingRecord, Gap, GapCause, GuaranteeResult, GuaranteeStatus, Impact, Severity,
-    Signature, Unjudged,
+    Signature,
 };
 
 /// The result of a trial for its one guarantee.
@@ -42,7 +42,10 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         News::NotTested => {
             (Verdict::Valid, GuaranteeStatus::not_tested(Gap::new("no need"), false))
         }
-        News::WaivedAndBroken => (Verdict::Valid, GuaranteeStatus::Waived { anomalies }),
+        News::WaivedAndBroken => (
+            Verdict::Valid,
+            GuaranteeStatus::Waived { anomalies, from_ms: None, challenges: Default::default() },
+        ),
         News::Unknown(_) => {
             (Verdict::Unknown, GuaranteeStatus::not_tested(Gap::new("unknown"), true))
         }
@@ -53,8 +56,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         gaps.push(Gap::new("no final read").caused_by(cause));
     }
     if matches!(news, News::Unknown(GapCause::Store)) {
-        let (reason, impact) = ("no final read".into(), Impact::Safety);
-        unjudged.push(Unjudged { reason, guarantee: Some(guarantee), impact });
+        unjudged.push(Gap::new("no final read").of(guarantee));
     }
     let inject = |(position, &family): (usize, &FaultFamily)| Injected {
         place: deposed_core::scenario::Place { position, ..Default::default() },
@@ -65,7 +67,10 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         hit: None,
         corruption: None,
         overlapped: false,
-        challenged: [guarantee, Guarantee::NoCrash].into(),
+        challenged: match news {
+            News::WaivedAndBroken => [Guarantee::NoCrash].into(),
+            _ => [guarantee, Guarantee::NoCrash].into(),
+        },
         begin_ms: 0,
     };
     let signature = Signature::new("toy", "lost-element");
@@ -129,6 +134,25 @@ fn one_node_of_a_replicated_store_can_only_break_a_guarantee() {
         let lone = Trial { is_unreplicated: true, ..trial(Durability, news, &[Crash]) };
         assert_eq!(label(&judge(&[lone]), Durability, "crashes"), expected);
     }
+}
+
+#[test]
+fn a_probe_leaves_no_cell_open() {
+    let mut probe = trial(Durability, News::WaivedAndBroken, &[Partition, Crash]);
+    probe.run.injections[0].challenged.insert(Durability);
+    for row in &mut probe.run.guarantees {
+        if let GuaranteeStatus::Waived { from_ms, .. } = &mut row.status {
+            *from_ms = Some(0);
+        }
+    }
+    let scope = Scope { waived_under: [(Crash, [Durability].into())].into(), ..Scope::default() };
+    let (verdict, run, finding_ids) = (probe.verdict, &probe.run, vec!["id".into()]);
+    let result = TrialResult { number: 1, verdict, is_unreplicated: false, run, finding_ids };
+    let judgement = Judgement::new(&scope, &[result], None);
+    assert_eq!(
+        ["partitions", "crashes"].map(|family| label(&judgement, Durability, family)),
+        ["held", "waived"]
+    );
 }
 
 #[test]
@@ -285,8 +309,7 @@ fn only_a_gap_in_the_test_of_one_guarantee_leaves_a_trial_its_other_evidence() {
         |gaps: &[Gap], unjudged| super::verdict_of_trial(Verdict::Unknown, gaps, unjudged);
     assert_eq!(verdict(std::slice::from_ref(&local), &[]), Verdict::Valid);
     assert_eq!(verdict(&[local, Gap::new("a log is missing")], &[]), Verdict::Unknown);
-    let undecided =
-        [Unjudged { reason: "no time".into(), guarantee: None, impact: Impact::Safety }];
+    let undecided = [Gap::new("no time")];
     assert_eq!(verdict(&[], &undecided), Verdict::Unknown);
 }
 
@@ -299,8 +322,7 @@ fn data_that_was_not_read_back_is_in_doubt_whatever_else_the_trial_found() {
             guarantee: Durability,
             status: GuaranteeStatus::not_tested(Gap::new("no node was ready"), true),
         });
-        crashed.run.unjudged =
-            vec![Unjudged { reason: "no node was ready".into(), guarantee, impact }];
+        crashed.run.unjudged = vec![Gap { guarantee, impact, ..Gap::new("no node was ready") }];
         let judgement = judge(&[complete(), vec![crashed]].concat());
         let cells = ["partitions", "crashes"].map(|family| label(&judgement, Durability, family));
         (judgement.verdict_apart_from_findings(FailOn::Safety), cells)

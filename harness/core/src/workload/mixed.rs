@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use deposed_checkers::{Analysis, Budget, Checker, Guarantee, Guarantees};
+use deposed_checkers::{Analysis, Budget, Checker, Guarantee, Guarantees, Waived};
 use deposed_history::{History, Part};
 
 use super::{Generators, Workload, WorkloadOptions};
@@ -130,7 +130,11 @@ impl Checker for OnPart {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let mut analysis = self.checker.check(&history.part(self.workload), budget);
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let mut analysis = self.checker.check_without(waived, &history.part(self.workload), budget);
         analysis.summary.insert_str(0, &format!("{}: ", self.workload));
         Analysis { workload: Some(self.workload.into()), ..analysis }
     }

@@ -1,8 +1,6 @@
 //! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
 
-use deposed_analysis::{
-    FailoverCost, Finding, GuaranteeStatus, Impact, Interval, NEARBY, Status, Symptom,
-};
+use deposed_analysis::{FailoverCost, Finding, GuaranteeStatus, Impact, NEARBY, Status};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::model::{Block, Style, Text, Tile};
@@ -150,16 +148,8 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
         facts
             .extend(protection(report, finding).map(|protection| ("What prevents it", protection)));
     }
-    let beyond = report.findings.iter().filter(|it| it.status == Status::BEYOND_CLOCK_BOUND);
-    let seen = Vec::from_iter(beyond.map(phrase));
-    if report
-        .excuses
-        .cause(Symptom::WrongClock, None, Interval { from: 0, to: report.timeline.end })
-        .is_some()
-    {
-        let assumption = settings::clock_assumption(&plan.system.guarantees, &seen);
-        facts.extend(assumption.map(|sentences| ("Assumed", sentences.into())));
-    }
+    let assumed = report.assumed();
+    facts.extend((!assumed.is_empty()).then(|| ("Assumed", assumed.join(" ").into())));
     let stacks = &report.run.record.stacks;
     facts.extend((!stacks.is_empty()).then(|| ("Stack traces", text::list(stacks).into())));
     facts.extend(report.upgrade_sentence().map(|upgrade| ("Upgrade", upgrade.into())));

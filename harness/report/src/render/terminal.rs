@@ -5,9 +5,9 @@ use std::fmt;
 use deposed_analysis::{Check, GuaranteeResult, GuaranteeStatus, Status};
 use deposed_checkers::Verdict;
 
-use crate::summary::Report;
 use crate::summary::guarantees::color;
 use crate::summary::witness::Witness;
+use crate::summary::{Report, assumptions};
 use crate::text::{self, clean, sentence};
 
 /// The width of the column of guarantees, which fits every title but those with a level.
@@ -103,6 +103,7 @@ impl Report<'_> {
             }
         }
         let mut remarks = self.waived();
+        remarks.extend(assumptions::exceptions(&self.run.plan.system.guarantees));
         remarks.extend(self.upgrade_sentence());
         remarks.extend(self.gap_sentences());
         remarks.extend(self.verdict_caveats());

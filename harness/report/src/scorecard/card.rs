@@ -55,9 +55,9 @@ pub struct Scorecard {
     pub findings: Vec<ScorecardFinding>,
     /// What the store promises and assumes.
     pub declared: Guarantees,
-    /// The anomalies that were seen, and waived, while a clock was beyond a declared bound.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub beyond_clock_bounds: BTreeSet<String>,
+    /// The number of each anomaly that was seen and not judged, by the setting that waives it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub waived_anomalies: BTreeMap<String, BTreeMap<String, u64>>,
     /// The cost of its failovers, if any was measured.
     pub failovers: Option<Failovers>,
     /// The amount that was tried.

@@ -1,13 +1,13 @@
 //! The answers that a design review asks of a scorecard, in the words that all its formats share.
 
-use deposed_analysis::Impact;
 use deposed_analysis::validation::{CellResult, Column};
+use deposed_analysis::{Impact, Status};
 use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily;
 
 use super::{Failovers, Scorecard};
+use crate::summary::assumptions;
 use crate::summary::guarantees::UNFENCED_LOCK;
-use crate::summary::settings::clock_assumption;
 use crate::text::{count, counted, duration, list};
 
 /// The faults under which a leader or a lock's holder can be replaced without knowing it.
@@ -88,7 +88,7 @@ impl Scorecard {
         }
         let start = if violations().any(|finding| finding.families.is_empty()) {
             "Apart from what breaks without any fault, no"
-        } else if self.waived_and_broken().next().is_some() {
+        } else if self.waived_and_broken().next().is_some() || !self.waived_anomalies.is_empty() {
             "Apart from what is waived, no"
         } else {
             "No"
@@ -104,20 +104,26 @@ impl Scorecard {
     fn assumed(&self) -> String {
         let declared = &self.declared;
         let rows = self.judgement.guarantees.rows.iter().map(|row| row.guarantee);
-        let waived = rows.filter(|&guarantee| declared.waives(guarantee));
+        let waived = rows.clone().filter(|&guarantee| declared.waives(guarantee));
         let waived = Vec::from_iter(waived.map(|it| format!("\"{}\"", it.title())));
-        let mut sentences = vec![match &waived[..] {
-            [] => "No guarantee is waived.".to_owned(),
-            waived => format!("Waived: {}.", list(waived)),
-        }];
+        let mut sentences = assumptions::exceptions(declared);
+        if !waived.is_empty() {
+            sentences.insert(0, format!("Waived: {}.", list(&waived)));
+        } else if sentences.is_empty() {
+            sentences.push("No guarantee is waived.".into());
+        }
         if !declared.fencing && self.has_row(Guarantee::MutualExclusion) {
             sentences.push(format!("Without fencing, {UNFENCED_LOCK}."));
         }
         sentences.extend(
             declared.consistency.iter().map(|it| format!("Transactions are held to {it}.")),
         );
-        let seen = Vec::from_iter(self.beyond_clock_bounds.iter().cloned());
-        sentences.extend(clock_assumption(declared, &seen));
+        sentences.extend(assumptions::clocks(declared, &Vec::from_iter(rows)));
+        for (setting, counts) in &self.waived_anomalies {
+            let seen =
+                counts.iter().map(|(anomaly, &number)| format!("{} {anomaly}", count(number)));
+            sentences.push(assumptions::not_judged(Status::Waived(setting), &Vec::from_iter(seen)));
+        }
         sentences.join(" ")
     }
 

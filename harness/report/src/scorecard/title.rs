@@ -66,6 +66,7 @@ pub(super) fn failure(signature: &Signature) -> String {
         Guarantee::Linearizability => "is not linearizable",
         Guarantee::WritesOnce => "applies a write twice",
         Guarantee::Fifo => "delivers out of order",
+        Guarantee::LogOrder => "reorders its log",
         Guarantee::Integrity => "returns data that no successful write explains",
         Guarantee::ChangeEvents => "sends watchers a wrong series of changes",
         Guarantee::MutualExclusion => "lets two clients hold one lock",

@@ -1,8 +1,8 @@
 //! The phrases that the scorecard's page and its terminal form share.
 
 use deposed_analysis::FailOn;
-use deposed_analysis::Impact;
-use deposed_analysis::validation::{Column, Judgement, Suspicion};
+use deposed_analysis::validation::{Column, Judgement, TrialGap};
+use deposed_analysis::{Gap, Impact};
 use deposed_checkers::Verdict;
 
 use super::title::failure;
@@ -42,7 +42,8 @@ impl Scorecard {
         if let broken @ 1.. = self.waived_and_broken().count() as u64 {
             safe += &format!(", apart from {} that it waives", counted(broken, "guarantee"));
         }
-        let doubt = self.judgement.doubts.first().filter(|it| it.impact == Impact::Safety);
+        let doubt =
+            self.judgement.doubts.first().filter(|doubt| doubt.gap.impact == Impact::Safety);
         let is_in_doubt = doubt.is_some();
         if let Some(doubt) = doubt {
             safe = format!("{store}: trial {} leaves its safety in doubt", doubt.trial);
@@ -58,7 +59,7 @@ impl Scorecard {
             };
         }
         match (self.verdict(), self.judgement.doubts.first()) {
-            (_, Some(Suspicion { trial, reason, .. })) => {
+            (_, Some(TrialGap { trial, gap: Gap { reason, .. } })) => {
                 format!("{store} is in doubt: in trial {trial}, {reason}")
             }
             (Verdict::Valid, _) => safe,
@@ -70,11 +71,12 @@ impl Scorecard {
     pub fn shortfall(&self) -> Option<String> {
         // A node that stays down is no news beside the finding that says why.
         let fail_on = if self.findings.is_empty() { FailOn::Any } else { FailOn::Availability };
-        let doubt = self.judgement.doubts.first().filter(|doubt| fail_on.includes(doubt.impact));
+        let doubt =
+            self.judgement.doubts.first().filter(|doubt| fail_on.includes(doubt.gap.impact));
         match (self.judgement.verdict_apart_from_findings(fail_on), self.verdict(), doubt) {
             (Verdict::Valid, ..) => None,
             (_, Verdict::Unknown, _) => Some(self.title()),
-            (.., Some(Suspicion { trial, reason, .. })) => {
+            (.., Some(TrialGap { trial, gap: Gap { reason, .. } })) => {
                 Some(format!("in trial {trial}, {reason}"))
             }
             _ => Some("apart from its findings, the store was not tested enough".into()),
@@ -104,14 +106,16 @@ impl Scorecard {
         }
         // The title of an `unknown` validation names the first.
         let named = usize::from(self.verdict() == Verdict::Unknown);
-        for Suspicion { trial, reason, .. } in doubts.iter().take(DOUBTS_SHOWN).skip(named) {
+        for TrialGap { trial, gap: Gap { reason, .. } } in
+            doubts.iter().take(DOUBTS_SHOWN).skip(named)
+        {
             sentences.push(format!("In trial {trial}, {reason}."));
         }
         if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("scorecard.json lists {more} more such trials."));
         }
         let stalls = &self.judgement.stalls;
-        for Suspicion { trial, reason, .. } in stalls.iter().take(DOUBTS_SHOWN) {
+        for TrialGap { trial, gap: Gap { reason, .. } } in stalls.iter().take(DOUBTS_SHOWN) {
             sentences.push(format!("Not counted as a violation: in trial {trial}, {reason}."));
         }
         if let more @ 1.. = stalls.len().saturating_sub(DOUBTS_SHOWN) {

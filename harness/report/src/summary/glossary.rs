@@ -252,6 +252,11 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A queue first delivered an element after one that was enqueued later.",
             DEFECT,
         ),
+        Kind::ReorderedLog => (
+            "reordered log{s}",
+            "A read listed two writes against their order in real time, or in another read.",
+            DEFECT,
+        ),
         Kind::ReplicaDivergence => (
             "key{s} on which replicas diverged",
             "Nodes still returned different data long after all faults were healed.",
@@ -371,6 +376,9 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
              break any invariant that spans several rows.",
             SERIALIZABLE,
         ),
+        Kind::Transactional("missed-own-write") => {
+            ("", "A transaction's read misses a write that the same transaction had made.", DEFECT)
+        }
         Kind::Transactional("internal") => {
             ("", "A transaction's read contradicts its own earlier steps.", DEFECT)
         }
@@ -429,6 +437,9 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "durability" => "Acknowledged writes survive until the final reads.",
         "last-write" => {
             "Each key ends with its last acknowledged write or delete. A loss that is overwritten looks like a stale read, or goes unnoticed."
+        }
+        "log-contents" => {
+            "A read has only writes that were sent, each once, and a log keeps their order."
         }
         "set-full" => "Acknowledged elements stay in the set.",
         "total-queue" => "Acknowledged messages are delivered, in any order.",

@@ -54,11 +54,23 @@ impl Report<'_> {
                 }
             }
             GuaranteeStatus::NotChallenged { reason, .. } => reason.clone(),
-            GuaranteeStatus::Waived { anomalies } if anomalies.is_empty() => {
+            GuaranteeStatus::Waived { anomalies, from_ms: Some(_), challenges } => {
+                let mut basis =
+                    format!("not judged{}", self.probe_start(*guarantee).unwrap_or_default());
+                if let before @ 1.. = challenges.values().map(Vec::len).sum::<usize>() {
+                    basis +=
+                        &format!("; held in {} before that", counted(before as u64, "challenge"));
+                }
+                if !anomalies.is_empty() {
+                    basis += &format!("; {}", extent(anomalies));
+                }
+                basis
+            }
+            GuaranteeStatus::Waived { anomalies, .. } if anomalies.is_empty() => {
                 let is_unfenced_lock = *guarantee == Guarantee::Fencing && has_locks;
                 if is_unfenced_lock { UNFENCED_LOCK } else { "no anomaly was seen" }.into()
             }
-            GuaranteeStatus::Violated { anomalies } | GuaranteeStatus::Waived { anomalies } => {
+            GuaranteeStatus::Violated { anomalies } | GuaranteeStatus::Waived { anomalies, .. } => {
                 extent(anomalies)
             }
             GuaranteeStatus::NotTested { reason, advice: None, .. } => reason.clone(),
@@ -72,7 +84,7 @@ impl Report<'_> {
 /// Returns the verdict whose color a result has, or `None` if it says nothing about the store.
 pub(crate) fn color(status: &GuaranteeStatus) -> Option<Verdict> {
     match status {
-        GuaranteeStatus::Waived { anomalies } => {
+        GuaranteeStatus::Waived { anomalies, .. } => {
             (!anomalies.is_empty()).then_some(Verdict::Unknown)
         }
         GuaranteeStatus::NotChallenged { .. }

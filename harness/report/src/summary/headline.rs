@@ -19,7 +19,16 @@ impl Report<'_> {
             }
             None => format!("inconclusive, because {}", self.unknown_cause()),
         };
-        format!("{}: {}", settings::system_label(self.run.plan), text::cut(&result, 200))
+        let mut title =
+            format!("{}: {}", settings::system_label(self.run.plan), text::cut(&result, 200));
+        let probed =
+            self.guarantees.iter().filter(|row| self.waivers.probe_of(row.guarantee).is_some());
+        if let (Verdict::Valid, None, probed @ 1..) =
+            (self.verdict(), self.main_finding(), probed.count())
+        {
+            title += &format!("; {} not judged to the end", counted(probed as u64, "guarantee"));
+        }
+        title
     }
 
     /// Returns the reason for the verdict. Unless there is a violation, waived anomalies lead.
@@ -47,6 +56,7 @@ impl Report<'_> {
                 }
             }
         }
+        parts.extend(self.not_judged_sentences());
         parts.extend(self.failover_sentence());
         text::clean(&parts.join(" "))
     }

@@ -1,6 +1,7 @@
 //! The wording that all formats share: headlines, explanations, settings and witnesses.
 
 mod advice;
+pub(crate) mod assumptions;
 mod caveats;
 pub(crate) mod glossary;
 pub(crate) mod guarantees;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_checkers::Guarantees;
 use deposed_core::plan::Plan;
 
 use crate::text;
@@ -134,28 +133,6 @@ pub(crate) fn command(plan: &Plan) -> String {
         }
     }
     format!("{} --seed {}", words.join(" "), plan.seed)
-}
-
-/// States what a system assumes about clocks, if anything, and the anomalies `seen` beyond that.
-pub(crate) fn clock_assumption(declared: &Guarantees, seen: &[String]) -> Option<String> {
-    let mut bounds = Vec::new();
-    if declared.clock_error_ms > 0 {
-        let bound = text::duration(declared.clock_error_ms * 1_000_000);
-        bounds.push(format!("Clocks differ by at most {bound}, and no suspend is longer."));
-    }
-    if declared.clock_drift > 0.0 {
-        bounds.push(format!("Clocks drift by at most {} %.", declared.clock_drift * 100.0));
-    }
-    if bounds.is_empty() {
-        return None;
-    }
-    if !seen.is_empty() {
-        bounds.push(format!(
-            "The store depends on that. Beyond it, there were: {}.",
-            seen.join(", ")
-        ));
-    }
-    Some(bounds.join(" "))
 }
 
 #[cfg(test)]

@@ -124,7 +124,7 @@ fn a_loss_of_register_transactions_is_a_lower_bound() {
         ..deposed_history::LogEvent::FinalPhase.to_op()
     });
     script.operation(2_001, 0, "n1", "txn", txn("r", Value::Null));
-    let page = script.check("rw-register", 2, &TxnDurability::default()).file("report.md");
+    let page = script.check("rw-register", 2, &TxnDurability).file("report.md");
     assert_says(&page, &["at least 1 of 1 acknowledged write lost", "**≥ 1**"], &[]);
 }
 

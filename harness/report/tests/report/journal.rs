@@ -46,6 +46,7 @@ fn a_fault_anywhere_in_the_span_of_a_witness_is_named_and_logs_cover_that_span()
 fn a_crash_shows_its_trace_its_time_and_its_fault() {
     let mut sample = failover(true, &[]);
     sample.crashes.found.push(Crash {
+        frames: Vec::new(),
         kind: AnomalyKind::Crash,
         node: "n1".into(),
         time_ns: Some(4_000 * MS as i64),

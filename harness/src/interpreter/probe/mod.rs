@@ -30,7 +30,7 @@ use super::RunSpec;
 const RETRY_NS: u64 = 200_000_000;
 
 /// The workload of a thread, if the run has several.
-type WorkloadName = Option<Arc<str>>;
+pub(super) type WorkloadName = Option<Arc<str>>;
 
 /// The place of a client thread.
 #[derive(Debug, Clone)]

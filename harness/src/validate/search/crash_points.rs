@@ -82,10 +82,15 @@ impl Search<'_> {
         let lacks_challenge =
             cells.iter().any(|it| it.column == Column::CrashPoints && it.challenges == 0);
         let writing = Site::taking_writes(cluster).name();
-        if let Some(at) = rows.iter().position(|row| lacks_challenge && row.site.name() == writing)
-        {
+        let ended = |row: &Row<'_>| self.store.probes.ended_by([(row.action.fault.family, None)]);
+        let telling =
+            (0..rows.len()).filter(|&at| lacks_challenge && rows[at].site.name() == writing);
+        if let Some(at) = telling.min_by_key(|&at| ended(&rows[at]).len()) {
             rows[..=at].rotate_right(1);
         }
+        // Probes are kept apart from the rows under which more is promised.
+        let first = rows.first().map(ended);
+        rows.retain(|row| Some(ended(row)) == first);
         // A trial has only one first start.
         let (first_starts, others): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| row.site.is_first_start());

@@ -192,7 +192,9 @@ impl<'a> Search<'a> {
             .iter()
             .find(|other| other.nodes == variant.nodes)?
             .usable(self.records);
-        let walk = walk::baseline(&sized, timers, &experiments, &avoided.families, rng);
+        let probing = self.store.probes.families_beyond(&experiments[0].1.ends(self.store));
+        let walk =
+            walk::baseline(&sized, timers, &experiments, &(&avoided.families | &probing), rng);
         let config = TrialConfig {
             workloads: self.filtered(variant.workloads, &avoided.workloads, rng),
             settings: variant.settings,

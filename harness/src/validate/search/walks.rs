@@ -44,7 +44,11 @@ pub(super) struct OpenCell {
 
 impl<'a> Search<'a> {
     pub(super) fn walk(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
-        let (cluster, timers) = (&self.cluster().usable(self.records), self.store.timers);
+        let probing = self.store.probes.draw_left_out(rng);
+        let mut cluster = self.cluster().usable(self.records);
+        cluster.faults.retain(|fault| !probing.contains(&fault.family));
+        let cluster = &cluster;
+        let timers = self.store.timers;
         let coverage = self.earlier.clone().with(self.records);
         let time = self.walk_time(most, rng);
         let tests_quorums = self.is_turn_of_quorums(cluster);
@@ -189,8 +193,8 @@ impl<'a> Search<'a> {
         let is_swarm = rng.random_bool(0.5);
         left_out.retain(|column| is_swarm && !kept.contains(column) && rng.random_ratio(1, 3));
         left_out.extend(avoided.families.iter().map(|&family| Column::Family(family)));
-        // A clock beyond the store's bound excuses what follows it, so most walks stay within that.
-        let stays_in_bound = !self.store.timers.clock_error.is_zero() && rng.random_ratio(2, 3);
+        // A clock beyond the store's bounds begins a probe, so most walks stay within them.
+        let stays_in_bounds = rng.random_ratio(2, 3);
         let mut faults = cluster.faults.clone();
         for fault in &mut faults {
             if left_out.contains(&Column::Family(fault.family)) {
@@ -200,7 +204,9 @@ impl<'a> Search<'a> {
             }
             fault.at_crash_points &= !left_out.contains(&Column::CrashPoints)
                 && !avoided.at_crash_points.contains(&fault.name);
-            fault.skews.retain(|skew| skew.is_small() || !stays_in_bound);
+            fault
+                .skews
+                .retain(|&skew| !(stays_in_bounds && self.store.probes.is_beyond_bounds(skew)));
         }
         faults.retain(|it| !it.is_upgrade() || !avoided.families.contains(&it.family));
         faults

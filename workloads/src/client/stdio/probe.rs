@@ -47,13 +47,20 @@ impl ProgramProbe {
                 }
             };
             let result = client.invoke(&Invocation::new(name, Value::Nil)).await;
-            if !matches!(result, Err(ClientError::Indefinite(_) | ClientError::Protocol(_))) {
+            if !matches!(
+                result,
+                Err(ClientError::Indefinite(_)
+                    | ClientError::Protocol(_)
+                    | ClientError::WrongShape { .. })
+            ) {
                 *slot = Some(client);
             }
             result
         });
         exchange.await.map_err(ProbeError::failed)?.map_err(|error| match error {
-            ClientError::Protocol(_) => ProbeError::Broken(error.to_string()),
+            ClientError::Protocol(_) | ClientError::WrongShape { .. } => {
+                ProbeError::Broken(error.to_string())
+            }
             _ => ProbeError::failed(error),
         })
     }

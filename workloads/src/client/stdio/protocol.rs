@@ -200,12 +200,18 @@ impl Client for ProgramClient {
                 return Err(ClientError::Indefinite(with_stderr(why, &mut *program).await));
             }
         };
-        let violation = |why| {
-            let (request, line) = (excerpt(&request), excerpt(&line));
-            ClientError::Protocol(format!("the reply to {request} was `{line}`: {why}"))
-        };
-        let reply = self.last_reply.insert(parse_reply(id, &line, &self.nodes).map_err(violation)?);
-        let result = outcome(op, reply).map_err(violation)?;
+        let explain =
+            |why| format!("the reply to {} was `{}`: {why}", excerpt(&request), excerpt(&line));
+        let reply = parse_reply(id, &line, &self.nodes)
+            .map_err(|why| ClientError::Protocol(explain(why)))?;
+        let value = reply.value.clone();
+        let result = outcome(op, self.last_reply.insert(reply)).map_err(|why| match value {
+            Some(value) => ClientError::WrongShape {
+                value: excerpt(&json!(value).to_string()),
+                reason: explain(why),
+            },
+            None => ClientError::Protocol(explain(why)),
+        })?;
         self.suspended = op.then_suspend && result.is_ok();
         if self.suspended {
             program.set_suspended(true).await;

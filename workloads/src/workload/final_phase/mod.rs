@@ -5,6 +5,7 @@
 
 mod operations;
 mod reads;
+mod registers;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -907,7 +907,8 @@ fn history(edn: bool) -> impl Strategy<Value = (Header, Vec<Op>)> {
                     events.push(Op { wall, node, error, ..Op::new(kind, process, &f, result) });
                 }
                 for event in events {
-                    time += wait;
+                    // In a file from another tool, the order of events with equal times does not count.
+                    time += wait + u64::from(header.plan.is_none());
                     let index = ops.len() as u64 * u64::from(step + 1);
                     ops.push(Op { index, time, ..event });
                 }

@@ -42,9 +42,12 @@ impl SmallHistory {
     /// too large or has an internal inconsistency that the phenomena do not cover.
     pub(crate) fn avoids(&self, forbids: Forbids) -> Option<bool> {
         let acknowledged = |txn: &&Txn| txn.kind == OpType::Ok;
+        if self.misses_own_write() {
+            return Some(false);
+        }
         let itself = |txn: &Txn| match self.append {
             true => agrees_with_itself(true, txn),
-            false => sees_own_writes(txn),
+            false => true,
         };
         if !self.txns.iter().filter(acknowledged).all(itself) {
             return None;
@@ -63,6 +66,11 @@ impl SmallHistory {
             });
         }
         Some(avoided)
+    }
+
+    /// Whether a transaction missed what it had written, which Adya's model allows at no level.
+    pub(crate) fn misses_own_write(&self) -> bool {
+        self.txns.iter().any(|txn| txn.kind == OpType::Ok && !sees_own_writes(self.append, txn))
     }
 }
 
@@ -94,12 +102,13 @@ pub(crate) fn agrees_with_itself(append: bool, txn: &Txn) -> bool {
     })
 }
 
-/// Whether each read of a register that the transaction wrote before shows what it last wrote.
-fn sees_own_writes(txn: &Txn) -> bool {
+/// Whether each read shows what the transaction had appended to its key, or had last written to it.
+pub(crate) fn sees_own_writes(append: bool, txn: &Txn) -> bool {
     let reads = (0..txn.mops.len()).filter(|&number| txn.mops[number].write.is_none());
     reads.into_iter().all(|number| {
         let own = written_before(txn, number);
-        own.is_empty() || own.last() == txn.mops[number].read.last()
+        let due = if append { &own[..] } else { &own[own.len().saturating_sub(1)..] };
+        due.iter().all(|value| txn.mops[number].read.contains(value))
     })
 }
 
@@ -184,13 +193,23 @@ fn written_before(txn: &Txn, number: usize) -> Vec<i64> {
 struct Graph<'a> {
     txns: &'a [&'a Txn],
     edges: Vec<Edge>,
+    /// The reader, the index of its read, and the writer of each version that the read shows.
+    seen: Vec<(usize, usize, usize)>,
 }
 
 impl<'a> Graph<'a> {
     fn of(append: bool, txns: &'a [&'a Txn], orders: &[Vec<usize>]) -> Self {
         let version = if append { list_version } else { register_version };
-        let mut edges = Vec::new();
+        let (mut edges, mut seen) = (Vec::new(), Vec::new());
         for (key, order) in orders.iter().enumerate() {
+            for (reader, mop) in reads(txns, key) {
+                let read = &txns[reader].mops[mop].read;
+                let is_shown = |&&writer: &&usize| {
+                    writer != reader
+                        && written(txns[writer], key).any(|value| read.contains(&value))
+                };
+                seen.extend(order.iter().filter(is_shown).map(|&writer| (reader, mop, writer)));
+            }
             for pair in order.windows(2) {
                 edges.push(Edge { from: pair[0], to: pair[1], kind: Kind::Ww, key, mop: 0 });
             }
@@ -208,7 +227,7 @@ impl<'a> Graph<'a> {
                 }
             }
         }
-        Self { txns, edges }
+        Self { txns, edges, seen }
     }
 
     /// The transitive closure, as a bit set per transaction.
@@ -243,13 +262,10 @@ impl<'a> Graph<'a> {
             Forbids::Nothing => false,
             Forbids::Cursor => rw.any(|edge| place(edge.key, edge.from) > place(edge.key, edge.to)),
             Forbids::Vanishing | Forbids::Fractured => rw.any(|missed| {
-                let mut seen = self
-                    .edges
-                    .iter()
-                    .filter(|seen| seen.kind == Kind::Wr && seen.to == missed.from);
-                seen.any(|seen| {
-                    (forbids == Forbids::Fractured || seen.mop < missed.mop)
-                        && place(missed.key, seen.from) >= place(missed.key, missed.to)
+                self.seen.iter().any(|&(reader, mop, writer)| {
+                    reader == missed.from
+                        && (forbids == Forbids::Fractured || mop < missed.mop)
+                        && place(missed.key, writer) >= place(missed.key, missed.to)
                 })
             }),
             Forbids::Any => {

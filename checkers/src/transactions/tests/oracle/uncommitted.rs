@@ -23,7 +23,7 @@ impl SmallHistory {
             let once: HashSet<i64> = mop.read.iter().copied().collect();
             once.len() == mop.read.len() && once.iter().all(|&v| anybody.contains(&(mop.key, v)))
         };
-        if !reads().all(possible) {
+        if !reads().all(possible) || self.misses_own_write() {
             return Some(false);
         }
         let (sure, open): (Vec<&Txn>, Vec<&Txn>) = self

@@ -21,7 +21,7 @@ pub(super) struct ReadBack<'a> {
 }
 
 impl<'a> ReadBack<'a> {
-    pub(super) fn new(accesses: &'a Accesses<'a>) -> Self {
+    pub(super) fn new(accesses: &'a Accesses<'a>, is_logged: bool) -> Self {
         let mut by_key = BTreeMap::<_, Vec<_>>::new();
         for &access in accesses.all.iter().filter(|it| it.succeeded()) {
             by_key.entry(access.key).or_default().push(access);
@@ -29,7 +29,7 @@ impl<'a> ReadBack<'a> {
         for own in by_key.values_mut() {
             own.truncate(own.iter().rposition(|it| it.is_read()).map_or(0, |last| last + 1));
         }
-        Self { accesses, by_key, is_logged: has_resource_log(accesses.history) }
+        Self { accesses, by_key, is_logged }
     }
 
     /// Durability is challenged if a fault struck the nodes that held a write which they had only

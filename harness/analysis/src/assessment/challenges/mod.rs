@@ -31,8 +31,7 @@ use deposed_history::{Disturbance, Effect, Injection, Position};
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
 use self::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
-use super::status::{GuaranteeStatus, NOT_PROMISED};
-use crate::Symptom;
+use super::status::GuaranteeStatus;
 use crate::column::Column;
 use crate::stale_writes::stale_writes;
 use crate::{Assessment, Gap, Interval, SECOND};
@@ -113,13 +112,17 @@ impl<'a> Scene<'a> {
         accesses: &'s Accesses<'s>,
     ) -> Definition<'s> {
         let assessment = self.assessment;
+        let until = assessment.waivers.judged_until(guarantee);
+        // Only the end of a resource's log shows that a write is missing from it.
+        let has_log = until == u64::MAX && data::has_resource_log(assessment.run.history);
         match guarantee {
             Guarantee::Durability | Guarantee::Fifo => {
-                let reads = ReadBack::new(accesses);
+                let reads = ReadBack::new(accesses, has_log);
                 Box::new(move |it| reads.durability(it))
             }
-            Guarantee::WritesOnce => {
-                let reads = ReadBack::new(accesses);
+            // A write that a fault interrupts may be applied again, or in another place.
+            Guarantee::WritesOnce | Guarantee::LogOrder => {
+                let reads = ReadBack::new(accesses, has_log);
                 Box::new(move |it| reads.writes_once(it))
             }
             Guarantee::LinearizableReads
@@ -138,7 +141,9 @@ impl<'a> Scene<'a> {
             Guarantee::Fencing => {
                 let history = assessment.run.history;
                 let writes = stale_writes(history).into_iter();
-                let times = Vec::from_iter(writes.map(|it| Interval::of_operation(history, it)));
+                let mut times =
+                    Vec::from_iter(writes.map(|it| Interval::of_operation(history, it)));
+                times.retain(|time| time.to <= until);
                 Box::new(move |it| exclusion::fencing(&times, it))
             }
             Guarantee::OneLeader => {
@@ -197,23 +202,18 @@ impl<'a> Scene<'a> {
         window: &FaultWindow<'_>,
         fault: &Injection,
     ) -> Challenged {
-        // An excuse for one node that stops leaves these to be shown by the others.
-        let is_general =
-            matches!(guarantee, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress);
-        let excuses = &self.assessment.excuses;
-        match excuses.excused(guarantee, window.during).filter(|_| !is_general) {
-            None => {}
-            Some(cause) if cause.id != fault.id => return Err("another fault excused the store"),
-            Some(_) if excuses.cause(Symptom::WrongClock, None, window.during).is_some() => {
-                return Err("it exceeded the store's bound");
-            }
-            Some(_) => return Err(NOT_PROMISED),
+        let until = self.assessment.waivers.judged_until(guarantee);
+        let mut decided = fault.healed.map_or(u64::MAX, |healed| healed.time);
+        if matches!(guarantee, Guarantee::Recovery | Guarantee::Convergence) {
+            decided = checkpoint::recovery_from(self.assessment, fault)
+                .map_or(decided, |passed| passed.ended_ns);
         }
+        require(decided <= until, "the guarantee was no longer promised")?;
         // The checker of leases does not know which node keeps their time.
         require(guarantee != Guarantee::LeaseExpiry || !window.spared_leader, SPARED_LEADER)?;
 
         let system = &self.assessment.run.plan.system;
-        // A store that declares a bound is excused beyond it. Any other has timers to outrun.
+        // A store that declares a bound is tested near it. Any other has timers to outrun.
         let least_ns = if system.guarantees.clock_error_ms > 0 {
             system.guarantees.clock_error_ms * 1_000_000 / 2
         } else {
@@ -230,11 +230,19 @@ impl<'a> Scene<'a> {
             (self.assessment.run.history, &self.assessment.run.plan.workload);
         // The final reads overlap no other transaction, and never go to a replica.
         let end = final_phase(history).filter(|_| guarantee == Guarantee::Isolation);
+        let waivers = &self.assessment.waivers;
+        let until = waivers.judged_until(guarantee);
+        // The final reads lie in the probe. Without them, only a read that has to be fresh shows a loss.
+        let needs_fresh_reads = guarantee == Guarantee::Durability && until < u64::MAX;
+        let fresh_until = waivers.judged_until(Guarantee::LinearizableReads);
         let counts = |access: &&Access<'_>| {
-            let workload = history.op(access.call.invocation()).workload();
+            let tested = workloads.guarantees_of(history.op(access.call.invocation()).workload());
+            let is_fresh =
+                tested.contains(&Guarantee::LinearizableReads) && access.time.to <= fresh_until;
             access.call.invocation() < end.unwrap_or(Position::NEVER)
-                && (!self.is_promised(guarantee)
-                    || workloads.guarantees_of(workload).contains(&guarantee))
+                && access.time.to <= until
+                && (!self.is_promised(guarantee) || tested.contains(&guarantee))
+                && (is_fresh || !needs_fresh_reads)
         };
         Accesses::new(history, self.accesses.iter().filter(counts).collect())
     }

@@ -45,7 +45,8 @@ mod tests {
                 analysis: checker.check(history, &Budget::unlimited()),
                 elapsed_ms: 0,
             };
-            let checkers = checkers(plan, record, history, crashes);
+            let waivers = &deposed_core::Waivers::new(&plan.system.guarantees, history);
+            let checkers = checkers(plan, record, history, crashes, waivers);
             let checks = &Vec::from_iter(checkers.iter().map(|checker| check(&**checker)));
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
             let [gap] = &assessment.gaps[..] else { panic!("{:?}", assessment.gaps) };

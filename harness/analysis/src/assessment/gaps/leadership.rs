@@ -4,7 +4,7 @@ use deposed_checkers::Guarantee;
 use deposed_history::leadership;
 
 use super::{Gap, too_little};
-use crate::{Assessment, DoubleClaim, Ending, Excuse, Interval, SECOND, Status};
+use crate::{Assessment, DoubleClaim, Doubt, Ending, Interval, SECOND, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     // After an early end, a missing failover would only restate it.
@@ -13,19 +13,30 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         .or_else(|| missing_failover(assessment))
         .or_else(|| old_leader_untested(assessment));
     let missing = missing.or_else(|| never_replaced(assessment));
-    let mut gaps = Vec::from_iter(missing.filter(|_| complete));
+    Vec::from_iter(missing.filter(|_| complete))
+}
 
+/// Reports the signs of two leaders that are no proof, from the time in which one leader was promised.
+pub(super) fn signs_of_two_leaders(assessment: &Assessment<'_>) -> Vec<Gap> {
     let is_violated = (assessment.findings.iter())
         .any(|f| f.status == Status::Violation && f.guarantees.contains(&Guarantee::OneLeader));
-    if !is_violated && !assessment.run.plan.system.guarantees.waives(Guarantee::OneLeader) {
-        let regression = assessment.timeline.epoch_regressions.first().map(|regression| {
-            Gap::new(format!("{regression}, so epochs do not tell which leader is the later one"))
-                .advice("check that the store keeps its term across restarts, and that [primaries] prints it")
-        });
-        let doubts = two_writers(&assessment.timeline.double_claims).into_iter().chain(regression);
-        gaps.extend(doubts.map(|gap| gap.of(Guarantee::OneLeader)));
+    if is_violated {
+        return Vec::new();
     }
-    gaps
+    let timeline = &assessment.timeline;
+    let until = assessment.waivers.judged_until(Guarantee::OneLeader);
+    let claims = timeline.double_claims.iter().filter(|claim| claim.time.from < until);
+    let mut gaps = Vec::from_iter(two_writers(claims));
+    if let Some(regression) =
+        timeline.epoch_regressions.iter().find(|regression| regression.time < until)
+    {
+        let gap =
+            Gap::new(format!("{regression}, so epochs do not tell which leader is the later one"));
+        gaps.push(gap.advice(
+            "check that the store keeps its term across restarts, and that [primaries] prints it",
+        ));
+    }
+    gaps.into_iter().map(|gap| gap.of(Guarantee::OneLeader)).collect()
 }
 
 fn required_failovers(assessment: &Assessment<'_>) -> u64 {
@@ -82,7 +93,7 @@ fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
     let (_, stall) = assessment.recovery.stalls().find(|(_, stall)| {
         let mut active = (assessment.faults.iter())
             .filter(|fault| Interval::of_fault(fault).distance(stall.from_ns) == 0);
-        matches!(stall.excuse, Some(Excuse::Once | Excuse::BusyMachine))
+        matches!(stall.doubt, Some(Doubt::Once | Doubt::BusyMachine))
             && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
     })?;
     let gap = Gap::new(format!("the leader was never replaced: {}", stall.summary));
@@ -121,8 +132,8 @@ fn old_leader_untested(assessment: &Assessment<'_>) -> Option<Gap> {
 
 /// Reports the longest period in which two claimants both acknowledged writes. Without epochs in
 /// the replies, a history cannot tell that from leadership that moved back and forth between polls.
-fn two_writers(claims: &[DoubleClaim]) -> Option<Gap> {
-    let contested = claims.iter().filter(|claim| claim.writes.len() > 1);
+fn two_writers<'a>(claims: impl Iterator<Item = &'a DoubleClaim>) -> Option<Gap> {
+    let contested = claims.filter(|claim| claim.writes.len() > 1);
     let claim = contested.max_by_key(|claim| claim.time.length())?;
     let list = |words: Vec<String>| words.join(" and ");
     let nodes = list(claim.writes.iter().map(|(node, _)| node.clone()).collect());
@@ -166,7 +177,8 @@ mod tests {
             let (history, record) = (history(script), RunRecord::default());
             let run =
                 Run { plan, record: &record, history: &history, crashes: &NO_CRASHES, checks: &[] };
-            let gaps = gaps(&Assessment::new(run));
+            let assessment = Assessment::new(run);
+            let gaps = [gaps(&assessment), signs_of_two_leaders(&assessment)].concat();
             assert_eq!(gaps.len(), usize::from(!expected.is_empty()), "{script}: {gaps:?}");
             assert!(
                 gaps.iter().all(|gap| gap.to_string().contains(expected)),

@@ -20,12 +20,15 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 }
 
 /// Reports the replies that a client could not parse, although no fault had cut them off.
-pub(super) fn unparsed_replies(Assessment { run, excuses, .. }: &Assessment<'_>) -> Vec<Gap> {
+pub(super) fn unparsed_replies(
+    Assessment { run, excuses, waivers, .. }: &Assessment<'_>,
+) -> Vec<Gap> {
     let unparsed = |call: &Call| {
         let error = run.history.op(call.last_event()).error().as_str()?.strip_prefix(UNPARSED)?;
         let during = Interval::of_operation(run.history, call);
         let node = run.history.op(call.invocation()).node();
-        excuses.cause(Symptom::Kill, node, during).is_none().then_some(error)
+        let is_judged = during.to < waivers.judged_until(Guarantee::Integrity);
+        (is_judged && excuses.cause(Symptom::Kill, node, during).is_none()).then_some(error)
     };
     let errors = Vec::from_iter(run.history.calls().iter().filter_map(unparsed));
     let Some(first) = errors.first() else { return Vec::new() };

@@ -13,7 +13,7 @@ mod stalls;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
 
-use crate::{Assessment, Gap, GapCause, Impact, Interval, Run, Status, Unjudged};
+use crate::{Assessment, Gap, GapCause, Impact, Run};
 pub(crate) use disks::full_disk;
 
 /// Returns the gaps of a run, likely causes before their consequences.
@@ -26,17 +26,22 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
         recovery::gaps,
         recovery::recurring_stalls,
         load::gaps,
-        load::unparsed_replies,
         faults::gaps,
         leadership::gaps,
-        doubtful_waivers,
         vacuous_checks,
     ];
     // The other gaps of a run without load would only restate why it had none.
     let causes = [disks::gaps, ending::gaps, unexplained_deaths, faults::unhealed];
     let Run { record, history, .. } = assessment.run;
     let sources = if record.ended_before_load(history) { &causes[..] } else { &sources[..] };
-    sources.iter().flat_map(|gaps| gaps(assessment)).collect()
+    let mut gaps = Vec::from_iter(sources.iter().flat_map(|gaps| gaps(assessment)));
+    // What a probe lacks is no gap. The last two sources look only at the judged part.
+    gaps.retain(|gap| {
+        gap.guarantee.is_none_or(|guarantee| assessment.waivers.probe_of(guarantee).is_none())
+    });
+    gaps.extend(load::unparsed_replies(assessment));
+    gaps.extend(leadership::signs_of_two_leaders(assessment));
+    gaps
 }
 
 /// Reports that the store died or stayed down for a reason that is not known.
@@ -47,30 +52,6 @@ fn unexplained_deaths(assessment: &Assessment<'_>) -> Vec<Gap> {
         _ => gap,
     };
     gaps.map(mark).collect()
-}
-
-/// Reports the anomalies that are waived for a cause, but perhaps wrongly: not every occurrence was
-/// examined, or a fault with all clocks right lies within a witness that a wrong clock excuses.
-fn doubtful_waivers(Assessment { findings, faults, excuses, .. }: &Assessment<'_>) -> Vec<Gap> {
-    let mut gaps = Vec::new();
-    for finding in findings {
-        let (kind, Status::Waived(setting)) = (finding.kind, finding.status) else { continue };
-        let mut suspects =
-            faults.iter().filter(|it| setting == "clock_error" && finding.overlaps(it));
-        let rival = suspects.find(|it| excuses.waiver(kind, Interval::of_fault(it)).is_none());
-        let gap = if let Some(rival) = rival {
-            Gap::new(format!("{kind} may come from {} or from a wrong clock", rival.fault))
-                .advice("keep clock faults within the bound")
-        } else if finding.unexamined > 0 {
-            let count = finding.unexamined;
-            Gap::new(format!("{count} more occurrences of {kind} were not traced to a fault"))
-                .advice("repeat the run with fewer faults, or for less time")
-        } else {
-            continue;
-        };
-        gaps.push(gap.of(finding.guarantees[0]).caused_by(GapCause::Suspicious));
-    }
-    gaps
 }
 
 /// Reports the checkers that had nothing to check.
@@ -87,7 +68,7 @@ fn too_little(reason: impl AsRef<str>) -> Gap {
 impl Assessment<'_> {
     /// Returns what the run could not judge: the gaps that are no failures of deposed's, and the checks
     /// that had something to check and stayed undecided.
-    pub fn unjudged(&self) -> Vec<Unjudged> {
+    pub fn unjudged(&self) -> Vec<Gap> {
         // A store that cannot start makes the healing of a fault fail, and with it the run.
         let is_down = self.findings.iter().any(|it| *it.kind == AnomalyKind::CannotRestart);
         let was_cut_short = !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness);
@@ -96,30 +77,34 @@ impl Assessment<'_> {
             GapCause::Store | GapCause::Harness => !was_cut_short,
             GapCause::Records | GapCause::TooLittleTested => false,
         };
-        let gaps = self.gaps.iter().filter(casts_doubt);
-        let mut open = Vec::from_iter(gaps.map(|gap| (gap.reason.clone(), gap.guarantee)));
+        let mut open = Vec::from_iter(self.gaps.iter().filter(casts_doubt).cloned());
         for check in self.analyses().filter(|_| !was_cut_short) {
-            let Some(part) = check.undecided.iter().find(|part| part.missing().is_none()) else {
-                continue;
-            };
-            let reason = format!("not decided by {}: {}", check.checker, part.reason);
+            // The earliest part concerns the most guarantees.
+            let parts = check.undecided.iter().filter(|part| !part.is_vacuous());
+            let Some(part) = parts.min_by_key(|part| part.window.1) else { continue };
+            let gap = Gap::new(format!("not decided by {}: {}", check.checker, part.reason));
+            let waived =
+                self.waivers.at(self.run.history.get(part.window.1).map_or(0, |op| op.time()));
             let of_workload = self.run.plan.workload.guarantees_of(check.workload.as_deref());
-            match check.guarantee {
-                None if !of_workload.is_empty() => {
-                    open.extend(of_workload.iter().map(|&it| (reason.clone(), Some(it))));
-                }
-                own => open.push((reason, own)),
+            if check.guarantee.is_some() || of_workload.is_empty() {
+                open.push(Gap { guarantee: check.guarantee, ..gap });
+                continue;
             }
+            let promised = of_workload.iter().filter(|&&guarantee| !waived.contains(guarantee));
+            open.extend(promised.map(|&guarantee| gap.clone().of(guarantee)));
         }
-        let impact = |guarantee| match guarantee {
+        open.into_iter().map(|gap| self.with_impact(gap)).collect()
+    }
+
+    /// Adds to a gap the worst harm that it may hide.
+    pub(crate) fn with_impact(&self, gap: Gap) -> Gap {
+        let impact = match gap.guarantee {
             Some(Guarantee::Recovery) if self.recovery.stayed_down() => Impact::Availability,
             Some(Guarantee::Progress) => Impact::Availability,
             Some(Guarantee::Recovery | Guarantee::NoCrash) => Impact::Operations,
             _ => Impact::Safety,
         };
-        let unjudged =
-            |(reason, guarantee)| Unjudged { reason, guarantee, impact: impact(guarantee) };
-        open.into_iter().map(unjudged).collect()
+        Gap { impact, ..gap }
     }
 }
 

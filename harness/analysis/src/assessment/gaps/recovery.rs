@@ -3,8 +3,8 @@
 use deposed_checkers::Guarantee;
 
 use super::Gap;
+use crate::Assessment;
 use crate::recovery::{Doubt, RecoveryResult, Subject};
-use crate::{Assessment, Excuse};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let recovery = &assessment.recovery;
@@ -24,10 +24,10 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
             "if the store relies on its clocks, declare the guarantee `clock_error`"
         }
         Some(Doubt::Fault) => {
-            "a store may refuse to serve after a disk fault or a late removal, so repeat the run without one"
+            "a store may refuse to serve after a disk fault, a late removal or a clock beyond its bounds, so repeat the run without one"
         }
         Some(Doubt::SlowReads) => "if a read only needs longer, raise --op-timeout",
-        Some(Doubt::Died | Doubt::Harness | Doubt::Operator) | None => return vec![gap],
+        _ => return vec![gap],
     };
     vec![gap.advice(advice)]
 }
@@ -36,7 +36,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
     let mut stalls = assessment.recovery.stalls().filter(|(subject, stall)| {
         matches!(subject, Subject::Majority)
-            && matches!(stall.excuse, Some(Excuse::BusyMachine | Excuse::Once))
+            && matches!(stall.doubt, Some(Doubt::BusyMachine | Doubt::Once))
     });
     let Some((_, second)) = stalls.nth(1) else { return Vec::new() };
     let gap = Gap::new(format!("more than once on a busy machine, {}", second.summary));

@@ -27,7 +27,7 @@ impl Progress<'_> {
                     period.absent.is_empty() && !period.unhealthy.contains(&*node.name)
                 });
                 let found = periods.filter_map(|period| self.lag(period, unchanged, &samples));
-                stalls.extend(found.max_by_key(|it| (it.excuse.is_none(), it.lasted_ns)));
+                stalls.extend(found.max_by_key(|it| (it.doubt.is_none(), it.lasted_ns)));
             }
         }
         stalls.sort_by_key(|stall| stall.from_ns);
@@ -89,7 +89,7 @@ impl Progress<'_> {
             ),
             witness: witness.map(|sample| sample.answered).into(),
             sentences,
-            excuse: self.excuse(before, lasted_ns),
+            doubt: self.doubt(before, lasted_ns),
         })
     }
 }

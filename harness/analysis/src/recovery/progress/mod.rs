@@ -6,7 +6,7 @@
 //! up](catch_up), or an idle store did not become [quiet].
 //!
 //! No finite history proves that a store would never have gone on. So a stall is a violation only
-//! if it recurs and has no [`Excuse`]. Otherwise it is a caveat, and the run can still be `valid`,
+//! if it recurs and leaves no [`Doubt`]. Otherwise it is a caveat, and the run can still be `valid`,
 //! unless writes stalled repeatedly and a busy machine is the only excuse.
 
 mod catch_up;
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use self::periods::Period;
 use super::calls::Calls;
-use super::{RecoveryResult, RecoveryState, Subject};
+use super::{Doubt, RecoveryResult, RecoveryState, Subject};
 use crate::{Interval, SECOND, Symptom};
 
 /// The number of separate stalls of one subject that are more than bad luck.
@@ -45,40 +45,23 @@ pub struct Stall {
     /// Sentences that introduce those events, and say what they show.
     pub sentences: Vec<String>,
     /// The reason why this is no violation. `None` if it is one.
-    pub excuse: Option<Excuse>,
-}
-
-/// A reason why a [`Stall`] is no violation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Excuse {
-    /// It was the only one of its kind without another excuse.
-    Once,
-    /// It began with a fault whose effect may outlast its healing, such as a jump of a clock.
-    Aftereffect,
-    /// A client could not start, or records of the run are missing.
-    Harness,
-    /// The store or its clients waited for a processor most of the time, or their waits are not known.
-    BusyMachine,
+    #[serde(alias = "excuse")]
+    pub doubt: Option<Doubt>,
 }
 
 impl Stall {
-    /// Describes the stall, its time and its excuse in a clause.
+    /// Describes the stall, its time and any doubt in a clause.
     pub fn describe(&self) -> String {
-        let excuse = self.excuse.map_or(String::new(), |it| format!(", but {}", it.describe()));
-        format!("{} (from {} s on){excuse}", self.summary, self.from_ns / SECOND)
-    }
-}
-
-impl Excuse {
-    /// Returns the reason as a clause.
-    const fn describe(self) -> &'static str {
-        match self {
-            Self::Once => "it did not recur",
-            Self::Aftereffect => "it followed a fault whose effect may outlast its healing",
-            Self::Harness => "a client could not start, or records of the run are missing",
-            Self::BusyMachine => "a busy machine may have slowed the store down",
-        }
+        let doubt = match self.doubt {
+            None => "",
+            Some(Doubt::Once) => ", but it did not recur",
+            Some(Doubt::Aftereffect) => {
+                ", but it followed a fault whose effect may outlast its healing"
+            }
+            Some(Doubt::BusyMachine) => ", but a busy machine may have slowed the store down",
+            Some(_) => ", but a client could not start, or records of the run are missing",
+        };
+        format!("{} (from {} s on){doubt}", self.summary, self.from_ns / SECOND)
     }
 }
 
@@ -125,9 +108,9 @@ pub(super) fn results(calls: &Calls<'_>, failed_checkpoints: &[Interval]) -> Vec
             let time = Interval { from: stall.from_ns, to: stall.from_ns + stall.lasted_ns };
             !failed_checkpoints.iter().any(|failed| failed.overlaps(time))
         });
-        let unexcused = Vec::from_iter(stalls.iter_mut().filter(|it| it.excuse.is_none()));
+        let unexcused = Vec::from_iter(stalls.iter_mut().filter(|it| it.doubt.is_none()));
         if unexcused.len() < STALLS_MIN {
-            unexcused.into_iter().for_each(|stall| stall.excuse = Some(Excuse::Once));
+            unexcused.into_iter().for_each(|stall| stall.doubt = Some(Doubt::Once));
         }
         if !stalls.is_empty() {
             results.push(RecoveryResult { subject, state: RecoveryState::Stalled { stalls } });
@@ -142,17 +125,17 @@ impl Progress<'_> {
         time.without(&self.calls.stalls).into_iter().map(Interval::length).sum()
     }
 
-    /// Returns the excuse that any kind of stall can have. `before` is the time from the last
+    /// Returns the doubt that any kind of stall can have. `before` is the time from the last
     /// progress to the start of the stall.
-    fn excuse(&self, before: Interval, lasted_ns: u64) -> Option<Excuse> {
+    fn doubt(&self, before: Interval, lasted_ns: u64) -> Option<Doubt> {
         let Calls { record, excuses, .. } = self.calls;
         let share = record.processor_share(Interval { from: before.to, to: before.to + lasted_ns });
         if excuses.cause(Symptom::Stall, None, before).is_some() {
-            Some(Excuse::Aftereffect)
+            Some(Doubt::Aftereffect)
         } else if !record.missing.is_empty() {
-            Some(Excuse::Harness)
+            Some(Doubt::Harness)
         } else if lasted_ns as f64 * share < self.bound as f64 * PROCESSOR_TIME_SHARE {
-            Some(Excuse::BusyMachine)
+            Some(Doubt::BusyMachine)
         } else {
             None
         }

@@ -64,13 +64,13 @@ impl Progress<'_> {
                 ),
                 witness: vec![last_call.invocation()],
                 sentences,
-                excuse: self.excuse(before, time.length()),
+                doubt: self.doubt(before, time.length()),
             })
         };
         let longest_stall = |pause: &[(Interval, u64)]| {
             let runs = pause.split(|slice| !is_noisy(slice.1, least));
             let long = runs.filter(|run| run.len() as u64 * SLICE_NS >= self.bound);
-            long.filter_map(stall).max_by_key(|it| (it.excuse.is_none(), it.lasted_ns))
+            long.filter_map(stall).max_by_key(|it| (it.doubt.is_none(), it.lasted_ns))
         };
         slices.chunk_by(|a, b| a.0.to == b.0.from).filter_map(longest_stall).collect()
     }

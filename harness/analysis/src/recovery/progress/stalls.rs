@@ -5,7 +5,7 @@ use deposed_core::Function;
 use deposed_history::Call;
 
 use super::periods::Period;
-use super::{Excuse, Progress, Stall};
+use super::{Doubt, Progress, Stall};
 use crate::service::IDLE_MIN;
 use crate::{Interval, SECOND, is_write};
 
@@ -60,7 +60,7 @@ impl<'a> Progress<'a> {
     fn stalls(&self, attempts: &Attempts<'_>, gaps: impl Iterator<Item = Interval>) -> Vec<Stall> {
         let longest_stall = |gap: Interval| {
             let stalls = self.periods.iter().filter_map(|period| self.stall(period, gap, attempts));
-            stalls.max_by_key(|stall| (stall.excuse.is_none(), stall.lasted_ns))
+            stalls.max_by_key(|stall| (stall.doubt.is_none(), stall.lasted_ns))
         };
         gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_stall).collect()
     }
@@ -93,9 +93,9 @@ impl<'a> Progress<'a> {
             }
         }
         last_attempts.sort_by_key(|call| call.invocation());
-        let excuse = match last_attempts.iter().any(|it| calls.error(it).starts_with("no client")) {
-            true => Some(Excuse::Harness),
-            false => self.excuse(Interval { to: from, ..gap }, lasted_ns),
+        let doubt = match last_attempts.iter().any(|it| calls.error(it).starts_with("no client")) {
+            true => Some(Doubt::Harness),
+            false => self.doubt(Interval { to: from, ..gap }, lasted_ns),
         };
 
         let witness = [&attempts[..1], &last_attempts[..]].concat();
@@ -120,7 +120,7 @@ impl<'a> Progress<'a> {
             summary: format!("no {noun} was served for {seconds} s {state}"),
             witness: witness.iter().map(|call| call.invocation()).collect(),
             sentences,
-            excuse,
+            doubt,
         })
     }
 }

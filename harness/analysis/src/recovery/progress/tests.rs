@@ -171,7 +171,8 @@ impl Story {
         }
         let history = &History::from_ops(Header::default(), &story.ops);
         let (plan, record, crashes) = (&story.plan, &story.record, &NO_CRASHES);
-        let checkers = crate::checkers(plan, record, history, crashes).into_iter();
+        let waivers = &deposed_core::Waivers::new(&plan.system.guarantees, history);
+        let checkers = crate::checkers(plan, record, history, crashes, waivers).into_iter();
         // The final samples that the other checkers expect are left out.
         let checkers = checkers.filter(|it| matches!(it.name(), "progress" | "crashes"));
         let checks = checkers
@@ -190,7 +191,7 @@ impl Story {
             words.extend(run.findings.iter().map(|it| format!("{} {}", it.count, it.kind)));
             for caveat in run.caveats() {
                 if let Caveat::Stall(stall) = caveat {
-                    words.push(format!("{:?}", stall.excuse.unwrap()));
+                    words.push(format!("{:?}", stall.doubt.unwrap()));
                 }
             }
             words.join(", ")

@@ -1,8 +1,9 @@
-//! The families into which reports and validations group faults.
+//! The families into which reports, validations and waivers group faults.
 
-use deposed_history::disturbance::{Clock, Disk, Links, Processes};
-use deposed_history::{Disturbance, Injection};
 use serde::{Deserialize, Serialize};
+
+use crate::disturbance::{Clock, Disk, Links, Processes};
+use crate::{Disturbance, Injection};
 
 /// A group of faults that look alike to a store. It follows from a fault's [`Disturbance`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,6 +39,40 @@ pub enum FaultFamily {
 }
 
 impl FaultFamily {
+    /// All families, in the order in which tables list them.
+    pub const ALL: [Self; 13] = [
+        Self::Partition,
+        Self::Crash,
+        Self::Pause,
+        Self::Suspend,
+        Self::PowerLoss,
+        Self::Clock,
+        Self::Packets,
+        Self::Disk,
+        Self::Membership,
+        Self::Damage,
+        Self::Operation,
+        Self::Upgrade,
+        Self::Other,
+    ];
+
+    /// Returns the name that files use: `power-loss`.
+    pub fn name(self) -> String {
+        serde_json::json!(self).as_str().unwrap_or_default().into()
+    }
+
+    /// Returns whether an effect includes that of the family. Whatever ends the store's processes is also a
+    /// crash, a suspend is also a pause, and damage is also a fault of the disk.
+    pub fn is_part_of(self, effect: Disturbance) -> bool {
+        let own = Self::of(effect);
+        match self {
+            Self::Crash => effect.restarts_store(),
+            Self::Pause => matches!(own, Self::Pause | Self::Suspend),
+            Self::Disk => matches!(own, Self::Disk | Self::Damage),
+            _ => own == self,
+        }
+    }
+
     /// Returns the family of the faults that have an effect.
     pub const fn of(disturbance: Disturbance) -> Self {
         let Disturbance { processes, links, disk, clock, is_removed, .. } = disturbance;

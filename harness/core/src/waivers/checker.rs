@@ -1,0 +1,150 @@
+//! Runs a checker on the judged parts of a history, and on the whole.
+//!
+//! The check of the whole decides the guarantees that are promised throughout, and counts what the probes
+//! show. The check of the part before a probe decides the guarantees that are promised only there.
+
+use std::collections::BTreeSet;
+
+use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee, Undecided};
+use deposed_history::fencing::{FencedWrite, LogEvent};
+use deposed_history::{Header, History, Moment, OpRef, Position, Process};
+
+use super::{ProbeStart, Waivers};
+use crate::Workload;
+
+impl Waivers {
+    /// Returns the checkers of a workload, with the waivers applied.
+    pub fn checkers_of<'a>(&'a self, workload: &'a dyn Workload) -> Vec<Box<dyn Checker + 'a>> {
+        let mut checkers: Vec<Box<dyn Checker>> = Vec::new();
+        for checker in workload.checkers(&self.settings.before_faults()) {
+            checkers.push(Box::new(WithWaivers {
+                checker,
+                waivers: self,
+                workload: Some(workload),
+            }));
+        }
+        checkers
+    }
+
+    /// Applies the waivers to a checker that belongs to no workload.
+    pub fn apply<'a>(&'a self, checker: Box<dyn Checker + 'a>) -> Box<dyn Checker + 'a> {
+        Box::new(WithWaivers { checker, waivers: self, workload: None })
+    }
+}
+
+struct WithWaivers<'a> {
+    checker: Box<dyn Checker + 'a>,
+    waivers: &'a Waivers,
+    workload: Option<&'a dyn Workload>,
+}
+
+impl Checker for WithWaivers<'_> {
+    fn name(&self) -> &str {
+        self.checker.name()
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        // The judged parts come first, so that a probe cannot use up their budget.
+        let probes = &self.waivers.probes;
+        let parts =
+            Vec::from_iter(probes.iter().map(|probe| self.check_before(probe, history, budget)));
+        let waived = self.waivers.at_end();
+        let mut analysis = self.checker.check_without(waived, history, budget);
+
+        let subject = self.subject(&analysis);
+        let is_probed = |guarantee: &Guarantee| self.waivers.probe_of(*guarantee).is_some();
+        // A value that nobody wrote is found without a search, so integrity is never what stays undecided.
+        let is_settled = |guarantee: &Guarantee| {
+            waived.contains(*guarantee) || *guarantee == Guarantee::Integrity
+        };
+        if subject.iter().any(is_probed) && subject.iter().all(is_settled) {
+            analysis.undecided.retain(Undecided::is_vacuous);
+        }
+        for (probe, part) in probes.iter().zip(parts).rev() {
+            let ends_here =
+                |guarantee: &Guarantee| self.waivers.probe_of(*guarantee) == Some(probe);
+            analysis = analysis.with_violations_of(&part, waived);
+            analysis.figures.challenges.retain(|guarantee, _| !ends_here(guarantee));
+            let challenges = part.figures.challenges.into_iter();
+            analysis
+                .figures
+                .challenges
+                .extend(challenges.filter(|(guarantee, _)| ends_here(guarantee)));
+            if subject.iter().any(ends_here) {
+                analysis.undecided.extend(part.undecided);
+            }
+        }
+        analysis.settled()
+    }
+}
+
+impl WithWaivers<'_> {
+    /// Checks the part of a history before a probe.
+    fn check_before(&self, probe: &ProbeStart, history: &History, budget: &Budget) -> Analysis {
+        let end = probe.begin;
+        let part = part_before(history, end);
+        let mut analysis = self.checker.check_without(self.waivers.at(end.time), &part, budget);
+
+        // The checks of recovery know the whole run, whatever history they are given.
+        let is_in_part = |&position: &Position| {
+            position < end.position
+                || part.get(position).is_some_and(|op| op.process() == Process::Log)
+        };
+        let is_witnessed = |anomaly: &Anomaly| {
+            !anomaly.witness.is_empty() && anomaly.witness.iter().all(is_in_part)
+        };
+        if !analysis.anomalies.iter().all(is_witnessed) {
+            analysis.anomalies.retain(is_witnessed);
+            analysis.anomaly_count = 0;
+        }
+        // A part may well be too short to test anything. It then has no challenge either.
+        analysis.undecided.retain(|undecided| !undecided.is_vacuous());
+        for Undecided { window, .. } in &mut analysis.undecided {
+            *window = (window.0.min(end.position), window.1.min(end.position));
+        }
+        analysis.settled()
+    }
+
+    /// Returns the guarantees that a check decides, as far as that is known.
+    fn subject(&self, analysis: &Analysis) -> Vec<Guarantee> {
+        if let Some(guarantee) = analysis.guarantee {
+            return vec![guarantee];
+        }
+        let Some(workload) = self.workload else { return Vec::new() };
+        let own =
+            workload.parts().iter().find(|part| Some(part.name()) == analysis.workload.as_deref());
+        own.map_or(workload, |part| &**part).guarantees(&self.waivers.settings)
+    }
+}
+
+/// Returns what had happened before a moment. The logs of the store are collected after the run and follow it in
+/// the history, so their entries are chosen by their own times.
+fn part_before(history: &History, end: Moment) -> History {
+    let is_collected = |op: OpRef<'_>| {
+        op.position() >= end.position
+            && LogEvent::parse(op).is_some_and(|event| event != LogEvent::FinalPhase)
+    };
+    let prefix = history.prefix(end.position);
+    if !history.ops().any(is_collected) {
+        return prefix;
+    }
+    let completions =
+        prefix.calls().iter().filter_map(|call| call.completion().map(|_| call.invocation()));
+    let writes =
+        completions.filter_map(|invocation| FencedWrite::parse(history.op(invocation).pair()?.1));
+    let completed = BTreeSet::from_iter(writes.map(|write| write.id));
+    let header = Header { is_prefix: true, ..history.header().clone() };
+    history.select(header, |op| match LogEvent::parse(op) {
+        _ if op.position() < end.position => true,
+        Some(
+            LogEvent::Write { at: Some(at), .. }
+            | LogEvent::Granted { at: Some(at), .. }
+            | LogEvent::Ended { at: Some(at), .. },
+        ) => at.earliest_ns() < end.time,
+        Some(LogEvent::Write { id, .. }) => id.is_some_and(|id| completed.contains(id)),
+        // Without a time, these only account for what clients saw.
+        Some(LogEvent::Granted { .. } | LogEvent::Ended { .. }) => true,
+        Some(LogEvent::LeaderPeriod { from_ns, .. }) => from_ns < end.time,
+        Some(LogEvent::Snapshot { .. } | LogEvent::FinalPhase) | None => false,
+    })
+}

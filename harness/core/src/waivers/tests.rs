@@ -1,0 +1,114 @@
+use deposed_checkers::Guarantee::{Durability, LeaseExpiry, LinearizableReads, MutualExclusion};
+use deposed_checkers::{Budget, SetFull, Verdict};
+use deposed_history::disturbance::{Clock, Links, Processes};
+use deposed_history::{Evidence, FaultAction, FaultEvent, Header, Op, OpType, Process, Value};
+
+use super::*;
+
+/// Builds a history of a set. A number adds that element, a word of `r` and digits reads those elements, and
+/// any other word is a fault that is healed at once. Each event takes a second.
+fn history(script: &str) -> History {
+    let mut ops = Vec::new();
+    for (id, word) in (0..).zip(script.split(' ')) {
+        let mut call = |f, argument, result| {
+            ops.push(Op::new(OpType::Invoke, Process::Client(0), f, argument));
+            ops.push(Op::new(OpType::Ok, Process::Client(0), f, result));
+        };
+        if let Ok(element) = word.parse::<i64>() {
+            call("add", element.into(), element.into());
+            continue;
+        }
+        if let Some(digits) = word.strip_prefix('r') {
+            let elements = digits.bytes().map(|digit| Value::from(i64::from(digit - b'0')));
+            call("read", Value::Nil, Vec::from_iter(elements).into());
+            continue;
+        }
+        let (word, node) = word.split_once(':').unwrap_or((word, "n1"));
+        let effect: Disturbance = match word {
+            "partition" => Links::Cut.into(),
+            "kill" => Processes::Stopped.into(),
+            "power-off" => Disk::LosesUnsynced.into(),
+            "jump-5s" => Clock::JumpMs(5000).into(),
+            "drift-2%" => Clock::DriftPpm(20_000).into(),
+            "suspend" => Disturbance { clock: Clock::Stopped, ..Processes::Paused.into() },
+            "wipe" => Disk::Wiped.into(),
+            _ => Disk::WipedAtOnce.into(),
+        };
+        let proven =
+            Evidence { effect: Effect::Proven, summary: String::new(), figures: Value::Nil };
+        for action in [FaultAction::Inject, FaultAction::Heal] {
+            for evidence in [None, Some(proven.clone())] {
+                let event = FaultEvent {
+                    fault: word.into(),
+                    id,
+                    spec: word.into(),
+                    action,
+                    choice: Value::Nil,
+                    disturbances: [(node.into(), effect)].into(),
+                    nodes: vec![node.into()],
+                    evidence,
+                };
+                ops.push(event.to_op());
+            }
+        }
+    }
+    for (index, op) in (0..).zip(&mut ops) {
+        op.index = index;
+        op.time = index * 1_000_000_000;
+    }
+    History::from_ops(Header::default(), &ops)
+}
+
+fn waivers(settings: &str, history: &History) -> Waivers {
+    let mut guarantees = Guarantees::default();
+    settings.split("; ").for_each(|setting| guarantees.apply(setting).unwrap());
+    Waivers::new(&guarantees, history)
+}
+
+#[test]
+fn a_probe_begins_with_the_first_fault_under_which_the_promise_is_not_given() {
+    for (settings, script, guarantee, expected) in [
+        ("durability=except power-loss", "partition kill power-off", Durability, Some("power-off")),
+        ("durability=except power-loss", "power-off", LinearizableReads, Some("power-off")),
+        ("durability=except power-loss", "power-off", MutualExclusion, None),
+        ("durability=except crash", "power-off kill", Durability, Some("power-off")),
+        // Fresh reads across a partition imply that it loses nothing.
+        ("durability=false", "partition suspend kill", Durability, Some("kill")),
+        ("durability=false; linearizable_reads=false", "partition", Durability, Some("partition")),
+        ("clock_error=1s", "jump-5s", MutualExclusion, Some("jump-5s")),
+        ("clock_error=5s", "jump-5s", MutualExclusion, None),
+        ("clock_error=1s", "suspend", LeaseExpiry, Some("suspend")),
+        ("clock_error=1s", "suspend", Durability, None),
+        ("clock_error=1s", "suspend", LinearizableReads, None),
+        ("clock_error=1s; lease=true", "suspend", LinearizableReads, Some("suspend")),
+        ("clock_error=1s; rests_on_clocks=durability", "suspend", Durability, Some("suspend")),
+        ("mutex=true", "jump-5s suspend drift-2%", MutualExclusion, Some("drift-2%")),
+        ("clock_drift=2%", "drift-2%", MutualExclusion, None),
+        ("clock_drift=0", "drift-2%", MutualExclusion, None),
+        ("damage=true", "wipe", Durability, None),
+        ("damage=true", "kill:n2 wipe", Durability, Some("wipe")),
+        ("damage=true", "wipe-at-once", Durability, Some("wipe-at-once")),
+        ("survives_amnesia=true", "wipe-at-once", Durability, None),
+    ] {
+        let waivers = waivers(settings, &history(script));
+        let first = waivers.probe_of(guarantee).map(|probe| probe.fault.as_str());
+        assert_eq!(first, expected, "{settings}: {script}");
+    }
+}
+
+#[test]
+fn an_anomaly_is_a_violation_before_the_probe_and_only_counted_in_it() {
+    for (script, expected) in [
+        ("1 2 r12 power-off r1 r1", Verdict::Valid),
+        ("1 2 kill r1 r1", Verdict::Invalid),
+        ("1 2 kill r1 power-off r1 r1", Verdict::Invalid),
+        ("1 power-off r19 r19", Verdict::Invalid),
+    ] {
+        let history = history(script);
+        let waivers = waivers("durability=except power-loss", &history);
+        let checker = waivers.apply(Box::new(SetFull { linearizable: true }));
+        let analysis = checker.check(&history, &Budget::unlimited());
+        assert_eq!(analysis.verdict, expected, "{script}");
+        assert!(expected == Verdict::Invalid || !analysis.figures.waived().is_empty());
+    }
+}

@@ -1,0 +1,110 @@
+//! The wording of what a store does not promise, which runs and scorecards share.
+
+use std::collections::BTreeMap;
+
+use deposed_analysis::{GuaranteeResult, GuaranteeStatus, Status};
+use deposed_checkers::{Guarantee, Guarantees};
+use deposed_core::FaultFamily;
+
+use super::Report;
+use super::headline::phrase;
+use crate::text::{duration, list};
+
+impl Report<'_> {
+    /// Returns a sentence for the guarantees that were never judged, and one for each start of a probe.
+    pub(crate) fn not_judged_sentences(&self) -> Vec<String> {
+        let mut by_start = BTreeMap::<_, Vec<_>>::new();
+        for GuaranteeResult { guarantee, status } in &self.guarantees {
+            if let GuaranteeStatus::Waived { from_ms, .. } = status {
+                by_start.entry(from_ms).or_default().push(*guarantee);
+            }
+        }
+        let sentence = |guarantees: &Vec<Guarantee>| {
+            let start = self.probe_start(guarantees[0]).unwrap_or_default();
+            format!("Not judged{start}: {}.", titles(guarantees))
+        };
+        by_start.values().map(sentence).collect()
+    }
+
+    /// Says from when a guarantee was not judged, with a leading space: ` from the kill at 12 s on`.
+    pub(crate) fn probe_start(&self, guarantee: Guarantee) -> Option<String> {
+        let probe = self.waivers.probe_of(guarantee)?;
+        Some(format!(" from the {} fault at {} on", probe.fault, duration(probe.begin.time)))
+    }
+
+    /// States how the waivers were read and what the probes showed. Empty if nothing was assumed.
+    pub(crate) fn assumed(&self) -> Vec<String> {
+        let declared = &self.run.plan.system.guarantees;
+        let rows = Vec::from_iter(self.guarantees.iter().map(|row| row.guarantee));
+        let mut sentences = exceptions(declared);
+        let is_about_clocks = |fault| {
+            matches!(FaultFamily::of_injection(fault), FaultFamily::Clock | FaultFamily::Suspend)
+        };
+        if self.faults.iter().any(is_about_clocks) {
+            sentences.extend(clocks(declared, &rows));
+        }
+        let mut waivers = Vec::new();
+        for finding in self.findings.iter().filter(|finding| finding.status.waiver().is_some()) {
+            if !waivers.contains(&finding.status) {
+                waivers.push(finding.status);
+                let alike = self.findings.iter().filter(|other| other.status == finding.status);
+                sentences.push(not_judged(finding.status, &Vec::from_iter(alike.map(phrase))));
+            }
+        }
+        sentences
+    }
+}
+
+/// Returns a sentence for each promise that is not given under some faults.
+pub(crate) fn exceptions(declared: &Guarantees) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for (setting, families) in declared.exceptions() {
+        let name = |family: &FaultFamily| match family {
+            FaultFamily::Crash => "any fault that ends the store's processes".to_owned(),
+            FaultFamily::Other => "faults whose effect is not known".to_owned(),
+            _ => family.title().to_owned(),
+        };
+        let mut faults = Vec::from_iter(families.iter().map(name)).join(", or after ");
+        if families.len() == FaultFamily::ALL.len() {
+            faults = "any fault".into();
+        }
+        sentences.push(if setting == "durability" && !declared.durability {
+            format!("The setting durability = false is read as: writes may be lost after {faults}.")
+        } else {
+            format!("The store does not promise {setting} after {faults}.")
+        });
+    }
+    sentences
+}
+
+/// States the bounds of a store's clocks and which of the `tested` guarantees rest on them, if any does.
+pub(crate) fn clocks(declared: &Guarantees, tested: &[Guarantee]) -> Option<String> {
+    let waived = declared.waived_beyond_clock_bounds();
+    let mut resting = tested.to_vec();
+    resting.retain(|&guarantee| waived.contains(guarantee) && !declared.waives(guarantee));
+    let mut sentences = Vec::new();
+    if declared.clock_error_ms > 0 {
+        let bound = duration(declared.clock_error_ms * 1_000_000);
+        sentences.push(format!("Clocks differ by at most {bound}, and no suspend is longer."));
+    }
+    if declared.clock_drift > 0.0 {
+        sentences.push(format!("Clocks drift by at most {} %.", declared.clock_drift * 100.0));
+    }
+    if sentences.is_empty() || resting.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "{} Beyond that, these are not judged: {}.",
+        sentences.join(" "),
+        titles(&resting)
+    ))
+}
+
+/// Lists what was `seen` under one waiver.
+pub(crate) fn not_judged(waiver: Status<'_>, seen: &[String]) -> String {
+    format!("Seen, and not judged because {}: {}.", waiver.waiver().unwrap_or_default(), list(seen))
+}
+
+fn titles(guarantees: &[Guarantee]) -> String {
+    list(&Vec::from_iter(guarantees.iter().map(|guarantee| format!("\"{}\"", guarantee.title()))))
+}
