@@ -12,7 +12,8 @@ use crate::{Analysis, Anomaly, Budget, Checker, Figures, Undecided, Verdict};
 /// The number of keys whose findings are listed, worst first. All are counted.
 const OBJECTS_MAX: usize = 32;
 
-use crate::waived::{Waived, Without};
+use crate::Waived;
+use crate::waiving::Without;
 
 /// Checks each key of a keyed history independently, and any other history as a whole.
 pub(crate) struct ByKey<C> {

@@ -146,16 +146,6 @@ impl Consistency {
         self == weaker || next_weaker.iter().any(|next| next.implies(weaker))
     }
 
-    /// Returns what remains of the level under some waivers. If reads may be stale, real time orders nothing.
-    pub(crate) fn under(self, waived: &crate::Waived) -> Self {
-        match self {
-            _ if !waived.contains(crate::Guarantee::LinearizableReads) => self,
-            StrictSerializable => Serializable,
-            StrongSnapshotIsolation => SnapshotIsolation,
-            _ => self,
-        }
-    }
-
     /// Whether reads may return what has not been committed.
     pub(crate) fn allows_dirty_reads(self) -> bool {
         self == ReadUncommitted

@@ -42,7 +42,7 @@ mod prefix;
 mod random;
 mod registry;
 pub mod transactions;
-mod waived;
+mod waiving;
 
 pub use analysis::{Analysis, Undecided, Verdict, introduction};
 pub use anomaly::{Anomaly, Edge, EdgeKind};
@@ -52,7 +52,7 @@ pub use consistency::{Consistency, UnknownLevel};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_ANOMALIES, Fencing};
 pub use figures::{Challenges, DualLeaderWindow, Figures, Occurrences};
-pub use guarantees::{Guarantee, GuaranteeError, Guarantees};
+pub use guarantees::{Guarantee, GuaranteeError, Guarantees, Waived};
 pub use invariants::{
     Bank, CounterBounds, LastWrite, LeaseExpiry, LogContents, QueueOrder, SetFull, TotalQueue,
     TxnDurability, UniqueIds, Watch,
@@ -61,7 +61,6 @@ pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};
 pub use registry::{MODELS, ModelError, ModelOptions, NamedModel, checker, model_guarantees};
 pub use transactions::{ListAppend, LongFork, RwRegister};
-pub use waived::Waived;
 
 use deposed_history::History;
 

@@ -30,7 +30,7 @@ class _Connection(socket.socket):
     is_closed, received = False, 0
 
     def sendall(self, *arguments):
-        self.received = 0
+        self.session._connection, self.received = self, 0
         return super().sendall(*arguments)
 
     def recv(self, *arguments):
@@ -65,7 +65,7 @@ class Session:
     def __iter__(self):
         for line in sys.stdin:
             request = json.loads(line)
-            self._has_connected, self.patience = False, request.get("patience_ms", 0) / 1000
+            self._has_connected, self._connection, self.patience = False, None, request.get("patience_ms", 0) / 1000
             yield request
 
     def serve(self, perform):
@@ -89,6 +89,7 @@ class Session:
         except OSError as error:
             raise (Fail if is_first else Unknown)(f"connect: {error}") from error
         self._connection = _Connection(fileno=plain.detach())
+        self._connection.session = self
         self._connection.settimeout(max(timeout, self.patience))
         return self._connection
 

@@ -5,6 +5,7 @@ mod challenges;
 mod exposure;
 mod gaps;
 mod guarantees;
+mod impact;
 mod status;
 
 use std::collections::BTreeMap;

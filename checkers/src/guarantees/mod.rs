@@ -1,5 +1,7 @@
 //! The guarantees that a system is held to.
 
+mod waived;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use deposed_history::{Disturbance, FaultFamily};
@@ -7,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strum::VariantArray;
 
-use crate::{Consistency, UnknownLevel, Waived};
+use crate::{Consistency, UnknownLevel};
+pub use waived::Waived;
 
 /// The settings whose promises can be limited to some faults, or rest on clocks.
 const PROMISES: [&str; 9] = [
