@@ -72,9 +72,17 @@ impl Signature {
             && (self.message.is_some() || self.guarantee() == other.guarantee())
     }
 
-    /// Returns the lines that identify a crash: its frames, or else its message. Empty for any other anomaly.
-    pub fn crash(&self) -> &[String] {
-        if self.frames.is_empty() { self.message.as_slice() } else { &self.frames }
+    /// Returns what identifies a crash: its frames and the class of its exception, or else its message. Empty
+    /// for any other anomaly.
+    pub fn crash(&self) -> Vec<&str> {
+        let message = self.message.as_deref();
+        if self.frames.is_empty() {
+            return Vec::from_iter(message);
+        }
+        let first_word = message.and_then(|message| message.split([':', ' ']).next());
+        let class =
+            first_word.filter(|word| word.ends_with("Error") || word.ends_with("Exception"));
+        self.frames.iter().map(String::as_str).chain(class).collect()
     }
 
     /// Returns whether a word that the user gave is the anomaly's name or the id.
@@ -223,6 +231,20 @@ mod tests {
         ] {
             assert_ne!(message(first), message(second));
         }
+    }
+
+    #[test]
+    fn a_crash_with_a_trace_is_identified_by_its_frames_and_its_class() {
+        let id = |message, frame: &str| {
+            Signature {
+                frames: vec![frame.into()],
+                ..Signature::default().with_message(message, &[])
+            }
+            .id()
+        };
+        assert_eq!(id("KeyError: 'a'", "get"), id("KeyError: 'b'", "get"));
+        assert_ne!(id("KeyError: 'a'", "get"), id("OSError: 'a'", "get"));
+        assert_ne!(id("panic: nil", "get"), id("panic: nil", "put"));
     }
 
     /// Known-issue files and chat archives refer to findings by their ids.

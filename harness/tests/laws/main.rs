@@ -74,7 +74,8 @@ fn a_waiver_only_takes_away() {
                     let is_waived = (named.contains(&row.guarantee) || before.as_str() == "waived")
                         && matches!(row.status, GuaranteeStatus::Waived { .. })
                         && (challenges(&row.status) <= challenges(before)
-                            || before.as_str() == "violated");
+                            // What kept the whole run from counting may lie in the probe.
+                            || matches!(before.as_str(), "violated" | "not tested"));
                     // The check of a key stops at its first violation, and goes on if that is waived.
                     let was_blocked = matches!(before, GuaranteeStatus::NotTested { reason, .. } if reason.contains("stops at its first violation"));
                     assert!(

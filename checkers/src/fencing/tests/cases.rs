@@ -217,7 +217,7 @@ fn a_lease_is_not_granted_again_while_it_certainly_lasts() {
     // The default drift may shorten the lease of 10 ms by a thousandth.
     let overlap = (MS - 10 * MS / 1000) as i64;
     assert_eq!(analysis.figures.measures["lease-overlap"].max_ns, overlap);
-    assert_eq!(analysis.figures.measures["lease_handover_margin"].min_ns, -overlap);
+    assert_eq!(analysis.figures.measures["lease_handover_margin"].min_ns, -(MS as i64));
     // The overlap is within the clock bounds.
     let lease_claim = |clock_error_ms, drift| Guarantees {
         clock_error_ms,

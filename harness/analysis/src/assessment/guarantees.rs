@@ -73,7 +73,13 @@ fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) 
         return judged();
     }
     let probe = assessment.waivers.probe_of(guarantee);
-    let challenges = match probe.map(|_| judged()) {
+    // Without the final reads, a write that was lost before the probe shows only as a stale read.
+    let is_stale = |f: &Finding<'_>| {
+        f.status == Status::Violation && f.guarantees.contains(&Guarantee::LinearizableReads)
+    };
+    let may_have_lost =
+        guarantee == Guarantee::Durability && assessment.findings.iter().any(is_stale);
+    let challenges = match probe.filter(|_| !may_have_lost).map(|_| judged()) {
         Some(GuaranteeStatus::Held { challenges, .. }) => challenges,
         _ => BTreeMap::new(),
     };

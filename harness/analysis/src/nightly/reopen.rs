@@ -106,7 +106,9 @@ fn departure(
         |part: &String| frames.is_empty() || frames.iter().any(|frame| frame.contains(part));
     let other_crash =
         !issue.message.as_ref().is_some_and(is_stated) && !precedents.iter().any(is_same_crash);
-    let difference = if frames.is_empty() { "another message" } else { "another stack trace" };
+    let has_message = |other: &&FindingRecord| other.signature.message == found.signature.message;
+    let difference =
+        if precedents.iter().any(has_message) { "another stack trace" } else { "another message" };
     (other_crash.then(|| format!("it has {difference} than before")))
         .or_else(|| first_without_faults(found, precedents).filter(|_| issue.faults.is_empty()))
         .or_else(|| growth(found, precedents).filter(|_| issue.max_count.is_none()))
