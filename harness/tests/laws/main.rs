@@ -9,7 +9,7 @@ mod runs;
 
 use std::collections::BTreeSet;
 
-use deposed::checkers::{Guarantee, Verdict};
+use deposed::checkers::{AnomalyKind, Guarantee, Verdict};
 use deposed_analysis::validation::{CellResult, Judgement, Scope, TrialResult};
 use deposed_analysis::{GuaranteeStatus, Impact, Results, RunSummary};
 use serde_json::{Value, json};
@@ -43,12 +43,17 @@ fn share(turn: usize, stride: usize) -> impl Iterator<Item = (usize, &'static De
 
 #[test]
 fn a_waiver_only_takes_away() {
+    let mut breaches = Vec::new();
     for (run, all) in &*RUNS {
         for (declared, with) in COMBINATIONS.iter().zip(all) {
             for (index, subject) in SUBJECTS.iter().enumerate() {
                 let Some(mut named) = subject.waives.filter(|_| declared[index].is_some()) else {
                     continue;
                 };
+                // This would also withdraw the declaration that reads rest on clocks, which is itself a waiver.
+                if declared[index] == Some("lease=false") && run.declares_leases() {
+                    continue;
+                }
                 // A bare waiver of durability reaches as far as fresh reads are waived.
                 if declared[0] == Some("durability=false") && index == 1 {
                     named = DURABLE;
@@ -76,16 +81,20 @@ fn a_waiver_only_takes_away() {
                         && (challenges(&row.status) <= challenges(before)
                             // What kept the whole run from counting may lie in the probe.
                             || matches!(before.as_str(), "violated" | "not tested"));
-                    // The check of a key stops at its first violation, and goes on if that is waived.
-                    let was_blocked = matches!(before, GuaranteeStatus::NotTested { reason, .. } if reason.contains("stops at its first violation"));
-                    assert!(
-                        is_same || is_waived || was_blocked,
-                        "{context}: {before:?} became {row:?}"
-                    );
+                    // A violation or a doubt stops a whole check, which goes on if that is waived.
+                    let was_blocked = matches!(before, GuaranteeStatus::NotTested { reason, .. }
+                        if reason.contains("stops at its first violation") || reason.contains("may be lost"));
+                    // Without leases, a deposed leader's service counts against what it puts at risk.
+                    let has_moved = declared[index] == Some("lease=false")
+                        && matches!(&row.status, GuaranteeStatus::Violated { anomalies } if anomalies.contains(&AnomalyKind::DualLeaderEffect));
+                    if !(is_same || is_waived || was_blocked || has_moved) {
+                        breaches.push(format!("{context}: {before:?} became {row:?}"));
+                    }
                 }
             }
         }
     }
+    assert!(breaches.is_empty(), "{}", breaches.join("\n"));
 }
 
 #[test]

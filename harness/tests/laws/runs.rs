@@ -126,6 +126,11 @@ impl Recording {
         Self { name: name.into(), events, header, record, plan, dir, _scratch: scratch }
     }
 
+    /// Returns whether the store declares that its leaders hold leases.
+    pub(crate) fn declares_leases(&self) -> bool {
+        self.plan.system.guarantees.lease == Some(true)
+    }
+
     /// Returns the same run with other events.
     pub(crate) fn with_events(&self, events: Vec<Value>) -> Self {
         Self::new(&self.name, self.plan.clone(), self.record.clone(), self.header.clone(), events)
