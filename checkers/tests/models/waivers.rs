@@ -1,4 +1,4 @@
-//! What remains of the checks when durability or fresh reads are waived.
+//! Tests of the checks that remain when durability or fresh reads are waived.
 
 use deposed_checkers::{Budget, Checker, Guarantees, ModelOptions, Registers, Verdict, checker};
 use deposed_history::{History, ReadOptions, read};

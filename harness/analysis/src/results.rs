@@ -48,7 +48,7 @@ pub struct Results {
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
     pub gaps: Vec<Gap>,
-    /// What the run could not judge, through no failure of deposed's. No other run takes that back.
+    /// The gaps in the run's checks that deposed did not cause. No other run makes up for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unjudged: Vec<Gap>,
     /// The state of each node and kind of operation after all faults were healed.
