@@ -157,7 +157,7 @@ struct Stall {
 impl Stall {
     fn new(args: &FaultArgs<'_>) -> Self {
         let script = |node: &Node| {
-            let list = args.system.services(node)[0].list_script();
+            let list = args.system.services(node)[0].shell_command("list");
             (node.name.to_string(), format!("({list}) | head -n 1 | cut -d ' ' -f 1"))
         };
         Self { pid_scripts: args.nodes.iter().map(script).collect() }
@@ -197,8 +197,9 @@ impl Nemesis for Stall {
     }
 
     // The node runs this by itself if the controller dies.
-    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
-        vec![(choice.nodes[0].clone(), self.script(choice, "kill -CONT $pid || true"))]
+    fn undo_steps(&self, choice: &Choice) -> Vec<(String, Steps)> {
+        let script = self.script(choice, "kill -CONT $pid || true");
+        vec![(choice.nodes[0].clone(), Steps::script(script, Command::DEADLINE))]
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, _: &str) -> FaultResult<()> {

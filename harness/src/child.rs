@@ -10,10 +10,12 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use deposed_agent::claim::Claimant;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::claim::CLAIM_VARIABLE;
 use crate::interrupt::InterruptLevel;
 
 /// The time that a child gets to react to a signal before the next, stronger one is sent.
@@ -40,11 +42,13 @@ pub(crate) enum ChildExit {
 /// Runs deposed with `args`, appends its output to `log`, and waits for it.
 ///
 /// After `timeout`, or as `level` rises, the child is asked to stop, then to only heal, and is
-/// finally killed. It is also asked to stop if this process dies.
+/// finally killed. It is also asked to stop if this process dies. It claims nodes in the name of
+/// `claimant`, and leaves their release to the caller.
 pub(crate) fn run(
     args: &[impl AsRef<OsStr>],
     log: &Path,
     timeout: Duration,
+    claimant: Option<&Claimant>,
     level: impl Fn() -> InterruptLevel,
 ) -> io::Result<ChildExit> {
     let log = File::options().create(true).append(true).open(log)?;
@@ -52,6 +56,9 @@ pub(crate) fn run(
     command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     // The parent has chosen the hosts. Without `--cluster` in `args`, the child is meant for a lab.
     command.env_remove(deposed_lab::detached::CLUSTER_VARIABLE);
+    if let Some(claimant) = claimant {
+        command.env(CLAIM_VARIABLE, serde_json::to_string(claimant)?);
+    }
     // In our process group, the child would get Ctrl-C from both the terminal and us.
     command.process_group(0);
     // SAFETY: the closure makes one system call and does not allocate.

@@ -6,10 +6,13 @@ use std::cmp::Reverse;
 use deposed_core::TRUNCATED;
 use deposed_core::plan::Plan;
 use deposed_history::{Op, Process, Value};
-use regex::bytes::Regex;
+use regex::bytes::{Regex, RegexSet};
 
 /// The text that replaces a secret.
 pub const REDACTED: &str = "[redacted]";
+
+/// The text that is added to a report of a crash which redaction has made unrecognizable.
+const CRASH_MARK: &str = " [reported a crash before it was redacted]";
 
 /// Shorter secrets are only replaced as whole words. Otherwise the password `a` would garble
 /// `panic:` in a log and hide a crash.
@@ -17,7 +20,11 @@ const SUBSTRING_LEN_MIN: usize = 6;
 
 /// A matcher for a set of secret values. The default has no secrets.
 #[derive(Clone, Default)]
-pub struct Redactor(Option<Regex>);
+pub struct Redactor {
+    secrets: Option<Regex>,
+    /// The patterns of the log lines that report a crash.
+    crashes: RegexSet,
+}
 
 impl std::fmt::Debug for Redactor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -39,17 +46,37 @@ impl Redactor {
         let patterns: Vec<String> =
             partial.into_iter().chain(lines.into_iter().map(pattern)).collect();
         let regex = || Regex::new(&patterns.join("|")).expect("the secrets were escaped");
-        Self((!patterns.is_empty()).then(regex))
+        Self { secrets: (!patterns.is_empty()).then(regex), crashes: RegexSet::empty() }
+    }
+
+    /// Makes sure that redaction hides no log line that matches one of these patterns.
+    #[must_use]
+    pub fn keeping_crashes(self, patterns: &[String]) -> Self {
+        Self { crashes: RegexSet::new(patterns).unwrap_or_default(), ..self }
+    }
+
+    /// Redacts a line of a log. With the secret `2`, `panic: code 2` would no longer match `code [0-9]+`, so it
+    /// gets a mark that the [plan](Self::plan) has a pattern for.
+    pub fn log_line<'a>(&self, line: &'a [u8]) -> Cow<'a, [u8]> {
+        let redacted = self.bytes(line);
+        let is_crash = |line: &[u8]| self.crashes.is_match(line.trim_ascii_end());
+        if *redacted == *line || !is_crash(line) || is_crash(&redacted) {
+            return redacted;
+        }
+        let (text, ending) = redacted.split_at(redacted.trim_ascii_end().len());
+        [text, CRASH_MARK.as_bytes(), ending].concat().into()
     }
 
     /// Whether there is nothing to redact.
     pub const fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.secrets.is_none()
     }
 
     /// Redacts bytes in any encoding.
     pub fn bytes<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
-        self.0.as_ref().map_or(bytes.into(), |regex| regex.replace_all(bytes, REDACTED.as_bytes()))
+        self.secrets
+            .as_ref()
+            .map_or(bytes.into(), |regex| regex.replace_all(bytes, REDACTED.as_bytes()))
     }
 
     /// Redacts text.
@@ -59,8 +86,14 @@ impl Redactor {
 
     /// Returns a plan with its command line, options and system description redacted.
     pub fn plan(&self, plan: &Plan) -> Plan {
-        let mut plan = plan.clone();
+        let mut plan = Plan { secrets: Vec::new(), ..plan.clone() };
         let system = &mut plan.system;
+        // Reports name a build by these. Where it lies must stay readable, for the run itself.
+        let upgrade = system.upgrade.iter_mut().flat_map(|upgrade| &mut upgrade.build);
+        for build in system.build.iter_mut().chain(upgrade) {
+            build.origin = self.text(&build.origin);
+            build.version = build.version.as_ref().map(|version| self.text(version));
+        }
         let options = system.set.values_mut().chain(system.options.values_mut());
         let description = system.source.as_mut().map(|source| &mut source.text);
         for text in plan.argv.iter_mut().chain(options).chain(description) {
@@ -71,6 +104,9 @@ impl Redactor {
             plan.system.crash_patterns.iter_mut().chain(&mut plan.system.shutdown_patterns)
         {
             *pattern = self.text(pattern).replace(REDACTED, &regex::escape(REDACTED));
+        }
+        if !self.is_empty() && !self.crashes.is_empty() {
+            plan.system.crash_patterns.push(regex::escape(CRASH_MARK));
         }
         plan
     }
@@ -132,6 +168,16 @@ fn pattern(secret: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_in_the_report_of_a_crash_does_not_hide_it() {
+        let redactor = Redactor::new(&["2".into()]).keeping_crashes(&["code [0-9]+$".into()]);
+        let redact =
+            |line: &str| String::from_utf8(redactor.log_line(line.as_bytes()).into()).unwrap();
+        assert_eq!(redact("code 2\n"), format!("code [redacted]{CRASH_MARK}\n"));
+        assert_eq!(redact("2: code 3\n"), "[redacted]: code 3\n");
+        assert_eq!(redact("term 2\n"), "term [redacted]\n");
+    }
 
     #[test]
     fn escaped_secrets_are_found() {

@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use deposed_agent::claim::Claimant;
 use deposed_analysis::{Ending, Results, Severity, Signature};
 use deposed_core::plan::Plan;
 
@@ -62,6 +63,8 @@ pub(crate) struct Replays<'a> {
     pub(crate) folder: &'static str,
     /// Further arguments for each `deposed run`, such as the cluster or secrets. Never stored.
     pub(crate) run_args: &'a [String],
+    /// The name under which they claim their nodes.
+    pub(crate) claimant: Option<&'a Claimant>,
     pub(crate) interrupt: &'a Interrupt,
 }
 
@@ -103,12 +106,12 @@ impl Replays<'_> {
 
     fn spawn(&self, plan: &Plan, name: &str) -> std::io::Result<ChildExit> {
         fs::create_dir_all(self.dir.file(self.folder))?;
-        let file = self.dir.file(&format!("{}/candidate.json", self.folder));
+        let file = self.dir.own_file(&format!("{}/candidate.json", self.folder));
         fs::write(&file, serde_json::to_vec(plan)?)?;
         let mut args: Vec<OsString> = vec!["run".into(), "--plan".into(), file.into()];
         args.extend(["--run-dir".into(), self.dir.file(name).into()]);
         args.extend(self.run_args.iter().map(Into::into));
-        let log = self.dir.file(&format!("{name}.log"));
-        child::run(&args, &log, time_limit(plan), || self.interrupt.level())
+        let log = self.dir.own_file(&format!("{name}.log"));
+        child::run(&args, &log, time_limit(plan), self.claimant, || self.interrupt.level())
     }
 }

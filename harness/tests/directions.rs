@@ -58,7 +58,7 @@ fn crates_depend_only_on_lower_layers() {
             "deposed-report",
             &["deposed-analysis", "deposed-core", "deposed-history", "deposed-checkers"],
         ),
-        ("deposed-core", &["deposed-history", "deposed-checkers"]),
+        ("deposed-core", &["deposed-history", "deposed-checkers", "deposed-agent"]),
         ("deposed-lab", &["deposed-core"]),
         // The agent must stay a small static binary.
         ("deposed-agent", &[]),
@@ -85,6 +85,7 @@ fn crates_depend_only_on_lower_layers() {
                 "deposed-lab",
                 "deposed-report",
                 "deposed-nemeses",
+                "deposed-agent",
                 "deposed-workloads",
                 // This program is also the daemon of the bundled store.
                 "deposed-standby",

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
+use deposed_core::Steps;
 use deposed_core::{Command, CustomFault, FaultError, InputError, Remote, Service};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
@@ -99,9 +100,8 @@ impl NodeFault for CommandFault {
             .ok_or_else(|| "the system does not define this fault".into())
     }
 
-    fn undo_script(&self, node: &str, _: &[Service], _: &Value) -> Option<String> {
-        let script = deposed_core::quote(self.0.scripts.get(node)?.heal.as_ref()?);
-        Some(format!("timeout -s KILL {} sh -c {script}", self.0.timeout.as_secs().max(1)))
+    fn undo_steps(&self, node: &str, _: &[Service], _: &Value) -> Option<Steps> {
+        Some(Steps::script(self.0.scripts.get(node)?.heal.as_ref()?, self.0.timeout))
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Progress) -> Result<()> {

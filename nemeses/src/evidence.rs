@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_agent::Observation;
-use deposed_core::{Command, Effect, Evidence, FaultError, Remote};
+use deposed_core::{Effect, Evidence, FaultError};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::Result;
 
-/// The time limit for one script or agent request.
-pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time that processes get to stop, exit or resume before they contradict a fault.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(2);
 
@@ -26,20 +24,6 @@ macro_rules! ensure {
     };
 }
 pub(crate) use ensure;
-
-/// Runs an idempotent script with system tools on the path, and returns its trimmed output.
-pub(crate) async fn sh(remote: &dyn Remote, script: impl AsRef<str>) -> Result<String> {
-    let script = format!("export PATH=\"$PATH:/usr/sbin:/sbin\" LC_ALL=C; {}", script.as_ref());
-    Ok(remote.run(Command::new(script).deadline(COMMAND_TIMEOUT).idempotent()).await?)
-}
-
-/// Refuses the fault with `message` unless the shell command `test` succeeds.
-pub(crate) async fn require(remote: &dyn Remote, test: &str, message: &str) -> Result<()> {
-    match sh(remote, format!("({test}) >/dev/null 2>&1 || echo failed")).await?.is_empty() {
-        true => Ok(()),
-        false => Err(FaultError::Unsupported(message.to_owned())),
-    }
-}
 
 /// Repeats a check while it is contradicted, for at most `limit`.
 pub(crate) async fn eventually<T, F: Future<Output = Result<T>>>(

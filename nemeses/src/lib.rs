@@ -4,8 +4,8 @@
 //! that plays them. For each injection, that asks
 //! its [`Nemesis`](deposed_core::Nemesis) to inject, verify and heal, and records each step in the
 //! history. The built-in faults are applied by an agent on each node, which journals the undo first
-//! and runs it when the controller stops renewing its lease. Evidence is also collected over plain
-//! SSH, so that the agent is never the only source.
+//! and runs it when the controller stops renewing its lease. Their evidence is read from the
+//! kernel by requests that know nothing of the fault, so its own account is never the only source.
 //!
 //! A fault that acts on each node independently is a [`NodeFault`]. Describe it with a
 //! [`NemesisKind`] whose constructor calls [`adapt`], and [register](Nemeses::register) that.
@@ -32,9 +32,8 @@ mod schedule;
 mod shared;
 mod syntax;
 mod target;
-pub mod watch;
 
-pub use agents::{AGENT_PROGRAM, Agents};
+pub use agents::{AGENT_ARCH, AGENT_PATH, AGENT_PROGRAM, Agents};
 pub use command::perform_action;
 pub use deposed_agent::{Observation, Process};
 pub use disk::WIPE_AT_ONCE;

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Command, FaultError, MachineControl, Remote};
+use deposed_agent::host::ReadClock;
+use deposed_core::{FaultError, MachineControl, Remote};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::{Disk, Processes};
 use serde_json::json;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::Result;
 use crate::evidence::{ensure, observed};
@@ -66,7 +68,9 @@ impl NodeFault for PowerOff {
 
     async fn inject(&self, node: &TargetNode, renewal: &mut Self::State) -> Result<()> {
         let (remote, lease) = (node.remote.clone(), node.agent.lease);
-        let start = if self.starts_services { node.start_script() } else { String::new() };
+        let to_start = node.services.iter().filter(|_| self.starts_services);
+        // The lab's init runs this, as that of a host would run its units.
+        let start = to_start.map(|target| target.service.shell_command("start") + "\n").collect();
         control(&*remote)?.power_off(lease, start).await?;
         renewal.spawn(async move {
             while let Some(machine) = remote.machine_control() {
@@ -81,8 +85,8 @@ impl NodeFault for PowerOff {
     async fn verify(&self, node: &TargetNode, _: &mut Self::State) -> Result<Observation> {
         let is_lab = control(&*node.remote)?.look().await?.loss.is_some();
         let patience = if is_lab { LAB_SSH_TIMEOUT } else { SSH_TIMEOUT };
-        let answer = node.remote.run(Command::new(":").deadline(patience).idempotent()).await;
-        ensure!(answer.is_err(), "SSH still answers");
+        let answer = timeout(patience, node.remote.ask(ReadClock)).await;
+        ensure!(!matches!(answer, Ok(Ok(_))), "SSH still answers");
         let machine = control(&*node.remote)?.look().await?;
         ensure!(machine.is_off, "the machine was released early");
         ensure!(machine.processes.is_empty(), "host pids {:?} are still alive", machine.processes);

@@ -5,24 +5,26 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use deposed_core::{
-    Cluster, Command, FaultContext, LineChannel, MachineControl, Node, Output, Remote, RemoteError,
-};
+use deposed_agent::RequestKind;
+use deposed_core::{Call, Cluster, FaultContext, MachineControl, Node, Remote, RemoteError};
+use serde_json::value::RawValue;
 use tokio::sync::{Mutex, OnceCell};
 
-/// Returns a context whose nodes run each idempotent script only once, and repeat its output. It is
+/// Returns a context whose nodes answer each request that reads only once, and repeat the reply. It is
 /// for one round of inspections, during which nothing changes.
 pub(crate) fn memoized(cx: &FaultContext) -> FaultContext {
     let wrap = |remote: &Arc<dyn Remote>| -> Arc<dyn Remote> {
-        Arc::new(Memoized { remote: remote.clone(), outputs: Mutex::default() })
+        Arc::new(Memoized { remote: remote.clone(), replies: Mutex::default() })
     };
     let cluster = Cluster::new(cx.cluster.remotes().iter().map(wrap).collect());
     FaultContext { cluster, ..cx.clone() }
 }
 
+type LazyReply = Arc<OnceCell<Box<RawValue>>>;
+
 struct Memoized {
     remote: Arc<dyn Remote>,
-    outputs: Mutex<HashMap<String, Arc<OnceCell<Output>>>>,
+    replies: Mutex<HashMap<String, LazyReply>>,
 }
 
 #[async_trait]
@@ -35,19 +37,16 @@ impl Remote for Memoized {
         self.remote.machine_control()
     }
 
-    async fn exec(&self, command: Command) -> Result<Output, RemoteError> {
-        if !command.idempotent || !command.stdin.is_empty() {
-            return self.remote.exec(command).await;
+    async fn send(&self, call: Call) -> Result<Box<RawValue>, RemoteError> {
+        if call.kind != RequestKind::Read {
+            return self.remote.send(call).await;
         }
-        let output = self.outputs.lock().await.entry(command.script.clone()).or_default().clone();
-        output.get_or_try_init(|| self.remote.exec(command)).await.cloned()
+        let key = format!("{} {}", call.name, call.body);
+        let reply = self.replies.lock().await.entry(key).or_default().clone();
+        reply.get_or_try_init(|| self.remote.send(call)).await.cloned()
     }
 
-    async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
-        self.remote.upload(bytes, to, mode).await
-    }
-
-    async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
-        self.remote.open_channel(script).await
+    fn disconnect(&self) {
+        self.remote.disconnect();
     }
 }

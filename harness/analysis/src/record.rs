@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{CollectedLog, Death, Span};
+use deposed_core::{CollectedLog, Death, MachineSample, Span};
 use deposed_history::History;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +43,15 @@ pub struct RunRecord {
     /// machine did not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_waits: Option<Vec<CpuWait>>,
+    /// The samples of each node's machine, oldest first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub machines: BTreeMap<String, Vec<MachineSample>>,
+    /// Whether somebody else took a node during the run. Its history then says nothing about the store.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lost_claim: bool,
+    /// Whether a run that had lost the nodes woke up during this one. Its clients may have reached the store.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_met_predecessor: bool,
 }
 
 impl RunRecord {

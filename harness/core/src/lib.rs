@@ -71,16 +71,16 @@ pub use nemesis::{
     Choice, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
 };
 pub use node::Node;
-pub use observed::{Batch, CollectedLog, Death, Span};
+pub use observed::{Batch, CollectedLog, Death, MachineSample, Span};
 pub use rand_chacha::ChaCha8Rng;
 pub use records::{NodeClock, Records, RecordsError, WrongTime};
-pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
+pub use remote::{AgentRemote, Call, Command, Output, Remote, RemoteError, Transport};
 pub use remote_clock::ClockReading;
 pub use service::{
-    Exit, ExitStatus, NodeState, Package, Process, Readiness, Service, ServicePort, ServiceStatus,
-    SystemError, Termination, preflight_services, run_step,
+    Exit, ExitStatus, NodeState, Package, Process, Readiness, Service, ServiceAction, ServicePort,
+    ServiceStatus, Steps, SystemError, Termination, preflight_services, run_step,
 };
-pub use service::{ImageMount, ServiceImage, data_disk, timekeeper};
+pub use service::{ImageMount, ServiceImage, data_disk};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};

@@ -9,6 +9,7 @@ pub use deposed_history::Effect;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
+use crate::Steps;
 use crate::{Cluster, ClusterView, MachineError, Remote, RemoteError, System, SystemError};
 
 /// A fault injector. The executor calls these methods in this order, `verify` twice, for one injection at a
@@ -24,10 +25,10 @@ pub trait Nemesis: Send + Sync {
     /// [`FaultError::NoTarget`] skips the injection.
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice, FaultError>;
 
-    /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script
-    /// before the injection and runs it only if the controller dies or fails to heal the fault.
-    /// So it must also succeed if nothing was injected.
-    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)>;
+    /// Returns the steps that undo `choice`, with the node of each. A node journals them
+    /// before the injection and takes them only if the controller dies or fails to heal the fault.
+    /// So they must also succeed if nothing was injected.
+    fn undo_steps(&self, choice: &Choice) -> Vec<(String, Steps)>;
 
     /// Applies the fault.
     ///

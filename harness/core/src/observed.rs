@@ -1,4 +1,5 @@
-//! The runner's observations on the nodes: a store's logs and the deaths of its services.
+//! The runner's observations on the nodes: a store's logs, the deaths of its services, and the
+//! state of the machines.
 
 use serde::{Deserialize, Serialize};
 
@@ -75,4 +76,29 @@ pub struct Death {
     pub seen_ns: i64,
     /// Whether the service needs another one on its node to be ready before it can start.
     pub dependent: bool,
+    /// Whether the kernel killed it for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacked_memory: bool,
+}
+
+/// The state of a node's machine during one interval. A value is `None` if the kernel does not report it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineSample {
+    /// The interval.
+    #[serde(flatten)]
+    pub during: Span,
+    /// The processor time of all the node's processes, as a percentage of one core.
+    pub cpu_percent: Option<u32>,
+    /// The resident memory of the store's processes at its end. A page that they share counts for each.
+    pub store_memory_bytes: u64,
+    /// The memory that the machine could still give out then.
+    pub free_memory_bytes: Option<u64>,
+    /// The least free space on the disks of the store's data then.
+    pub free_disk_bytes: Option<u64>,
+    /// The part of the interval in which some task waited for a processor.
+    pub cpu_pressure_percent: Option<u32>,
+    /// The same for memory.
+    pub memory_pressure_percent: Option<u32>,
+    /// The same for I/O.
+    pub io_pressure_percent: Option<u32>,
 }

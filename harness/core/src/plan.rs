@@ -23,6 +23,9 @@ pub const PLAN_SCHEMA: u32 = 3;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
+    /// The values that came from variables of the environment. They are secrets, and are never stored.
+    #[serde(skip)]
+    pub secrets: Vec<String>,
     /// Derived: the schema version.
     pub schema: u32,
     /// Derived: the run's short hexadecimal id, which ends the name of its directory.

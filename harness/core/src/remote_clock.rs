@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::{Command, Remote, RemoteError};
+use deposed_agent::host::ReadClock;
+
+use crate::{Remote, RemoteError};
 
 /// Number of round trips. The shortest one gives the tightest bound.
 const ROUNDS: usize = 5;
@@ -24,7 +26,7 @@ impl ClockReading {
     /// Reads a node's clock.
     ///
     /// # Errors
-    /// If the node is unreachable or its `date` cannot print nanoseconds.
+    /// If the node is unreachable.
     pub async fn take(remote: &dyn Remote) -> Result<Self, RemoteError> {
         let mut best = Self::round_trip(remote).await?;
         for _ in 1..ROUNDS {
@@ -34,17 +36,9 @@ impl ClockReading {
     }
 
     async fn round_trip(remote: &dyn Remote) -> Result<Self, RemoteError> {
-        const SCRIPT: &str = "date +%s%N";
         let (wall, start) = (SystemTime::now(), Instant::now());
-        let output =
-            remote.run(Command::new(SCRIPT).idempotent().deadline(Duration::from_secs(5))).await?;
+        let wall_ns = remote.ask(ReadClock).await?;
         let error = start.elapsed() / 2;
-        let wall_ns: i64 = output.parse().map_err(|_| RemoteError::Exit {
-            node: remote.node().name.to_string(),
-            command: SCRIPT.into(),
-            status: 0,
-            stderr: format!("expected nanoseconds, got {output:?}"),
-        })?;
         let local = (wall + error).duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(Self { wall_ns, offset_ns: wall_ns - local.as_nanos() as i64, at: start + error, error })
     }

@@ -80,6 +80,12 @@ pub fn analyze(
             dir.path().display()
         )));
     }
+    if dir.record().is_ok_and(|record| record.has_lost_claim) {
+        return Err(Failure::infrastructure(anyhow!(
+            "{}: somebody else claimed the nodes during this run, so its history says nothing about the store",
+            dir.path().display()
+        )));
+    }
     let history = load_run_history(dir, events)?;
     let mut record = dir.record().unwrap_or_else(|error| {
         events.warn(error.to_string());

@@ -16,8 +16,8 @@ const LAB_NODES: usize = 3;
 ///
 /// Without arguments, starts a temporary lab as a run would, and examines that.
 ///
-/// Checks SSH access, privileges, addresses, disk space and leftovers on every node. Then
-/// it installs and starts the agent, and lists which faults are available and why the others are
+/// Checks SSH access, privileges, addresses, disk space, claims and leftovers on every node,
+/// for which it installs the agent. Then it lists which faults are available and why the others are
 /// not.
 ///
 /// Exit codes: 0 ready, 3 something must be fixed first.

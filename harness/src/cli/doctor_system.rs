@@ -70,6 +70,7 @@ pub(super) fn main(
     if nodes.is_empty() {
         sudo::ensure_root()?;
         lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
+        runner::share_builds(&test.plan);
         (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
     }
     let interrupt = Interrupt::new();

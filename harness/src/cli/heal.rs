@@ -1,5 +1,6 @@
 //! `deposed heal`: removes the faults and the stores that runs have left on a cluster.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -8,21 +9,32 @@ use super::duration;
 use super::hosts::Hosts;
 use super::output::{lines, out, stderr_events};
 use crate::cluster::inventory::ClusterArgs;
-use crate::runner::IfInUse;
+use crate::runner::{HealOptions, Healing, IfInUse};
+use crate::suite::dir::write_json;
 use crate::{Failure, exit, runner};
 
 /// Power a cluster on, and remove every fault and every store that runs have left there.
 ///
 /// Each node keeps a record of what deposed has done to it, so this needs nothing from the run. It only
-/// undoes deposed's own changes and is safe to repeat. It refuses a cluster that a live run is using.
+/// undoes deposed's own changes, the newest first, and is safe to repeat. It refuses a cluster that
+/// somebody else has claimed, and waits out the claim of a run that was killed.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Wait for at most this time until no run is in progress
+    /// Only print who claims the nodes, and what would be undone and removed
+    #[arg(long)]
+    dry_run: bool,
+    /// Wait for at most this time until nobody else claims the cluster
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "force")]
     wait: Option<Duration>,
-    /// Heal even if a run is in progress; that run then ends without a verdict
+    /// Overrule all claims: a run in progress ends without a verdict, and a colleague's kept store is removed
     #[arg(long)]
     force: bool,
+    /// Never power-cycle a host that hangs, for example because it runs a store that deposed did not set up
+    #[arg(long)]
+    no_power_cycle: bool,
+    /// Write the list of the stores that were removed to this file, as JSON
+    #[arg(long, value_name = "FILE", hide = true)]
+    list_removed: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -34,11 +46,45 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let if_in_use =
         if args.force { IfInUse::Force } else { IfInUse::Wait(args.wait.unwrap_or_default()) };
-    let healed = runtime.block_on(runner::heal(&hosts.nodes, if_in_use, &stderr_events()))?;
-    out(&lines(healed.iter().map(|(node, result)| match result {
-        Ok(stores) if stores.is_empty() => format!("{node}  healed"),
-        Ok(stores) => format!("{node}  healed; removed {}", stores.join(", ")),
+    let healings = if args.dry_run {
+        runtime.block_on(runner::preview_heal(&hosts.nodes))
+    } else {
+        let options = HealOptions { if_in_use, may_power_cycle: !args.no_power_cycle };
+        runtime.block_on(runner::heal(&hosts.nodes, options, &stderr_events()))?
+    };
+    out(&lines(healings.iter().map(|(node, result)| match result {
+        Ok(healing) if args.dry_run => format!("{node}  {}", describe_plan(healing)),
+        Ok(healing) => format!("{node}  {}", describe_result(healing)),
         Err(error) => format!("{node}  NOT healed: {error}"),
     })))?;
-    Ok(if healed.values().all(Result::is_ok) { exit::VALID } else { exit::INFRASTRUCTURE })
+    let mut removed = Vec::new();
+    for (node, healing) in
+        healings.iter().filter_map(|(node, result)| Some((node, result.as_ref().ok()?)))
+    {
+        removed.extend(healing.removed.iter().map(|system| format!("{system} on {node}")));
+    }
+    if let Some(file) = args.list_removed.as_ref().filter(|_| !removed.is_empty()) {
+        write_json(file, &removed)?;
+    }
+    Ok(if healings.values().all(Result::is_ok) { exit::VALID } else { exit::INFRASTRUCTURE })
+}
+
+fn listed(verb: &str, names: &[String]) -> Option<String> {
+    (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+}
+
+fn describe_result(healing: &Healing) -> String {
+    let mut parts = vec!["healed".to_owned()];
+    parts.extend(listed("removed", &healing.removed));
+    parts.extend(listed("undid", &healing.faults));
+    parts.extend(healing.is_powered_on.then(|| "powered it on".into()));
+    parts.join("; ")
+}
+
+fn describe_plan(healing: &Healing) -> String {
+    let mut parts = Vec::from_iter(healing.claims.clone());
+    parts.extend(healing.is_powered_on.then(|| "does not answer, and would be powered on".into()));
+    parts.extend(listed("would undo", &healing.faults));
+    parts.extend(listed("would stop and remove", &healing.removed));
+    if parts.is_empty() { "nothing to do".into() } else { parts.join("; ") }
 }

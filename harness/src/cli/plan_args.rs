@@ -7,7 +7,7 @@ use std::time::Duration;
 use deposed_core::plan::{Plan, WorkloadPlan};
 use deposed_core::{FaultPlan, FaultSpec};
 
-use super::values::{GuaranteeArgs, duration, pair, upgrade_to};
+use super::values::{GuaranteeArgs, SecretArgs, duration, pair, upgrade_to, values_of};
 use crate::Failure;
 use crate::run_dir::read_scenario;
 
@@ -95,6 +95,9 @@ pub(super) struct PlanArgs {
     /// Time budget of each checker [default: 60s]
     #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     check_time: Option<Duration>,
+
+    #[command(flatten)]
+    secrets: SecretArgs,
 }
 
 impl PlanArgs {
@@ -145,6 +148,7 @@ impl PlanArgs {
         }
 
         required.failovers = self.min_failovers.or(required.failovers);
+        plan.secrets.extend(values_of(self.secrets.names()));
         plan.fail_fast |= self.fail_fast;
         plan.seed = self.seed.unwrap_or(plan.seed);
         if names_upgrade && plan.faults.scenario.is_some() && !plan.has_upgrade() {

@@ -15,7 +15,7 @@ use crate::{Failure, exit};
 /// Delete old runs and cached builds, but keep the first and latest evidence of every finding.
 ///
 /// The plan is shown first. Suites keep a summary of each deleted run, so the dashboard is unaffected.
-/// A file named .keep pins the runs in and below its directory.
+/// A file named .keep pins the runs in and below its directory, and a run that holds a file of yours is kept.
 ///
 ///   deposed prune --older-than 30d --max-size 20G
 #[derive(Debug, clap::Args)]
@@ -45,7 +45,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
             &HumanBytes(*bytes).to_string(),
             describe(stored),
             &stored.path().to_string_lossy(),
-            kept.unwrap_or_default(),
+            kept.as_deref().unwrap_or_default(),
         ]
         .map(String::from)
         .to_vec()

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use chrono::Utc;
+use deposed_agent::claim::Claimant;
 use deposed_analysis::{FindingRecord, HitRate, Recurrence, RunSummary, Signature};
 
 use super::{note, out, signals, sudo};
@@ -27,6 +28,8 @@ pub(super) struct Series<'a> {
     /// The summary of the run that had it.
     pub(super) origin: RunSummary,
     pub(super) count: NonZeroU16,
+    /// The name under which the runs claim their nodes.
+    pub(super) claimant: Claimant,
 }
 
 /// Runs a series below `results`, prints its rate, and returns its exit code.
@@ -45,7 +48,10 @@ pub(super) fn run(series: &Series<'_>, results: &Path) -> Result<u8, Failure> {
         let (log, place) =
             (run_dir.with_extension("log"), ["--run-dir".into(), run_dir.clone().into()]);
         let words = [&series.words[..], &place].concat();
-        let status = child::run(&words, &log, time_limit(series.plan), || interrupt.level())
+        let status =
+            child::run(&words, &log, time_limit(series.plan), Some(&series.claimant), || {
+                interrupt.level()
+            })
             .map_err(io_failure("start deposed for", &run_dir))?;
         if status == ChildExit::Code(exit::USAGE) {
             let message = std::fs::read_to_string(&log).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
@@ -11,6 +12,7 @@ use super::plan_args::PlanArgs;
 use super::repeat::{self, Series, without_flags};
 use super::screen::{Output, Screen};
 use super::{ResultsArgs, lab, note, out, run_log, signals, sudo, with_progress};
+use crate::cluster::claim::{Hold, claimant};
 use crate::cluster::inventory::{ClusterArgs, NodeSpec};
 use crate::interrupt::Interrupt;
 use crate::lookup::find_run;
@@ -76,6 +78,9 @@ pub(super) struct Args {
     /// Whether to leave the store running on your cluster afterwards
     #[arg(long, value_enum, value_name = "WHEN", default_value_t = Keep::Never, help_heading = "Cluster", hide_short_help = true)]
     keep: Keep,
+    /// The time for which a store that was kept keeps others from its hosts [default: 1d]
+    #[arg(long, value_name = "DURATION", value_parser = super::duration, help_heading = "Cluster", hide_short_help = true)]
+    keep_for: Option<Duration>,
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
@@ -101,10 +106,12 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     }
     let mut test = with_progress(|notice| plan::resolve(plan, registry, consent, notice))?;
     test.keep = args.keep;
+    test.keep_for = args.keep_for.unwrap_or(test.keep_for);
     if let Some(nodes) = nodes {
         return args.execute(&test, &nodes);
     }
     lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
+    runner::share_builds(&test.plan);
     let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
     args.execute(&test, &nodes)
 }
@@ -136,8 +143,10 @@ impl Args {
         // The id of a finding would lead to the latest repetition, whose flags may differ.
         let mut words = without_flags(std::env::args_os().skip(1), &["--repeat", "--plan"]);
         words.extend(["--plan".into(), source.into()]);
-        words.extend(hosts.and_then(|hosts| self.cluster_flag(&hosts)).map(Into::into));
-        repeat::run(&Series { words, plan: &plan, finding, origin, count }, results)
+        words.extend(hosts.as_ref().and_then(|hosts| self.cluster_flag(hosts)).map(Into::into));
+        let claimant = claimant(format!("{count} runs of {}", plan.system.name), None);
+        let _hold = hosts.map(|hosts| Hold::new(&hosts.nodes, &claimant));
+        repeat::run(&Series { words, plan: &plan, finding, origin, count, claimant }, results)
     }
 
     /// Applies the flags to a stored or a new plan, chooses its hosts, and checks that the user has
@@ -188,7 +197,7 @@ impl Args {
             None => RunDir::create(&self.results.results, &test.plan)?,
         };
         let _owner = sudo::UserOwned::new(dir.path());
-        run_log::start(&dir.file("run.log"), test.redactor.clone())
+        run_log::start(&dir.own_file("run.log"), test.redactor.clone())
             .map_err(Failure::infrastructure)?;
         let (screen, interrupt) = (Screen::new(self.output), Interrupt::new());
         let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;

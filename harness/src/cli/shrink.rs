@@ -6,6 +6,7 @@ use super::output::{lines, stderr_events};
 use super::values::parse;
 use super::{ResultsArgs, duration, note, out, run, signals, sudo};
 use crate::analysis::Analyzed;
+use crate::cluster::claim::{Hold, claimant};
 use crate::interrupt::Interrupt;
 use crate::lookup::find_run;
 use crate::replay::refusal;
@@ -61,7 +62,10 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         prepared => prepared?,
     };
     let mut run_args = args.run_args.clone();
-    run_args.extend(hosts.and_then(|hosts| repeat.cluster_flag(&hosts)));
+    run_args.extend(hosts.as_ref().and_then(|hosts| repeat.cluster_flag(hosts)));
+    let claimant =
+        claimant(format!("`deposed shrink` for {}", plan.system.name), Some(args.budget));
+    let _hold = hosts.map(|hosts| Hold::new(&hosts.nodes, &claimant));
 
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(dir.path()));
     let interrupt = Interrupt::new();
@@ -71,7 +75,14 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         .map_err(Failure::infrastructure)?;
     let finding = named.as_ref().map(|_| args.run.clone()).or(args.finding.clone());
     let runs = args.runs.into();
-    let options = Options { finding, budget: args.budget, runs, run_args, cluster: plan.cluster };
+    let options = Options {
+        finding,
+        budget: args.budget,
+        runs,
+        run_args,
+        claimant: Some(claimant),
+        cluster: plan.cluster,
+    };
     let code = shrink_and_report(dir, &options, &interrupt);
     match interrupt.by() {
         Some("SIGINT") => Ok(exit::INTERRUPTED),

@@ -95,3 +95,22 @@ pub(super) fn parse<A: clap::Args>(name: &'static str, words: &[String]) -> Resu
     let parsed = command.try_get_matches_from(words).and_then(|it| A::from_arg_matches(&it));
     parsed.map_err(|error| Failure::usage(anyhow!("flags for `deposed {name}`: {error}")))
 }
+
+/// The flag by which a suite says what it has taken from the environment.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(super) struct SecretArgs {
+    /// Treat the value of this environment variable as a secret
+    #[arg(long, value_name = "NAME", hide = true)]
+    secret_variable: Vec<String>,
+}
+
+impl SecretArgs {
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.secret_variable.iter().map(String::as_str)
+    }
+}
+
+/// Reads those of some environment variables that are set.
+pub(super) fn values_of<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
+    names.filter_map(|name| std::env::var(name).ok()).collect()
+}

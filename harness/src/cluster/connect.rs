@@ -11,7 +11,5 @@ use super::ssh::SshRemote;
 /// # Errors
 /// As [`SshRemote::connect`].
 pub async fn connect_node(spec: &NodeSpec) -> Result<SshRemote, RemoteError> {
-    let mut remote = SshRemote::connect(spec).await?;
-    remote.machine_control = machine_control(spec);
-    Ok(remote)
+    SshRemote::new(spec, machine_control(spec)).connected().await
 }

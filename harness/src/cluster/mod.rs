@@ -1,5 +1,6 @@
-//! Access to the nodes under test: the inventory, SSH, power control and `deposed doctor`.
+//! Access to the nodes under test: the inventory, SSH, claims, power control and `deposed doctor`.
 
+pub(crate) mod claim;
 mod connect;
 pub mod doctor;
 pub mod inventory;
@@ -8,3 +9,4 @@ pub mod ssh;
 
 pub use connect::connect_node;
 pub use machine::machine_control;
+pub(crate) use machine::{is_dark, power_cycle};

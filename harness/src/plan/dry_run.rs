@@ -200,7 +200,7 @@ fn describe(
         faults.iter().any(|it| matches!(it.family(), FaultFamily::PowerLoss | FaultFamily::Disk));
     for node in &plan.cluster.nodes {
         let mut steps = vec![
-            "write the lock file /run/deposed/claim, and heal faults left by earlier runs"
+            "claim the node for as long as the command lasts, and heal faults left by earlier runs"
                 .to_owned(),
             "install deposed's agent in /var/lib/deposed-agent".to_owned(),
         ];

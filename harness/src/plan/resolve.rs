@@ -16,10 +16,9 @@ use deposed_core::{
 };
 use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
-use deposed_nemeses::AGENT_PROGRAM;
 use deposed_workloads::{
-    AgentProgram, ImageReference, SystemOptions, check_takes_image, declared_images, fetch_store,
-    load_source, local_store,
+    ImageReference, SystemOptions, check_takes_image, declared_images, fetch_store, load_source,
+    local_store,
 };
 use sha2::{Digest, Sha256};
 
@@ -64,6 +63,8 @@ pub struct Test {
     pub reports: Reports,
     /// The runs of the test that leave the store on the nodes.
     pub keep: Keep,
+    /// The time for which a store that was left there claims the nodes.
+    pub keep_for: Duration,
 }
 
 /// The condition under which a run leaves the store on the nodes, instead of stopping and removing it.
@@ -75,6 +76,11 @@ pub enum Keep {
     OnViolation,
     /// Always keep it
     Always,
+}
+
+impl Keep {
+    /// The time for which a store is kept by default.
+    pub const DEFAULT_TIME: Duration = Duration::from_secs(24 * 3600);
 }
 
 /// The condition under which a run's reports are rendered. It always gets `results.json`.
@@ -260,7 +266,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     errors.extend(claim_errors(&plan, registry));
     plan.required.only_handovers = only_handovers(&plan);
 
-    let redactor = Redactor::new(&system.info().secrets);
+    let redactor = Redactor::new(&[&system.info().secrets[..], &plan.secrets].concat())
+        .keeping_crashes(&plan.system.crash_patterns);
     if !errors.is_empty() {
         return Err(Failure::usage(anyhow!(redactor.text(&errors.join("\n  ")))));
     }
@@ -273,6 +280,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
         redactor,
         reports: Reports::Always,
         keep: Keep::Never,
+        keep_for: Keep::DEFAULT_TIME,
     })
 }
 
@@ -390,7 +398,6 @@ fn load_system(
         clients_on_nodes: plan.load.on_nodes,
         store: planned.build.clone(),
         upgrade: planned.upgrade.clone(),
-        agent: AgentProgram(AGENT_PROGRAM),
         client_kinds: registry.clients.clone(),
         run_id: plan.id.clone(),
     };

@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::atomic_write::write_atomically;
 use super::compress::compress;
 use super::confine::resolve_inside;
+use super::ownership::{self, note_own_file};
 use super::read::{read_json, read_plan};
 use crate::Failure;
 
@@ -76,7 +77,9 @@ impl RunDir {
             )));
         }
         fs::create_dir_all(path).map_err(io_failure("create", path))?;
+        ownership::begin(path).map_err(io_failure("write to", path))?;
         let dir = Self(path.to_owned());
+        dir.own_file(HISTORY);
         dir.set_status(RunStatus::Running)?;
         Ok(dir)
     }
@@ -177,6 +180,12 @@ impl RunDir {
         self.0.join(name)
     }
 
+    /// The path of a file that deposed is about to write. Only such files are ever pruned.
+    pub(crate) fn own_file(&self, name: &str) -> PathBuf {
+        note_own_file(&self.0, name);
+        self.file(name)
+    }
+
     /// Resolves the name of a file that is to be read. A run directory from elsewhere may name or
     /// link to any file on this machine.
     ///
@@ -205,7 +214,7 @@ impl RunDir {
     /// Compresses the history. After an error the uncompressed file remains.
     pub(crate) fn compress_history(&self) -> Result<(), Failure> {
         let plain = self.file(HISTORY);
-        compress(&plain, &self.file(COMPRESSED_HISTORY)).map_err(io_failure("compress", &plain))
+        compress(&plain, &self.own_file(COMPRESSED_HISTORY)).map_err(io_failure("compress", &plain))
     }
 
     /// Reads `plan.json`.
@@ -234,7 +243,7 @@ impl RunDir {
 
     /// Writes a file atomically.
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        let path = self.file(name);
+        let path = self.own_file(name);
         write_atomically(&path, |file| file.write_all(bytes)).map_err(io_failure("write", &path))
     }
 

@@ -6,6 +6,7 @@ mod atomic_write;
 mod compress;
 mod confine;
 mod layout;
+mod ownership;
 mod read;
 mod system_files;
 
@@ -14,6 +15,7 @@ pub(crate) use confine::{ensure_self_contained, files_below, follow_inside, reso
 pub use deposed_analysis::RunRecord;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};
+pub(crate) use ownership::{foreign_files, note_own_file};
 pub(crate) use read::read_json;
 pub use read::{read_plan, read_scenario};
 pub(crate) use system_files::{SYSTEM_DIR, SystemFiles, used_files};

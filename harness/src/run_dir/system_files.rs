@@ -151,7 +151,7 @@ fn read_public(file: &Path, is_private: bool, redactor: &Redactor) -> Result<Vec
 }
 
 fn write(run: &RunDir, name: &str, contents: &[u8], mode: u32) -> Result<(), Failure> {
-    let path = run.file(name);
+    let path = run.own_file(name);
     let written = fs::create_dir_all(path.with_file_name(""))
         .and_then(|()| fs::write(&path, contents))
         .and_then(|()| fs::set_permissions(&path, PermissionsExt::from_mode(mode & 0o755)));

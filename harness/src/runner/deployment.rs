@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use anyhow::anyhow;
+use deposed_agent::host::{DescribeHost, FindPackages, HostFacts};
 use deposed_core::plan::{Environment, Host};
 use deposed_core::{
-    Build, Client, ClientError, ClientFactory, Cluster, Command, Node, Package, Remote, System,
-    SystemError, quote,
+    Build, Client, ClientError, ClientFactory, Cluster, Node, Package, Remote, System, SystemError,
 };
 use futures_util::future::join_all;
 
@@ -121,17 +121,19 @@ impl Deployment {
 
     /// Collects software versions for the report. Anything unavailable is left empty.
     pub(super) async fn environment(&self) -> Environment {
-        const HOST: &str = "uname -sr; (. /etc/os-release && echo \"$PRETTY_NAME\") || echo";
-        let packages = &self.system.info().packages;
-        let query =
-            |name| format!("dpkg-query -W -f '${{Package}} ${{Version}}\\n' {};", quote(name));
-        let queries: String = packages.iter().map(|package| query(&package.name)).collect();
-        let command = Command::new(format!("{HOST}; {queries} true")).idempotent();
-        let outputs = on_each(&self.cluster, |remote| remote.run(command.clone())).await;
-        let nodes: BTreeMap<_, _> = outputs
-            .into_iter()
-            .map(|(node, output)| (node, parse_host(&output.unwrap_or_default())))
-            .collect();
+        let names =
+            Vec::from_iter(self.system.info().packages.iter().map(|package| package.name.clone()));
+        let describe = async |remote: &dyn Remote| {
+            let HostFacts { kernel, os, .. } = remote.ask(DescribeHost).await.ok()?;
+            Some(Host {
+                kernel,
+                os,
+                packages: remote.ask(FindPackages { names: names.clone() }).await.ok()?,
+            })
+        };
+        let hosts = on_each(&self.cluster, describe).await;
+        let nodes =
+            hosts.into_iter().map(|(node, host)| (node, host.unwrap_or_default())).collect();
         let versions = on_each(&self.cluster, |remote| self.system.version(remote)).await;
         let new_versions = on_each(&self.cluster, |remote| async move {
             self.system.upgradable()?.build_version(remote, Build::New).await.ok()?
@@ -147,27 +149,5 @@ impl Deployment {
 impl ClientFactory for Deployment {
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
         self.system.clients().connect(node, process).await
-    }
-}
-
-fn parse_host(output: &str) -> Host {
-    let mut lines = output.lines();
-    let [kernel, os] = [(); 2].map(|()| lines.next().unwrap_or_default().to_owned());
-    let packages = lines
-        .filter_map(|line| line.split_once(' '))
-        .map(|(name, version)| (name.into(), version.into()));
-    Host { kernel, os, packages: packages.collect() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn host_facts_are_parsed() {
-        let host = parse_host("Linux 6.1.0\nDebian 12\nstore-server 3.4.23+ds1-1\n");
-        assert_eq!((&*host.kernel, &*host.os), ("Linux 6.1.0", "Debian 12"));
-        assert_eq!(host.packages["store-server"], "3.4.23+ds1-1");
-        assert_eq!(parse_host(""), Host::default());
     }
 }

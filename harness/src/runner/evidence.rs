@@ -2,30 +2,44 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
+use deposed_agent::deployment::{ArchiveData, FindCoreDumps};
 use deposed_analysis::Results;
 use deposed_checkers::Guarantee;
-use deposed_core::{Command, Remote, Service, StateDetail, quote};
+use deposed_core::{Death, Remote, Service, StateDetail};
 use serde_json::json;
 
 use super::deployment::{Deployment, on_each};
-use crate::redact::Redactor;
+use super::shutdown::is_program_error;
+use crate::plan::Test;
+use crate::redact::{REDACTED, Redactor};
 use crate::run_dir::RunDir;
 
-/// The largest archive of one data directory, after compression.
-const ARCHIVE_BYTES_MAX: usize = 32 << 20;
-const ARCHIVE_LIMIT: Duration = Duration::from_secs(60);
+/// The largest archive of one data directory, and the largest core dump, after compression.
+const ARCHIVE_BYTES_MAX: u64 = 32 << 20;
+const CORE_DUMP_BYTES_MAX: u64 = 256 << 20;
 
-/// Saves each node's data directories and the answer of the state probe below `evidence/<node>/`. Returns the number of archives, and
-/// a message for each directory that was not kept.
+/// The numbers of files that were kept.
+#[derive(Default)]
+pub(super) struct Kept {
+    pub(super) archives: u64,
+    pub(super) core_dumps: u64,
+}
+
+/// Saves each node's core dumps, its data directories and the answer of the state probe below
+/// `evidence/<node>/`. Also returns a message for each thing that was not kept.
 ///
-/// The data of an attached store is not deposed's to copy, and data cannot be redacted.
-pub(super) async fn keep(deployment: &Deployment, dir: &RunDir) -> (usize, Vec<String>) {
+/// The data of an attached store is not deposed's to copy, and neither data nor memory can be redacted.
+pub(super) async fn keep(
+    test: &Test,
+    deployment: &Deployment,
+    dir: &RunDir,
+    deaths: &[Death],
+) -> (Kept, Vec<String>) {
     let Deployment { cluster, system } = deployment;
     if system.info().attached {
-        return (0, Vec::new());
+        return Default::default();
     }
     on_each(cluster, |remote| async move {
         let probe = system.state_probe().filter(|probe| probe.covers(remote))?;
@@ -35,25 +49,87 @@ pub(super) async fn keep(deployment: &Deployment, dir: &RunDir) -> (usize, Vec<S
         save(remote, dir, "state.json", text.as_bytes()).ok()
     })
     .await;
-    if !system.info().secrets.is_empty() {
-        return (0, vec!["the data directories were not kept: they may contain secrets".into()]);
+    let has_secret_option = test.plan.system.set.values().any(|value| value.contains(REDACTED));
+    if has_secret_option || !test.plan.secrets.is_empty() || !system.info().secrets.is_empty() {
+        let message = "the data directories and core dumps were not kept: they may contain secrets";
+        return (Kept::default(), vec![message.into()]);
     }
-    let results = on_each(cluster, |remote| async move {
-        let (node, mut seen, mut results) = (&remote.node().name, BTreeSet::new(), Vec::new());
-        for service in system.services(remote.node()) {
-            if service.unit.is_none()
-                && service.data.as_ref().is_some_and(|data| seen.insert(data.clone()))
-            {
-                let saved = archive(remote, &service, dir).await;
-                results.push(saved.map_err(|error| {
-                    format!("the data of {} on {node} was not kept: {error}", service.name)
-                }));
+    let results =
+        on_each(cluster, |remote| keep_files(remote, system.services(remote.node()), dir, deaths))
+            .await;
+    let mut all = Kept::default();
+    let mut all_problems = Vec::new();
+    for (kept, problems) in results.into_values() {
+        all.archives += kept.archives;
+        all.core_dumps += kept.core_dumps;
+        all_problems.extend(problems);
+    }
+    (all, all_problems)
+}
+
+async fn keep_files(
+    remote: &dyn Remote,
+    services: Vec<Service>,
+    dir: &RunDir,
+    deaths: &[Death],
+) -> (Kept, Vec<String>) {
+    let node = &*remote.node().name;
+    let mut kept = Kept::default();
+    let mut problems = Vec::new();
+    let mut archived = BTreeSet::new();
+    for service in
+        services.iter().filter(|service| service.unit.is_none() && service.data.is_some())
+    {
+        let name = &service.name;
+        let has_crashed = deaths
+            .iter()
+            .any(|death| death.node == node && death.service == *name && is_program_error(death));
+        // This takes the dumps out of the data directory, so it comes first.
+        match keep_core_dumps(remote, service, dir, has_crashed).await {
+            Ok(count) => kept.core_dumps += count,
+            Err(error) => {
+                problems.push(format!("a core dump of {name} on {node} was not kept: {error}"))
             }
         }
-        results
-    });
-    let results: Vec<_> = results.await.into_values().flatten().collect();
-    (results.iter().flatten().count(), results.into_iter().filter_map(Result::err).collect())
+        if archived.insert(&service.data) {
+            match archive(remote, service, dir).await {
+                Ok(()) => kept.archives += 1,
+                Err(error) => {
+                    problems.push(format!("the data of {name} on {node} was not kept: {error}"))
+                }
+            }
+        }
+    }
+    (kept, problems)
+}
+
+async fn keep_core_dumps(
+    remote: &dyn Remote,
+    service: &Service,
+    dir: &RunDir,
+    has_crashed: bool,
+) -> anyhow::Result<u64> {
+    let dumps =
+        remote.ask(FindCoreDumps { service: service.id(), bytes_max: CORE_DUMP_BYTES_MAX }).await?;
+    if let Some(pattern) = dumps.elsewhere.filter(|_| has_crashed) {
+        bail!(
+            "the node's kernel sends them to `{pattern}`; look there, for example with coredumpctl"
+        );
+    }
+    for (number, file) in (1..).zip(&dumps.files) {
+        let file = file.as_ref().with_context(|| too_large(CORE_DUMP_BYTES_MAX))?;
+        save(
+            remote,
+            dir,
+            &format!("{}-core-{number}.gz", service.name),
+            &remote.download(file).await?,
+        )?;
+    }
+    Ok(dumps.files.len() as u64)
+}
+
+fn too_large(bytes_max: u64) -> String {
+    format!("it exceeds {} MiB when compressed; see --keep", bytes_max >> 20)
 }
 
 /// Whether some part of the store did not serve at the end of a run, or failed to make progress.
@@ -94,23 +170,10 @@ pub(super) async fn keep_stacks(
 }
 
 async fn archive(remote: &dyn Remote, service: &Service, dir: &RunDir) -> anyhow::Result<()> {
-    let data = service.owned_data(remote).await?;
-    // tar exits with 1 if a file changes while it is read, and the store is still running.
-    let script = format!(
-        "{{ tar -C {} -cS --one-file-system --exclude=./lost+found --exclude='./.deposed*' . 2>/dev/null
-           [ $? -le 1 ] || echo 'tar failed' >&2; }} | gzip -1 | head -c {}",
-        quote(&data),
-        ARCHIVE_BYTES_MAX + 1
-    );
-    let output = remote.exec(Command::new(script).idempotent().deadline(ARCHIVE_LIMIT)).await;
-    let output = output.map_err(|error| error.in_step("tar"))?;
-    let limit = ARCHIVE_BYTES_MAX >> 20;
-    ensure!(
-        output.stdout.len() <= ARCHIVE_BYTES_MAX,
-        "it exceeds {limit} MiB when compressed; see --keep"
-    );
-    ensure!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-    save(remote, dir, &format!("{}.tar.gz", service.name), &output.stdout)
+    let archive =
+        remote.ask(ArchiveData { service: service.id(), bytes_max: ARCHIVE_BYTES_MAX }).await?;
+    let archive = archive.with_context(|| too_large(ARCHIVE_BYTES_MAX))?;
+    save(remote, dir, &format!("{}.tar.gz", service.name), &remote.download(&archive).await?)
 }
 
 fn save(remote: &dyn Remote, dir: &RunDir, name: &str, bytes: &[u8]) -> anyhow::Result<()> {

@@ -1,149 +1,301 @@
 //! Makes a cluster ready outside a run, for `deposed heal`.
 
-use std::collections::BTreeMap;
-use std::slice;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use deposed_core::{Cluster, NodeState};
+use deposed_agent::ListFaults;
+use deposed_agent::claim::{CLAIM_TIME, Claimant, Claims, ReadClaim};
+use deposed_agent::deployment::{Leftover, ListLeftovers, RemoveLeftover};
+use deposed_core::{Cluster, Remote, RemoteError};
 use deposed_nemeses::{heal_all, release_nodes};
 use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::deployment::{all, connect};
-use super::node_lock::{self, Holder};
+use super::deployment::all;
 use crate::Failure;
+use crate::cluster::claim::{self, CONFIRMATION_LASTS, Claim, Unclaimed};
 use crate::cluster::inventory::NodeSpec;
-use crate::cluster::{connect_node, machine_control};
+use crate::cluster::{connect_node, is_dark, machine_control, power_cycle};
 use crate::event::Events;
 
-/// The policy of [`heal`] for a node that a live run holds.
+/// The time between two looks at a cluster that is claimed.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The policy of [`heal`] for a node that somebody else has claimed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfInUse {
-    /// It waits for at most this time, and then changes nothing.
+    /// It waits for at most this time, and then changes nothing. A claim that is not being renewed is always
+    /// waited out, which takes less than a minute.
     Wait(Duration),
-    /// It heals all the same. That run then ends without a verdict.
+    /// It heals all the same. A run that has the node then ends without a verdict.
     Force,
 }
 
-/// The state of a node that no live run holds.
-#[derive(Clone, Default)]
-struct Idle {
-    is_unreachable: bool,
-    /// The killed run whose lock has not expired yet.
-    dead_run: Option<String>,
+/// The choices for [`heal`].
+#[derive(Debug, Clone, Copy)]
+pub struct HealOptions {
+    /// What to do if the cluster is claimed.
+    pub if_in_use: IfInUse,
+    /// Whether a host that hangs may be power-cycled, where the cluster's settings allow that.
+    pub may_power_cycle: bool,
 }
+
+/// What healing has done to one node or, in a dry run, what it would do.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Healing {
+    /// The claims of others that are in the way, in words.
+    pub claims: Option<String>,
+    /// Whether the machine had to be powered on.
+    pub is_powered_on: bool,
+    /// The names of the faults, in the order in which they are undone.
+    pub faults: Vec<String>,
+    /// The systems whose leftovers are removed, the newest first.
+    pub removed: Vec<String>,
+}
+
+/// The result for each node, by name.
+pub type Healings = BTreeMap<String, Result<Healing, Failure>>;
 
 /// Powers the nodes on, undoes every fault that they have journaled, and tears down every store that a
-/// run has left there. Returns the result for each node: the names of those stores. An unreachable node
-/// does not keep the others from being healed.
+/// run has left there. An unreachable node does not keep the others from being healed.
 ///
 /// # Errors
-/// If a live run still holds any of the nodes after the wait.
+/// If somebody else still claims any of the nodes after the wait.
 pub async fn heal(
     nodes: &[NodeSpec],
-    if_in_use: IfInUse,
+    options: HealOptions,
     events: &Events,
-) -> Result<BTreeMap<String, Result<Vec<String>, Failure>>, Failure> {
-    let start = Instant::now();
-    let idle = async || match if_in_use {
-        IfInUse::Wait(limit) => await_idle(nodes, start + limit, events).await,
-        IfInUse::Force => Ok(vec![Idle::default(); nodes.len()]),
-    };
-    let mut locks = idle().await?;
-    let power_on = async |spec| match machine_control(spec) {
-        Some(control) => control.release().await.map_err(Failure::infrastructure),
-        None => Ok(()),
-    };
-    let powered = join_all(nodes.iter().map(power_on)).await;
-    // A node that was off has lost its lock, which a run that had powered it off will soon take again.
-    if locks
-        .iter()
-        .zip(nodes)
-        .any(|(lock, spec)| lock.is_unreachable && machine_control(spec).is_some())
-    {
-        sleep(node_lock::RENEWED_WITHIN).await;
-        locks = idle().await?;
-    }
-    let me = &format!("deposed-heal-{:06x}", rand::random::<u32>() >> 8);
-    let heal_node = async |((spec, idle), powered): ((&NodeSpec, Idle), Result<(), Failure>)| {
-        powered?;
-        let node = connect(slice::from_ref(spec), events).await?;
-        lock(&node, me, idle.dead_run, if_in_use).await?;
-        let healed = tokio::select! {
-            healed = clean_up(&node, events) => healed,
-            never = node_lock::renew(&node, me) => match never {},
+) -> Result<Healings, Failure> {
+    let claimant = claim::claimant("`deposed heal`".into(), None);
+    let mut hosts = Vec::from_iter(nodes.iter().map(Host::new));
+    let claim = claim_when_free(&mut hosts, &claimant, options, events).await?;
+    let heal_host = async |host: Host<'_>| {
+        let name = host.spec.node.name.to_string();
+        let healing = match (claim.cluster().remote(&name), host.problem) {
+            (Some(remote), _) => clean_up(remote, &claimant, events).await,
+            (None, problem) => Err(Failure::infrastructure(anyhow!(problem.unwrap_or_default()))),
         };
-        node_lock::release(&node, me).await;
-        healed
+        (name, healing.map(|healing| Healing { is_powered_on: host.is_powered_on, ..healing }))
     };
-    let results = join_all(nodes.iter().zip(locks).zip(powered).map(heal_node)).await;
-    Ok(nodes.iter().map(|spec| spec.node.name.to_string()).zip(results).collect())
+    let healings = join_all(hosts.into_iter().map(heal_host)).await;
+    claim.release().await;
+    Ok(healings.into_iter().collect())
 }
 
-/// Waits until no live run holds a node.
-async fn await_idle(
-    nodes: &[NodeSpec],
-    deadline: Instant,
-    events: &Events,
-) -> Result<Vec<Idle>, Failure> {
-    let holder = async |spec| Some(node_lock::holder(&connect_node(spec).await.ok()?).await);
-    let mut awaited = None;
-    loop {
-        // Seeing a renewal takes seconds, so this loop needs no pause.
-        let holders = join_all(nodes.iter().map(holder)).await;
-        let Some(Holder { run, .. }) = holders.iter().flatten().flatten().find(|it| it.is_alive)
-        else {
-            let idle = |answer: Option<Option<Holder>>| Idle {
-                is_unreachable: answer.is_none(),
-                dead_run: answer.flatten().map(|holder| holder.run),
+/// Lists what [`heal`] would do now. It changes nothing, except that a node gets the agent if it lacks it.
+pub async fn preview_heal(nodes: &[NodeSpec]) -> Healings {
+    let claimant = claim::claimant(String::new(), None);
+    let preview = async |spec: &NodeSpec| {
+        let mut host = Host::new(spec);
+        host.look(&claimant).await;
+        let Some(remote) = &host.remote else {
+            return match host.dark_since {
+                Some(_) => Ok(Healing { is_powered_on: true, ..Healing::default() }),
+                None => Err(Failure::infrastructure(anyhow!(host.problem.unwrap_or_default()))),
             };
-            return Ok(holders.into_iter().map(idle).collect());
         };
-        if Instant::now() >= deadline {
-            return Err(in_use(run));
+        let (faults, leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
+        Ok(Healing {
+            claims: (!host.rivals.is_empty()).then(|| claim::describe(&host.rivals)),
+            is_powered_on: false,
+            faults,
+            removed: leftovers.iter().map(|leftover| leftover.deployment.system().into()).collect(),
+        })
+    };
+    let names = nodes.iter().map(|spec| spec.node.name.to_string());
+    names.zip(join_all(nodes.iter().map(preview)).await).collect()
+}
+
+/// What is known of one node while its cluster is awaited.
+struct Host<'a> {
+    spec: &'a NodeSpec,
+    remote: Option<Arc<dyn Remote>>,
+    /// The reason why there is no connection.
+    problem: Option<String>,
+    /// The claims of others.
+    rivals: Claims,
+    /// Whether the command among them has been seen to renew its claim.
+    is_rival_alive: bool,
+    /// The time since which a machine that can be powered on has not answered.
+    dark_since: Option<Instant>,
+    is_powered_on: bool,
+}
+
+impl<'a> Host<'a> {
+    fn new(spec: &'a NodeSpec) -> Self {
+        let rivals = Claims::default();
+        Self {
+            spec,
+            remote: None,
+            problem: None,
+            rivals,
+            is_rival_alive: false,
+            dark_since: None,
+            is_powered_on: false,
         }
-        if awaited.replace(run.clone()).as_ref() != Some(run) {
-            events.warn(format!("waiting for the run {run}, which is using this cluster"));
+    }
+
+    /// Reads the node's claims, connecting first if need be.
+    async fn look(&mut self, claimant: &Claimant) {
+        let read = async {
+            let remote = match self.remote.take() {
+                Some(remote) => remote,
+                None => Arc::new(connect_node(self.spec).await?),
+            };
+            Ok::<_, RemoteError>((remote.ask(ReadClaim).await?.against(claimant), remote))
+        };
+        match read.await {
+            Ok((rivals, remote)) => {
+                self.is_rival_alive = match (&self.rivals.live, &rivals.live) {
+                    (Some(before), Some(now)) => self.is_rival_alive || before.expiry != now.expiry,
+                    _ => false,
+                };
+                self.rivals = rivals;
+                self.remote = Some(remote);
+                self.dark_since = None;
+            }
+            Err(error) => {
+                self.rivals = Claims::default();
+                self.is_rival_alive = false;
+                if self.is_powered_on {
+                    return;
+                }
+                self.problem = Some(error.to_string());
+                let is_dark = machine_control(self.spec).is_some() && is_dark(self.spec).await;
+                self.dark_since = is_dark.then(|| self.dark_since.unwrap_or_else(Instant::now));
+            }
         }
+    }
+
+    /// Returns whether the node will stay claimed for longer than a dead controller's claim lasts.
+    fn is_in_use(&self) -> bool {
+        self.is_rival_alive || !self.rivals.kept.is_empty()
+    }
+
+    /// Says why the node must be waited for. One that is off may have a holder who keeps it so.
+    fn reason_to_wait(&self) -> Option<String> {
+        let node = &self.spec.node.name;
+        if self.dark_since.is_some_and(|since| since.elapsed() < CLAIM_TIME) {
+            return Some(format!(
+                "{node} does not answer, and counts as claimed for {CLAIM_TIME:?}"
+            ));
+        }
+        (!self.rivals.is_empty()).then(|| format!("{node} is {}", claim::describe(&self.rivals)))
+    }
+
+    /// Tries once to boot a machine that does not answer.
+    async fn power_on(&mut self, may_cycle: bool, events: &Events) {
+        let Some(control) = self.dark_since.take().and_then(|_| machine_control(self.spec)) else {
+            return;
+        };
+        self.is_powered_on = true;
+        let booted =
+            if may_cycle && self.spec.power.as_ref().is_some_and(|power| power.cycle_if_hung) {
+                events.warn(format!("power-cycling {}", self.spec.node.name));
+                power_cycle(self.spec).await
+            } else {
+                control.release().await
+            };
+        self.problem = booted.err().map(|error| error.to_string()).or(self.problem.take());
     }
 }
 
-/// Locks the one node of a cluster. Another run may have begun since it was found idle.
-async fn lock(
-    node: &Cluster,
-    me: &str,
-    dead_run: Option<String>,
-    if_in_use: IfInUse,
-) -> Result<(), Failure> {
-    let mut overruled = dead_run;
+/// Waits until nobody else claims a node, powers the machines on, and claims those that answer.
+async fn claim_when_free(
+    hosts: &mut [Host<'_>],
+    claimant: &Claimant,
+    options: HealOptions,
+    events: &Events,
+) -> Result<Claim, Failure> {
+    let start = Instant::now();
+    let is_forced = options.if_in_use == IfInUse::Force;
+    let mut announced = BTreeSet::new();
     loop {
-        let seized = node_lock::seize(&*node.remotes()[0], me, overruled.as_deref()).await;
-        match seized.map_err(Failure::infrastructure)? {
-            None => return Ok(()),
-            Some(run) if if_in_use == IfInUse::Force => overruled = Some(run),
-            Some(run) => return Err(in_use(&run)),
+        join_all(hosts.iter_mut().map(|host| host.look(claimant))).await;
+        if let IfInUse::Wait(limit) = options.if_in_use
+            && let Some(host) = hosts
+                .iter()
+                .filter(|host| host.reason_to_wait().is_some())
+                .max_by_key(|host| host.is_in_use())
+        {
+            let reason = host.reason_to_wait().unwrap_or_default();
+            if host.is_in_use() && start.elapsed() >= limit {
+                return Err(Failure::infrastructure(anyhow!(
+                    "{reason}. A run heals the cluster when it ends: stop it, pass --wait, or pass --force to \
+                     heal now, which voids its result and removes what was kept"
+                )));
+            }
+            if announced.insert(host.rivals.live.as_ref().map(|live| live.claimant.id.clone())) {
+                events.warn(format!("waiting for the run that may have this cluster: {reason}"));
+            }
+            sleep(LOOK_INTERVAL).await;
+            continue;
         }
+        let reachable = Cluster::new(hosts.iter().filter_map(|host| host.remote.clone()).collect());
+        let claim = match Claim::take(&reachable, claimant.clone(), is_forced).await {
+            Ok(claim) => claim,
+            // Somebody was quicker.
+            Err(Unclaimed::InUse(..)) => continue,
+            Err(Unclaimed::Unreachable(error)) => return Err(Failure::infrastructure(error)),
+        };
+        if claim.has_overruled {
+            events.warn(format!(
+                "waiting {CONFIRMATION_LASTS:?} for the clients of the overruled run to stop"
+            ));
+            sleep(CONFIRMATION_LASTS).await;
+        }
+        if hosts.iter().all(|host| host.dark_since.is_none()) {
+            return Ok(claim);
+        }
+        // The claim on the other hosts keeps a second command from switching these as well.
+        let may_cycle = options.may_power_cycle && allows_power_cycle(claim.cluster()).await;
+        join_all(hosts.iter_mut().map(|host| host.power_on(may_cycle, events))).await;
     }
 }
 
-fn in_use(run: &str) -> Failure {
-    Failure::infrastructure(anyhow!(
-        "run {run} is still using this cluster and will heal it when it ends; stop that run, pass --wait, or pass --force to heal now and void its result"
-    ))
+/// Returns whether the hosts that answer allow the power of the others to be cut. If none answers, the
+/// controller's own network is the likelier cause, and the hosts may be at work for somebody else.
+async fn allows_power_cycle(reachable: &Cluster) -> bool {
+    let lists = join_all(reachable.remotes().iter().map(|remote| remote.ask(ListLeftovers))).await;
+    let has_no_attached = |list: Result<Vec<Leftover>, _>| {
+        list.is_ok_and(|list| !list.iter().any(|one| one.is_attached))
+    };
+    !lists.is_empty() && lists.into_iter().all(has_no_attached)
 }
 
-/// Heals the one node of a cluster, and returns the names of the stores that were removed from it.
-async fn clean_up(node: &Cluster, events: &Events) -> Result<Vec<String>, Failure> {
-    all(heal_all(node).await.into_values())?;
-    let (remote, mut removed) = (&*node.remotes()[0], Vec::new());
-    for leftover in NodeState::leftovers(remote).await.map_err(Failure::infrastructure)? {
-        let (node, system) = (&remote.node().name, leftover.system());
-        match leftover.remove_leftover(remote).await.map_err(Failure::infrastructure)? {
-            None => removed.push(system.to_owned()),
-            Some(reason) => events.warn(format!("{system} on {node} was only stopped: {reason}")),
+/// Lists a node's faults and leftovers, each the newest first.
+async fn survey(remote: &dyn Remote) -> Result<(Vec<String>, Vec<Leftover>), RemoteError> {
+    // The journal of another version may be unreadable. That version heals it.
+    let mut faults = remote.ask(ListFaults).await.unwrap_or_default();
+    faults.reverse();
+    Ok((faults, remote.ask(ListLeftovers).await?))
+}
+
+async fn clean_up(
+    remote: &Arc<dyn Remote>,
+    claimant: &Claimant,
+    events: &Events,
+) -> Result<Healing, Failure> {
+    let node = Cluster::new(vec![Arc::clone(remote)]);
+    let (faults, leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
+    all(heal_all(&node).await.into_values())?;
+    let kept = remote.ask(ReadClaim).await.map_err(Failure::infrastructure)?.kept;
+    let mut removed = Vec::new();
+    for Leftover { deployment, .. } in leftovers {
+        let system = deployment.system().to_owned();
+        let place = format!("{system} on {}", remote.node().name);
+        if claimant.is_unattended && kept.contains_key(&system) {
+            events.warn(format!("{place} was kept, and is left alone"));
+            continue;
+        }
+        match remote.ask(RemoveLeftover { deployment }).await.map_err(Failure::infrastructure)? {
+            None => removed.push(system),
+            Some(reason) => events.warn(format!("{place} was only stopped: {reason}")),
         }
     }
-    release_nodes(node).await;
-    Ok(removed)
+    release_nodes(&node).await;
+    Ok(Healing { faults, removed, ..Healing::default() })
 }

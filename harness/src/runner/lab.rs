@@ -1,10 +1,24 @@
 //! Starts the embedded lab of a run.
 
 use deposed_core::SystemInfo;
+use deposed_core::plan::Plan;
 use deposed_lab::{Hub, Lab, LabSpec};
+use deposed_workloads::share_with_labs;
 
 use crate::Failure;
 use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
+
+/// Makes a plan's builds and images visible to the nodes of labs that start afterwards.
+pub fn share_builds(plan: &Plan) {
+    let system = &plan.system;
+    let upgrade = system.upgrade.iter().flat_map(|upgrade| &upgrade.build);
+    system
+        .build
+        .iter()
+        .chain(system.other_images.values())
+        .chain(upgrade)
+        .for_each(share_with_labs);
+}
 
 /// Starts a lab for a system, and returns its nodes with a guard that removes it when dropped.
 ///

@@ -1,19 +1,21 @@
 //! The phases of a run, and the cleanup that follows them however they end.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use deposed_agent::claim::KeepStore;
 use deposed_analysis::Ending;
 use deposed_checkers::{Anomaly, Verdict};
 use deposed_core::plan::Plan;
 use deposed_core::{
-    ClientFactory, Cluster, FaultContext, FaultError, MixedWorkload, SystemError, WorkloadOptions,
+    ClientFactory, Cluster, FaultContext, FaultError, MixedWorkload, RemoteError, SystemError,
+    WorkloadOptions,
 };
 use deposed_history::{Header, LogEvent, Part};
-use deposed_nemeses::watch::Watcher;
 use deposed_nemeses::{Executor, FirstStart, OwnOutages, heal_all, heal_faults, release_nodes};
 use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
@@ -26,9 +28,10 @@ use super::machines::Machines;
 use super::monitor::Monitor;
 use super::result::RunResult;
 use super::shutdown::{self, CheckedRun};
-use super::{audit_logs, evidence, first_start, node_lock};
+use super::{audit_logs, evidence, first_start};
 use crate::Failure;
 use crate::analysis::online;
+use crate::cluster::claim::{Claim, claimant};
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
 use crate::interpreter::{
@@ -42,6 +45,8 @@ use crate::run_dir::{RunDir, RunRecord, RunStatus, SystemFiles};
 use deposed_analysis::FAIL_FAST;
 
 /// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.
+///
+/// If somebody else claims one of the nodes meanwhile, this raises `interrupt`, and the run has no verdict.
 pub async fn run(
     test: &Test,
     nodes: &[NodeSpec],
@@ -66,13 +71,21 @@ pub async fn run(
         });
         let connecting = connect_all(nodes, &test.plan, events);
         let cluster = until(interrupt, InterruptLevel::Stop, connecting).await??;
-        let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
+        let purpose = format!("the run {} of {}", test.plan.id, test.plan.system.name);
+        let claim =
+            Claim::take(&cluster, claimant(purpose, Some(test.plan.limits.time)), false).await;
+        let claim = claim.map_err(infrastructure)?;
+        let deployment =
+            Deployment { cluster: claim.cluster().clone(), system: Arc::clone(&test.system) };
+        let is_complete = &AtomicBool::new(false);
         let mut runner = Runner {
             test,
             nodes,
             dir,
             events,
             interrupt,
+            claim: &claim,
+            is_complete,
             follower: Follower::new(&deployment, dir, &test.redactor),
             machines: Machines::watch(nodes),
             deployment,
@@ -86,9 +99,10 @@ pub async fn run(
         };
         let result = tokio::select! {
             result = runner.run() => result,
-            never = node_lock::renew(&cluster, &test.plan.id) => match never {},
+            never = stop_at_loss(&claim, is_complete, interrupt) => match never {},
         };
-        node_lock::release(&cluster, &test.plan.id).await;
+        drop(runner);
+        claim.release().await;
         Ok(result)
     };
     let mut result =
@@ -110,11 +124,28 @@ pub async fn run(
             );
         }
         let _ = dir.set_status(if recorded { RunStatus::Recorded } else { RunStatus::Crashed });
-        let advice =
-            || format!("the history; to check it: deposed check {}", dir.handle(&test.plan.id));
-        result.summary.extend(recorded.then(|| Line::new("kept", advice(), None)));
+        let advice = match dir.record().is_ok_and(|record| record.has_lost_claim) {
+            true => "the history, which cannot be checked".into(),
+            false => {
+                format!("the history; to check it: deposed check {}", dir.handle(&test.plan.id))
+            }
+        };
+        result.summary.extend(recorded.then(|| Line::new("kept", advice, None)));
     }
     result
+}
+
+/// Ends a run as soon as it has lost its claim, unless its record is complete by then.
+async fn stop_at_loss(
+    claim: &Claim,
+    is_complete: &AtomicBool,
+    interrupt: &Interrupt,
+) -> Infallible {
+    claim.lost().await;
+    if !is_complete.load(Ordering::Relaxed) {
+        while interrupt.raise("the loss of its claim") < InterruptLevel::HealOnly {}
+    }
+    std::future::pending().await
 }
 
 /// Connects to those of `nodes` that the plan uses, which may be fewer than all.
@@ -143,6 +174,9 @@ struct Runner<'a> {
     dir: &'a RunDir,
     events: &'a Events,
     interrupt: &'a Interrupt,
+    claim: &'a Claim,
+    /// Whether everything has been recorded, and the nodes have confirmed the claim since.
+    is_complete: &'a AtomicBool,
     deployment: Deployment,
     follower: Follower,
     machines: Machines,
@@ -176,7 +210,12 @@ impl Runner<'_> {
             .unwrap_or_else(|reason| Err(Ending::Bug { reason }));
         let mut result =
             result.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
-        self.clean_up(&mut result).await;
+        if self.claim.loss().is_none() {
+            self.clean_up(&mut result).await;
+        }
+        if let Some(loss) = self.claim.loss() {
+            return self.without_claim(result, &loss);
+        }
         if self.pending.release {
             release_nodes(&self.deployment.cluster).await;
         }
@@ -185,14 +224,13 @@ impl Runner<'_> {
 
     async fn phases(&mut self) -> Result<RunResult, Ending> {
         let interrupt = self.interrupt;
-        node_lock::acquire(&self.deployment.cluster, &self.test.plan.id).await?;
         let mut prepared = until(interrupt, InterruptLevel::Stop, self.preflight()).await??;
         let ready = until(interrupt, InterruptLevel::Stop, self.set_up(&mut prepared)).await?;
         if let Err(failure) = ready {
             return self.check_failed_setup(failure).await;
         }
         self.run_workload(prepared).await?;
-        self.verify_locks().await?;
+        self.claim.loss().map_or(Ok(()), |loss| Err(infrastructure(loss)))?;
         self.heal().await;
         self.collect().await;
         until(interrupt, InterruptLevel::HealOnly, self.analyze()).await?
@@ -213,7 +251,7 @@ impl Runner<'_> {
         }
         // This comes before the stacks, because a dump can end the process.
         if self.is_kept(result) {
-            return self.announce_kept("as it is");
+            return self.keep_store("as it is").await;
         }
         if result.verdict != Some(Verdict::Valid) {
             self.keep_stacks(result).await;
@@ -227,7 +265,7 @@ impl Runner<'_> {
         }
         // The violation may be a crash during that stop.
         if self.is_kept(result) {
-            return self.announce_kept("after it was stopped");
+            return self.keep_store("after it was stopped").await;
         }
         let done = self.events.step("teardown");
         match all(on_each(cluster, |remote| system.teardown(remote)).await.into_values()) {
@@ -248,11 +286,21 @@ impl Runner<'_> {
         }
     }
 
-    fn announce_kept(&self, state: &str) {
-        let name = self.deployment.system.name();
-        self.events.warn(format!(
-            "--keep: {name} was left on the nodes {state}; the next run of {name} there cleans up"
-        ));
+    /// Leaves the store on the nodes, and claims them for it.
+    async fn keep_store(&self, state: &str) {
+        let (name, time) = (self.deployment.system.name(), self.test.keep_for);
+        let keep =
+            || KeepStore { system: name.into(), who: self.claim.claimant().who.clone(), time };
+        let kept =
+            all(on_each(&self.deployment.cluster, |remote| remote.ask(keep())).await.into_values());
+        self.events.warn(match kept {
+            Ok(_) => format!(
+                "--keep: {name} was left on the nodes {state}, and claims them for {}; your next run of {name} \
+                 there, or your `deposed heal`, removes it",
+                humantime::format_duration(time)
+            ),
+            Err(error) => format!("--keep: {name} was left on the nodes {state}, but is not protected: {error}"),
+        });
     }
 
     /// Makes every check that can refuse the run. Only deposed's own files and rules are touched.
@@ -265,7 +313,6 @@ impl Runner<'_> {
         exposure.into_iter().for_each(|warning| self.events.warn(warning));
         let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
         all(checks.into_values())?.concat().into_iter().for_each(|line| self.events.warn(line));
-        all(on_each(cluster, Watcher::install).await.into_values())?;
         let own_clocks = self.nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
         let context = FaultContext {
             cluster: cluster.clone(),
@@ -283,7 +330,12 @@ impl Runner<'_> {
             Arc::new(self.deployment.clone())
         };
         done("");
-        Ok(Prepared { executor, clients, start_time: Duration::ZERO, groups: 0 })
+        Ok(Prepared {
+            executor,
+            clients: self.claim.guard(clients),
+            start_time: Duration::ZERO,
+            groups: 0,
+        })
     }
 
     /// Starts the system, and verifies that clients work before any fault is injected.
@@ -530,14 +582,21 @@ impl Runner<'_> {
         Ok(recorder)
     }
 
-    /// Fails if someone else has taken a node, which must then be left alone.
-    async fn verify_locks(&mut self) -> Result<(), Ending> {
-        let (cluster, holder) = (&self.deployment.cluster, &self.test.plan.id);
-        let Some((node, holder)) = node_lock::lost(cluster, holder).await else { return Ok(()) };
-        self.pending = Pending::default();
-        Err(infrastructure(format!(
-            "{node} was taken over by {holder} during this run, so the history says nothing about the store"
-        )))
+    /// Ends a run whose nodes somebody else has taken, and which must leave them alone.
+    fn without_claim(&mut self, result: RunResult, loss: &RemoteError) -> RunResult {
+        if self.is_complete.load(Ordering::Relaxed) {
+            self.events.warn(format!("{loss}, who now has to clean up after this run"));
+            return result;
+        }
+        let ending = infrastructure(format!(
+            "{loss} during this run, so the history says nothing about the store"
+        ));
+        let record =
+            RunRecord { ending: ending.clone(), has_lost_claim: true, ..self.record.clone() };
+        self.dir
+            .write_json("run.json", &record)
+            .unwrap_or_else(|error| self.events.warn(error.to_string()));
+        RunResult { ending, ..RunResult::default() }
     }
 
     /// Heals every node once more, whatever the executor reported.
@@ -558,7 +617,7 @@ impl Runner<'_> {
         let done = self.events.step("collect");
         let uninterrupted = self.interrupt.level() == InterruptLevel::None;
         let level = if uninterrupted { InterruptLevel::Stop } else { InterruptLevel::HealOnly };
-        let Some(Observed { mut logs, deaths, missing, cpu_waits }) =
+        let Some(Observed { mut logs, deaths, missing, cpu_waits, machines }) =
             self.interrupt.unless(level, self.follower.collect()).await
         else {
             if self.record.ending == Ending::Normal {
@@ -569,6 +628,7 @@ impl Runner<'_> {
         missing.into_iter().for_each(|message| self.missing(message));
         let disks = self.interrupt.unless(level, self.machines.full_disks(&self.deployment)).await;
         (self.record.full_disks, self.record.cpu_waits) = (disks.unwrap_or_default(), cpu_waits);
+        self.record.machines = machines;
         if self.record.events > 0 {
             match audit_logs::append(&self.deployment, self.dir, &mut logs).await {
                 Ok(count) => self.record.events += count,
@@ -582,14 +642,18 @@ impl Runner<'_> {
         (self.record.logs, self.record.deaths) = (logs, deaths);
     }
 
-    /// Copies the store's data into the run directory, until the next interrupt.
+    /// Copies the store's data and core dumps into the run directory, until the next interrupt.
     async fn keep_evidence(&self) {
         let done = self.events.step("evidence");
-        let keeping = evidence::keep(&self.deployment, self.dir);
+        let keeping = evidence::keep(self.test, &self.deployment, self.dir, &self.record.deaths);
         let (kept, problems) =
             self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
         problems.into_iter().for_each(|problem| self.events.warn(problem));
-        done(&format!("data directories kept in evidence/: {kept}"));
+        done(&format!(
+            "kept in evidence/: {} and {}",
+            counted(kept.archives, "data archive"),
+            counted(kept.core_dumps, "core dump")
+        ));
     }
 
     /// Saves the stacks of a store that has stopped serving, until the next interrupt, and writes the
@@ -619,6 +683,9 @@ impl Runner<'_> {
 
     /// Completes the run directory, then checks it exactly as `deposed check` would.
     async fn analyze(&mut self) -> Result<RunResult, Ending> {
+        self.claim.confirm().await.map_err(infrastructure)?;
+        self.record.has_met_predecessor = self.claim.has_met_predecessor();
+        self.is_complete.store(true, Ordering::Relaxed);
         let run = CheckedRun { test: self.test.clone(), dir: self.dir.clone() };
         let (checked, record, events) = (run.clone(), self.record.clone(), self.events.clone());
         let analysis = spawn_blocking(move || {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_core::{Command, quote};
+use deposed_agent::host::MeasureDisks;
 use deposed_lab::LabSpec;
 use nix::sys::statvfs::statvfs;
 use tokio::task::JoinSet;
@@ -13,8 +13,6 @@ use crate::cluster::inventory::NodeSpec;
 
 /// The time between looks at the disk that holds a lab's disks.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
-/// The time for which a node may take to answer.
-const QUERY_LIMIT: Duration = Duration::from_secs(20);
 
 /// Watches the machines of a run.
 pub(super) struct Machines {
@@ -50,31 +48,20 @@ impl Machines {
         let replies = on_each(cluster, |remote| {
             let data =
                 system.services(remote.node()).into_iter().filter_map(|service| service.data);
-            let paths = Vec::from_iter(data.chain(root.clone()).map(|path| quote(&path)));
-            let disks = match paths.is_empty() {
-                true => String::new(),
-                false => format!("df -Pk {} 2>/dev/null; ", paths.join(" ")),
-            };
-            let script = format!("{disks}true");
-            remote.run(Command::new(script).idempotent().deadline(QUERY_LIMIT))
+            remote.ask(MeasureDisks { paths: data.chain(root.clone()).map(Into::into).collect() })
         });
         let mut full_disks = Vec::from_iter(self.host_disk.try_join_next().and_then(Result::ok));
-        for (node, reply) in replies.await {
-            full_disks.extend(parse(&node, &reply.unwrap_or_default()));
+        for (node, disks) in replies.await {
+            let full = disks
+                .into_iter()
+                .flatten()
+                .filter(|disk| is_full(disk.free_bytes, disk.size_bytes));
+            full_disks.extend(
+                full.map(|disk| format!("the disk at {} on {node}", disk.mount_point.display())),
+            );
         }
         full_disks
     }
-}
-
-/// Names the full disks in the output of `df -Pk`.
-fn parse(node: &str, reply: &str) -> Vec<String> {
-    let lines = reply.lines().map(|line| Vec::from_iter(line.split_whitespace()));
-    let full_disk = |words: Vec<&str>| {
-        let bytes = |column: usize| Some(words.get(column)?.parse::<u64>().ok()? << 10);
-        let name = format!("the disk at {} on {node}", words.last()?);
-        is_full(bytes(3)?, bytes(1)?).then_some(name)
-    };
-    lines.filter_map(full_disk).collect()
 }
 
 fn is_local_disk_full(directory: &Path) -> bool {
@@ -87,18 +74,4 @@ fn is_local_disk_full(directory: &Path) -> bool {
 /// File systems refuse writes a little before their last block: ext4 keeps 2%, up to 16 MiB.
 fn is_full(free_bytes: u64, size_bytes: u64) -> bool {
     free_bytes < (size_bytes / 25).min(32 << 20)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_full_disks_of_a_node_are_parsed() {
-        let reply = "Filesystem 1024-blocks Used Available Capacity Mounted on\n\
-                     /dev/loop1 996780 980000 396 100% /var/lib/deposed\n\
-                     overlay 4112096 4000000 112096 98% /\n";
-        assert_eq!(parse("n1", reply), ["the disk at /var/lib/deposed on n1"]);
-        assert_eq!(parse("n1", ""), [""; 0]);
-    }
 }

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Seek, SeekFrom};
 
 use deposed_analysis::{Ending, RunRecord};
 use deposed_checkers::Verdict;
-use deposed_core::{Death, ExitStatus};
+use deposed_core::{Death, ExitStatus, ServiceAction};
 use regex::bytes::RegexSet;
 use tokio::task::spawn_blocking;
 
@@ -90,7 +90,7 @@ async fn stop_and_record(
     on_each(cluster, |remote| async move {
         for service in system.services(remote.node()).iter().rev() {
             // Teardown tries again, and reports a failure.
-            let _ = service.shut_down(remote).await;
+            let _ = service.control(remote, ServiceAction::ShutDown).await;
         }
     })
     .await;

@@ -12,6 +12,7 @@ mod trial;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use deposed_agent::claim::Claimant;
 use deposed_analysis::{HitRate, Recurrence, RunSummary, Signature};
 use deposed_core::plan::{ClusterPlan, Plan};
 use deposed_core::scenario::Scenario;
@@ -45,6 +46,8 @@ pub(crate) struct Options {
     pub(crate) runs: u32,
     /// Further arguments for each `deposed run`, such as the cluster or secrets. Never stored.
     pub(crate) run_args: Vec<String>,
+    /// The name under which the trials claim their nodes, if the caller holds those between them.
+    pub(crate) claimant: Option<Claimant>,
     /// The nodes of the trials, which need not be those of the run.
     pub(crate) cluster: ClusterPlan,
 }
@@ -114,7 +117,13 @@ pub(crate) fn shrink(
         repeats: options.runs as usize,
     };
     let mut trials = Trials {
-        replays: Replays { dir, folder: "shrink", run_args: &options.run_args, interrupt },
+        replays: Replays {
+            dir,
+            folder: "shrink",
+            run_args: &options.run_args,
+            claimant: options.claimant.as_ref(),
+            interrupt,
+        },
         plan: &plan,
         original: config,
         wanted: Recurrence::of(&finding, run),

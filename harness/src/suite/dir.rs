@@ -3,7 +3,7 @@
 //! Attempt `N` at a cell has its output in `cells/<cell>/N.log`, its run directory in `N/`, and,
 //! once it has ended, its record in `N.json`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
@@ -130,6 +130,26 @@ impl SuiteDir {
 
     pub(super) fn cell_dir(&self, cell: &Cell) -> PathBuf {
         self.path.join(format!("cells/{:03}-{}", cell.number, slug(&cell.name)))
+    }
+
+    /// Names the files in which each healing before an attempt lists the stores that it has removed.
+    fn removal_lists(&self, cell: &Cell) -> impl Iterator<Item = PathBuf> {
+        let dir = self.cell_dir(cell);
+        (1..).map(move |number| dir.join(format!("removed-{number}.json")))
+    }
+
+    pub(super) fn next_removal_list(&self, cell: &Cell) -> PathBuf {
+        self.removal_lists(cell).find(|file| !file.exists()).unwrap_or_default()
+    }
+
+    fn removed_stores(&self) -> Vec<String> {
+        let lists = self
+            .manifest
+            .cells
+            .iter()
+            .flat_map(|cell| self.removal_lists(cell).take_while(|file| file.exists()));
+        let stores = lists.flat_map(|file| read_json::<Vec<String>>(&file).unwrap_or_default());
+        Vec::from_iter(BTreeSet::from_iter(stores))
     }
 
     /// The run directories of the attempts that were started.
@@ -263,6 +283,7 @@ impl SuiteDir {
             started: *started,
             label: label.clone(),
             problem: problem.or_else(|| has_died.then(|| DEATH.into())),
+            removed: self.removed_stores(),
             in_progress,
             has_died,
             is_untold: self.path.join(UNTOLD).exists(),

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use super::expectation::Expectation;
-use super::manifest::{Cell, Manifest, Task, expand_variables, hide_variables, slug};
+use super::manifest::{Cell, Manifest, Task, expand_variables, hide_variables, secret_flags, slug};
 use crate::Failure;
 use crate::plan::{Plan, random_seed};
 use crate::redact::REDACTED;
@@ -198,7 +198,8 @@ impl SuiteFile {
             ));
         }
         let args = self.arguments(&entry)?;
-        let plan = planner(&expand_variables(&args)?).map_err(|error| hide_variables(&args, error));
+        let expanded = [expand_variables(&args)?, secret_flags(&args).collect()].concat();
+        let plan = planner(&expanded).map_err(|error| hide_variables(&args, error));
         let mut errors = Vec::from_iter(entry.expect.error());
         let set = entry.flags.get("set").and_then(Value::as_table).map(pairs).unwrap_or_default();
         errors.extend(plan.as_ref().err().map(String::as_str));

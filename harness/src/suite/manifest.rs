@@ -108,6 +108,7 @@ impl Cell {
                 words.extend(expand_variables(std::slice::from_ref(arg))?);
             }
         }
+        words.extend(secret_flags(&self.args));
         Ok(words)
     }
 
@@ -165,10 +166,36 @@ pub(crate) fn expand_variables(args: &[String]) -> Result<Vec<String>, String> {
     args.iter().map(expand).collect()
 }
 
+/// Lists the names of the variables in some arguments.
+pub(crate) fn variables_in(args: &[String]) -> impl Iterator<Item = &str> {
+    let uses = args.iter().flat_map(|arg| arg.split("${").skip(1));
+    uses.filter_map(|rest| Some(rest.split_once('}')?.0))
+}
+
+/// Lists the variables in some arguments that hold secrets. That is all of them, except for a number or a
+/// duration that is the whole value of a flag of deposed's own, as in `--rate=${RATE}`. The plan must record
+/// that, and to hide it would garble every term and token in the logs that happens to equal it.
+fn secret_variables(args: &[String]) -> impl Iterator<Item = &str> {
+    let is_quantity = |name: &str| {
+        let is_whole_value = |arg: &String| {
+            arg.split_once('=').is_some_and(|(_, value)| value == format!("${{{name}}}"))
+        };
+        let mut uses = args.iter().filter(|arg| arg.contains(&format!("${{{name}}}")));
+        let value = std::env::var(name).unwrap_or_default();
+        let is_number = value.parse::<f64>().is_ok() || humantime::parse_duration(&value).is_ok();
+        is_number && uses.all(|arg| arg.starts_with("--") && is_whole_value(arg))
+    };
+    variables_in(args).filter(move |name| !is_quantity(name))
+}
+
+/// Returns the flags that tell a command which parts of `args` are secrets.
+pub(crate) fn secret_flags(args: &[String]) -> impl Iterator<Item = String> {
+    secret_variables(args).map(|name| format!("--secret-variable={name}"))
+}
+
 /// Puts the variables of `args` back in place of their values, which may be secrets, in a message.
 pub(crate) fn hide_variables(args: &[String], mut message: String) -> String {
-    let uses = args.iter().flat_map(|arg| arg.split("${").skip(1));
-    for (name, _) in uses.filter_map(|rest| rest.split_once('}')) {
+    for name in variables_in(args) {
         // A shorter value would match parts of other words.
         if let Some(value) = std::env::var(name).ok().filter(|value| value.len() >= 4) {
             message = message.replace(&value, &format!("${{{name}}}"));

@@ -9,6 +9,7 @@ pub(crate) mod builds;
 pub(crate) mod dir;
 pub(crate) mod expectation;
 pub(crate) mod file;
+pub(crate) mod holds;
 pub(crate) mod manifest;
 pub(crate) mod prune;
 pub(crate) mod publish;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::FindingRecord;
 use deposed_analysis::nightly::{CellStatus, TestedConfig};
@@ -13,7 +14,7 @@ use deposed_workloads::CachedBuild;
 use super::attempt::summarize;
 use super::publish::Archive;
 use crate::Failure;
-use crate::run_dir::{RunDir, io_failure};
+use crate::run_dir::{RunDir, foreign_files, io_failure};
 
 /// The time after its last use for which a build may be in use by a run with another results directory.
 const BUILD_IN_USE: TimeDelta = TimeDelta::days(1);
@@ -70,19 +71,44 @@ impl StoredRun {
     fn delete(&self) -> Result<(), Failure> {
         // The lock is released first, because NFS cannot remove a directory with an open file.
         self.lock()?;
+        // The user may have added a file since the plan was shown.
+        if let Some(reason) = self.files_of_others() {
+            return Err(Failure::infrastructure(anyhow!(
+                "{} is kept: {reason}",
+                self.path.display()
+            )));
+        }
         fs::remove_dir_all(&self.path).map_err(io_failure("delete", &self.path))?;
         // Of an attempt in a suite only the record stays, and of a repetition nothing.
         let is_repetition = self.path.ancestors().nth(2).is_some_and(|it| it.ends_with("repeats"));
-        if is_repetition || self.path.with_extension("json").exists() {
+        if is_repetition || self.is_attempt() {
             let _ = fs::remove_file(self.path.with_extension("log"));
         }
         Ok(())
     }
 
+    /// Returns whether the run is an attempt at a cell of a suite.
+    fn is_attempt(&self) -> bool {
+        self.path.ancestors().nth(2).is_some_and(|directory| directory.ends_with("cells"))
+    }
+
     /// Returns the reason to keep the run although it exceeds the limits, if there is one.
-    fn reason_to_keep(&self, evidence: &BTreeSet<PathBuf>) -> Option<&'static str> {
-        let is_attempt =
-            self.path.parent().and_then(Path::parent).is_some_and(|it| it.ends_with("cells"));
+    fn reason_to_keep(&self, evidence: &BTreeSet<PathBuf>) -> Option<String> {
+        self.need_for(evidence).map(Into::into).or_else(|| self.files_of_others())
+    }
+
+    /// Says why the directory may hold something of the user's, if it does.
+    fn files_of_others(&self) -> Option<String> {
+        match foreign_files(&self.path) {
+            None => Some("it has no list of deposed's own files; delete it by hand".into()),
+            Some(files) => files
+                .first()
+                .map(|file| format!("it holds {}, which deposed did not write", file.display())),
+        }
+    }
+
+    /// Says what the run is still needed for, if anything.
+    fn need_for(&self, evidence: &BTreeSet<PathBuf>) -> Option<&'static str> {
         if evidence.contains(&self.path) {
             Some("first or latest evidence of a finding")
         } else if self.path.ancestors().any(|dir| dir.join(".keep").exists()) {
@@ -93,7 +119,7 @@ impl StoredRun {
             Some("it contains another run")
         } else if self.lock().is_err() {
             Some("in use")
-        } else if is_attempt && !self.path.with_extension("json").exists() {
+        } else if self.is_attempt() && !self.path.with_extension("json").exists() {
             Some("its suite has not recorded the result")
         } else {
             None
@@ -136,7 +162,7 @@ pub(crate) struct Candidate {
     pub(crate) stored: Stored,
     pub(crate) bytes: u64,
     /// The reason to keep it nevertheless.
-    pub(crate) kept: Option<&'static str>,
+    pub(crate) kept: Option<String>,
 }
 
 /// The bytes that would remain.
@@ -180,15 +206,15 @@ pub(crate) fn select(
         let kept = match &stored {
             Stored::Run(run) => run.reason_to_keep(&evidence),
             Stored::Build(build) if users.get(&build.dir) > Some(&0) => {
-                Some("a run that is kept tested it")
+                Some("a run that is kept tested it".into())
             }
             Stored::Build(_) if stored.time() + BUILD_IN_USE > Utc::now() => {
-                Some("it may be in use")
+                Some("it may be in use".into())
             }
             Stored::Build(_) => None,
         };
         let bytes = size(stored.path());
-        match (&stored, kept) {
+        match (&stored, &kept) {
             (_, Some(_)) => {}
             (Stored::Build(_), None) => usage.cache = usage.cache.saturating_sub(bytes),
             (Stored::Run(run), None) => {

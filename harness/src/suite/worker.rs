@@ -2,19 +2,23 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
+use deposed_agent::claim::Claimant;
 use deposed_analysis::Ending;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::{Attempt, summarize};
 use super::dir::{SuiteDir, try_lock, write_json};
+use super::holds::Holds;
 use super::manifest::{Cell, Task};
 use crate::child::{self, ChildExit, GRACE};
+use crate::cluster::claim::{claimant, is_inherited};
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::run_dir::{RunDir, io_failure};
 use crate::{Failure, exit};
@@ -36,6 +40,11 @@ pub(crate) struct Settings {
     /// The end of the time budget.
     pub(crate) deadline: Option<DateTime<Utc>>,
     pub(crate) min_free_bytes: u64,
+    /// Whether a cell attaches to a store of the user's, so that no host may be power-cycled.
+    pub(crate) has_attached_store: bool,
+    /// The claims of this process. A worker in another process has its own.
+    #[serde(skip)]
+    pub(crate) holds: Arc<Holds>,
 }
 
 /// The context in which cells are executed.
@@ -58,9 +67,34 @@ impl Worker<'_> {
                             (self.warn)(&format!("{}: {error}", cell.name));
                         }
                     }
+                    self.release_idle_clusters();
                 });
             }
         });
+    }
+
+    /// Gives up the clusters for which no cell is left. Otherwise two nights with the same pool could each
+    /// keep a cluster for which the other's last cell is waiting.
+    fn release_idle_clusters(&self) {
+        for (index, file) in self.settings.clusters.iter().enumerate() {
+            if let Ok(Some(_lease)) = try_lock(&self.lease_file(index)) {
+                self.settings.holds.release(file);
+            }
+        }
+    }
+
+    fn lease_file(&self, index: usize) -> PathBuf {
+        self.dir.path.join(format!(".cluster-{index}.lock"))
+    }
+
+    /// Names the night or the validation that a cell belongs to, for the claims on its hosts.
+    fn claimant(&self, cell: &Cell, deadline: Option<DateTime<Utc>>) -> Claimant {
+        let time = deadline.and_then(|end| (end - Utc::now()).to_std().ok());
+        let manifest = &self.dir.manifest;
+        if cell.task == Task::Trials || is_inherited() {
+            return claimant(format!("the validation {}", manifest.id), time);
+        }
+        Claimant { is_unattended: true, ..claimant(format!("the suite {}", manifest.name), time) }
     }
 
     /// Makes attempts until the cell is finished or the suite has to stop.
@@ -93,8 +127,11 @@ impl Worker<'_> {
             let backoff = Instant::now() + Duration::from_secs(5) * state.failures.min(5).pow(2);
             self.wait_for(|| Ok((Instant::now() >= backoff).then_some(())))?;
             let cluster = self.lease_cluster(&failed_clusters)?;
-            if let Some((file, _)) = cluster.as_ref().filter(|_| cell.task != Task::Trials) {
-                self.make_ready(cell, file, wait_until)?;
+            if let Some((file, _)) = &cluster {
+                self.settings.holds.hold(file, || self.claimant(cell, wait_until));
+                if cell.task != Task::Trials {
+                    self.make_ready(cell, file, wait_until)?;
+                }
             }
             if !self.may_start(cell) || cluster.is_none() != self.settings.clusters.is_empty() {
                 return Ok(());
@@ -152,19 +189,36 @@ impl Worker<'_> {
     ) -> Result<(), Failure> {
         let left = deadline.map(|end| (end - Utc::now()).to_std().unwrap_or_default());
         let wait = left.map_or(WAIT_WITHOUT_BUDGET, |left| left.saturating_sub(cell.estimate()));
-        let args = [
+        let mut args = vec![
             "heal".to_owned(),
+            format!("--list-removed={}", self.dir.next_removal_list(cell).display()),
             format!("--cluster={}", cluster.display()),
             format!("--wait={}s", wait.as_secs() + 1),
         ];
+        if self.settings.has_attached_store || self.settings.holds.has_failed_to_heal(cluster) {
+            args.push("--no-power-cycle".into());
+        }
         let log = self.dir.cell_dir(cell).join("heal.log");
-        let healed = child::run(&args, &log, wait + HEAL_TIMEOUT, || self.level());
-        healed.map(drop).map_err(io_failure("start deposed for", &log))
+        let healed =
+            child::run(&args, &log, wait + HEAL_TIMEOUT, self.settings.holds.claimant(), || {
+                self.level()
+            });
+        let exit = healed.map_err(io_failure("start deposed for", &log))?;
+        if !matches!(exit, ChildExit::Code(exit::VALID)) {
+            self.settings.holds.note_failure_to_heal(cluster);
+        }
+        Ok(())
     }
 
     fn spawn(&self, cell: &Cell, args: &[String], run_dir: &Path) -> Result<ChildExit, Failure> {
-        child::run(args, &run_dir.with_extension("log"), cell.timeout, || self.level())
-            .map_err(io_failure("start deposed for", run_dir))
+        child::run(
+            args,
+            &run_dir.with_extension("log"),
+            cell.timeout,
+            self.settings.holds.claimant(),
+            || self.level(),
+        )
+        .map_err(io_failure("start deposed for", run_dir))
     }
 
     /// Writes the record of an attempt that has ended.
@@ -207,8 +261,7 @@ impl Worker<'_> {
             for (index, file) in
                 pool.iter().enumerate().filter(|(_, file)| all_failed || !failed.contains(file))
             {
-                if let Some(lock) = try_lock(&self.dir.path.join(format!(".cluster-{index}.lock")))?
-                {
+                if let Some(lock) = try_lock(&self.lease_file(index))? {
                     return Ok(Some((file, lock)));
                 }
             }

@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::coverage::Coverage;
 use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
 use crate::Failure;
-use crate::run_dir::{RunDir, ensure_self_contained, io_failure, link_latest, read_json};
+use crate::run_dir::{
+    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, read_json,
+};
 use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
 use crate::suite::manifest::slug;
 
@@ -256,6 +258,7 @@ impl ValidationDir {
         let record = Record { outcome, ..claim.record };
         let played = record.played().and_then(|played| played.within(0..usize::MAX, None));
         if let Some(text) = played.and_then(|it| toml::to_string(&it).ok()) {
+            note_own_file(&path, "played.toml");
             write(&path.join("played.toml"), &text)?;
         }
         write_json(&path.with_extension("json"), &record)?;

@@ -8,6 +8,7 @@
 //! [findings] and the [scorecard] are pure functions of that list, so there is no other state to
 //! resume from.
 
+mod admission;
 mod alternatives;
 mod avoidance;
 pub(crate) mod baseline;

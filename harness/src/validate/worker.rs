@@ -12,6 +12,7 @@ use deposed_core::plan::Plan;
 use deposed_core::scenario::{ExperimentEvent, ExperimentRecord, Place};
 use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Op, Position};
 
+use super::admission::{Admission, CpuTimes};
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Store;
@@ -40,6 +41,8 @@ pub(crate) struct Worker<'a> {
     pub(crate) consent: Consent,
     pub(crate) events: &'a Events,
     pub(crate) interrupt: &'a Interrupt,
+    /// Whether the worker shares a machine with others, and starts a trial only if that has room for it.
+    pub(crate) yields: bool,
     /// Called with each trial's run directory before the trial starts.
     pub(crate) on_start: &'a dyn Fn(&RunDir),
 }
@@ -52,8 +55,19 @@ impl Worker<'_> {
         nodes: &[NodeSpec],
     ) -> Result<(), Failure> {
         let mut failures = 0;
+        let mut admission =
+            Admission::new(std::thread::available_parallelism().map_or(1, usize::from));
         while self.interrupt.level() == InterruptLevel::None {
             let claim = dir.claim(|ValidationDir { manifest, records, .. }| {
+                let running = records
+                    .iter()
+                    .filter(|record| record.outcome.is_none())
+                    .map(|record| record.number);
+                if self.yields
+                    && !admission.admits(running.collect(), Instant::now(), CpuTimes::now())
+                {
+                    return None;
+                }
                 let search = Search {
                     store: self.store,
                     seed: manifest.plan.seed,

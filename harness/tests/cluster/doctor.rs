@@ -2,6 +2,11 @@
 
 use crate::support::{PROGRAM, TestLab, exited, succeeded};
 
+/// The record of a colleague's claim, which outlasts the test.
+const CLAIM: &str = r#"{"token": 99, "run": "1", "expiry": {"secs": 999999999, "nanos": 0}, "claimant": {
+    "id": "1", "who": "ann@ci", "purpose": "the suite nightly", "is_unattended": true,
+    "until": {"secs_since_epoch": 2000000000, "nanos_since_epoch": 0}}}"#;
+
 #[test]
 fn doctor_explains_each_problem_on_its_own_node() {
     let lab = TestLab::up("doctor", 3);
@@ -29,6 +34,7 @@ fn doctor_explains_each_problem_on_its_own_node() {
          echo 3 >yama/ptrace_scope",
     );
     on("n2", "mount -t tmpfs -o noexec none /var/lib/deposed-agent");
+    on("n3", "rm /var/lib/deposed-agent/agent-*");
     on("n3", "mv /bin/uname /tmp; echo 'echo s390x' >/bin/uname; chmod +x /bin/uname");
     let report = doctor(&[], 3);
     expect(&report, "n1  warn  packages", "no supported package manager");
@@ -36,10 +42,11 @@ fn doctor_explains_each_problem_on_its_own_node() {
     expect(&report, "n1  ok    faults", "kill");
     expect(&report, "n1  warn  faults", "foreign is on the same file system");
     expect(&report, "n1  warn  faults", "forbids tracing");
-    expect(&report, "n2  FAIL  agent", "noexec");
-    expect(&report, "n3  FAIL  agent", "s390x");
+    expect(&report, "n2  FAIL  reach", "noexec");
+    expect(&report, "n3  FAIL  reach", "s390x");
 
-    on("n3", "echo abc123 999999999 >/run/deposed/claim");
+    on("n3", "mv /tmp/uname /bin");
+    succeeded(lab.ssh("n3", &format!("echo '{CLAIM}' >/run/deposed/claim.json")));
     let cluster = format!("/run/deposed/labs/{}/cluster.toml", lab.name);
     let text = std::fs::read_to_string(&cluster)
         .unwrap()
@@ -49,6 +56,6 @@ fn doctor_explains_each_problem_on_its_own_node() {
     let report = doctor(&[], 3);
     expect(&report, "n1  FAIL  address", "10.73.0.1");
     expect(&report, "n2  FAIL  reach", "no SSH server listens on port 1");
-    expect(&report, "n3  FAIL  leftovers", "run abc123");
-    assert!(!report.contains("agent"), "a live run's agents must be left alone\n{report}");
+    expect(&report, "n3  FAIL  claim", "by the suite nightly of ann@ci, until about 2033-05-18");
+    assert!(!report.contains("ok    faults"), "no fault is tried on a claimed cluster\n{report}");
 }

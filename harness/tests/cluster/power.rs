@@ -15,7 +15,7 @@ async fn node_that_was_only_unreachable_does_not_count_as_power_cycled() {
     let relay = format!("bash -c 'exec 3<>/dev/tcp/127.0.0.1/{port}; cat <&3 & cat >&3'");
     spec.ssh.proxy = Some(Proxy::Command(format!("[ -e {dir}n1.off ] || {relay}")));
     let (off, on) = (format!("touch {dir}$DEPOSED_NODE.off"), format!("mv {dir}n1.off {dir}on"));
-    spec.power = Some(PowerCommands { off, on });
+    spec.power = Some(PowerCommands { off, on, cycle_if_hung: false });
     let control = machine_control(&spec).unwrap();
 
     control.power_off(Duration::ZERO, String::new()).await.unwrap();

@@ -1,7 +1,6 @@
 //! Commands and files on a real SSH server.
 
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec, Proxy, Secret, Sudo};
@@ -65,7 +64,7 @@ async fn files_are_uploaded_with_mode_and_parents() {
     }
     assert_eq!(std::fs::read_dir(there.parent().unwrap()).unwrap().count(), 1, "leftovers");
     let error = remote.upload(b"", "/proc/no", 0o644).await.unwrap_err();
-    assert!(matches!(error, RemoteError::Transfer { .. }), "{error}");
+    assert!(matches!(error, RemoteError::Failed { .. }), "{error}");
 }
 
 #[tokio::test]
@@ -134,7 +133,6 @@ async fn dead_idle_connection_is_replaced() {
     let remote = connect(&sshd.spec()).await;
     for pause in [0, 100, 1100] {
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        // The pool may be opening another connection meanwhile.
         let killed = sshd.signal_sessions("-KILL");
         eventually("the sessions end", || !killed.iter().any(|&pid| runs(pid as i32)));
         assert_eq!(remote.run(Command::new("echo once")).await.unwrap(), "once");
@@ -142,7 +140,7 @@ async fn dead_idle_connection_is_replaced() {
 }
 
 #[tokio::test]
-async fn concurrent_commands_share_the_pool() {
+async fn concurrent_commands_share_one_connection() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
 
@@ -150,7 +148,7 @@ async fn concurrent_commands_share_the_pool() {
         (0..40).map(|i| remote.run(Command::new(format!("sleep 0.25; echo {i}")))).collect();
     let answers = futures_util::future::try_join_all(calls).await.unwrap();
     assert_eq!(answers, (0..40).map(|i| i.to_string()).collect::<Vec<_>>());
-    assert!(sshd.sessions().len() <= 12, "at most six connections of two processes each");
+    assert!(sshd.sessions().len() <= 2, "a connection has at most two processes");
 }
 
 #[tokio::test]
@@ -274,7 +272,7 @@ async fn password_works_for_login_and_sudo() {
     spec.ssh.password = Some(Secret::new(sshd::PASSWORD));
     assert_eq!(connect(&spec).await.run(Command::new("id -u")).await.unwrap(), "0");
     spec.sudo = Sudo::None;
-    assert_eq!(connect(&spec).await.run(Command::new("id -un")).await.unwrap(), Sshd::USER);
+    assert!(refused(&spec).await.contains("commands run as uid 64001"));
 }
 
 #[tokio::test]
@@ -381,11 +379,10 @@ async fn oversized_output_leaves_the_node_usable() {
 async fn dropping_the_remote_cleans_up() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
-    let dir = remote.run(Command::new("readlink -f /proc/self/fd/1")).await.unwrap();
-    let dir = Path::new(&dir).parent().unwrap().to_owned();
-    assert!(dir.to_str().unwrap().contains("/deposed-shell.") && dir.exists());
+    let agent = remote.run(Command::new("echo $PPID")).await.unwrap().parse().unwrap();
+    assert!(runs(agent));
     drop(remote);
-    eventually("its directory is removed", || !dir.exists());
+    eventually("the agent ends", || !runs(agent));
 }
 
 fn behind(bastion: NodeSpec, mut target: NodeSpec) -> NodeSpec {

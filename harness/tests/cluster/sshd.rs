@@ -211,6 +211,7 @@ fn write_users(dir: &Path) {
 fn serve(dir: &Path) -> Child {
     let script = "set -e
         for file in passwd shadow sudoers; do mount --bind \"$0/$file\" \"/etc/$file\"; done
+        mkdir -p /var/lib/deposed-agent; mount -t tmpfs -o mode=755 tmpfs /var/lib/deposed-agent
         exec /usr/sbin/sshd -D -f \"$0/sshd_config\" -E \"$0/log\"";
     Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare", "--mount", "--propagation", "private"])

@@ -1,10 +1,9 @@
-//! The first run of an ordinary user, who logs in through the test sshd to get its sudoers.
+//! The first run of an ordinary user, behind the test sshd, which has its sudoers.
 
 use std::time::Duration;
 
-use deposed::cluster::inventory::Sudo;
 use deposed::cluster::ssh::SshRemote;
-use deposed_core::{Command, Remote};
+use deposed_core::{Command, Remote, quote};
 
 use crate::sshd::Sshd;
 use crate::support::PROGRAM;
@@ -18,10 +17,10 @@ async fn run_uses_sudo_and_leaves_the_results_to_the_user() {
     std::fs::create_dir(&work).unwrap();
     std::fs::set_permissions(&work, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
     let exec = async |user: &str, script: &str| {
-        let mut spec = sshd.spec();
-        (spec.ssh.user, spec.sudo) = (user.into(), Sudo::None);
-        let command = Command::new(format!("cd {} && {script} 2>&1", work.display()));
-        let remote = SshRemote::connect(&spec).await.unwrap();
+        let script = quote(&format!("cd {} && {script} 2>&1", work.display()));
+        let as_user = format!("setpriv --reuid {user} --regid nogroup --clear-groups --reset-env");
+        let command = Command::new(format!("{as_user} sh -c {script}"));
+        let remote = SshRemote::connect(&sshd.spec()).await.unwrap();
         let output = remote.exec(command.deadline(Duration::from_secs(600))).await.unwrap();
         (output.status, output.text())
     };

@@ -1,9 +1,10 @@
-//! Client placement, existing clusters, and the lock that a run holds on its nodes.
+//! Client placement, and existing clusters.
 
 use std::process::Stdio;
 
 use crate::lab::DetachedLab;
-use crate::sandbox::{Finished, Sandbox, until_writes};
+use crate::sandbox::{Sandbox, until_writes};
+use crate::toy;
 use crate::waiting::until;
 
 #[test]
@@ -41,19 +42,22 @@ fn a_taken_port_is_reported() {
 }
 
 #[test]
-fn a_live_run_excludes_other_runs_and_heal() {
+fn a_build_is_copied_to_a_host_once() {
     let sandbox = Sandbox::new();
-    let lab = DetachedLab::new(&sandbox, "claimed", 1);
-    let first =
-        sandbox.start_recording(lab.deposed("run etcd --time 10m --rate 100 --faults none"));
-    lab.run("heal").exits(3).prints(&["is still using this cluster", "--force"]);
-    lab.run("run etcd --time 3s --faults none")
-        .exits(3)
-        .prints(&["n1: another run is using it", "if it was killed"]);
-    lab.run("heal --force").exits(0);
-    crate::processes::signal(&first, "INT");
-    Finished::of(first.wait_with_output().unwrap())
-        .exits(3)
-        .prints(&["was taken over by deposed-heal", "kept"]);
-    lab.run(&format!("run etcd {}", until_writes(100))).exits(0);
+    let lab = DetachedLab::new(&sandbox, "build", 1);
+    toy::write_store(&sandbox, ":", "");
+    let system = toy::SYSTEM.replace("DEFECT", ":").replace("sleep", "nap");
+    sandbox.write("toy/system.toml", &format!("{system}[builds]\nprogram = 'nap'"));
+    let build = sandbox.dir.path().join("build");
+    std::fs::create_dir_all(build.join("bin")).unwrap();
+    std::fs::copy("/bin/sleep", build.join("bin/nap")).unwrap();
+    let run = || {
+        lab.run(&format!("run toy --store-path build {}", until_writes(10))).exits(0);
+        lab.on("n1", "stat -c '%n %z' /opt/deposed/stores/*/bin/nap").exits(0).text
+    };
+    let first = run();
+    assert_eq!(run(), first);
+    lab.on("n1", "echo damage | tee -a /opt/deposed/stores/*/bin/nap").exits(0);
+    run();
+    lab.on("n1", "! grep -l 'damage$' /opt/deposed/stores/*/bin/nap").exits(0);
 }

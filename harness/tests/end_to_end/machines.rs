@@ -103,7 +103,7 @@ fn heal_spares_a_run_whose_nodes_are_all_off_and_data_outside_its_own_directory(
     let mut run = lab.deposed("run toy --scenario off.toml --time 2h");
     let mut run = run.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     until("the outage", || lab.control("n1").request(Action::Status).unwrap().is_off);
-    lab.run("heal").exits(3).prints(&["still using this cluster"]);
+    lab.run("heal").exits(3).prints(&["counts as claimed for 45s", "n1 is claimed by"]);
     run.kill().unwrap();
     run.wait().unwrap();
     lab.on("n1", "touch /var/lib/mine/precious").exits(0);

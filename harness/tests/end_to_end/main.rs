@@ -15,6 +15,7 @@
 
 mod bug_search;
 mod checkpoints;
+mod claims;
 mod clocks;
 mod clusters;
 mod documentation;
@@ -27,6 +28,7 @@ mod images;
 mod interruptions;
 mod lab;
 mod library;
+mod machine_state;
 mod machines;
 mod onboarding;
 mod processes;

@@ -36,3 +36,9 @@ pub(crate) fn signal(child: &Child, name: &str) {
     let status = Command::new("kill").args(["-s", name, &child.id().to_string()]).status().unwrap();
     assert!(status.success(), "kill -s {name}");
 }
+
+/// Sends a signal to some processes, of which any may have ended.
+pub(crate) fn signal_all(pids: &[u32], name: &str) {
+    let pids = pids.iter().map(u32::to_string);
+    Command::new("kill").args(["-s", name]).args(pids).output().unwrap();
+}

@@ -1,11 +1,10 @@
 //! The undo journal: one file per injection, synced before the fault is applied and removed only
 //! after the undo has been verified.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use crate::sys::files;
@@ -25,7 +24,7 @@ pub struct Record {
 /// Exclusive access to a node's journal, which serializes the agent, the watchdog and `heal`.
 pub struct Journal {
     state: StateDir,
-    _lock: Flock<File>,
+    _lock: files::Lock,
 }
 
 impl Journal {
@@ -34,14 +33,7 @@ impl Journal {
     /// # Errors
     /// If the lock file cannot be created or locked.
     pub fn lock(state: &StateDir) -> Result<Self> {
-        let path = state.volatile().join("lock");
-        let open = || {
-            fs::create_dir_all(state.volatile())?;
-            let file = File::options().create(true).truncate(false).write(true).open(&path)?;
-            Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| io::Error::from(errno))
-        };
-        let lock = open().map_err(AgentError::at("lock", &path))?;
-        Ok(Self { state: state.clone(), _lock: lock })
+        Ok(Self { state: state.clone(), _lock: state.lock_journal()? })
     }
 
     /// Lists the injections that may be active, oldest first.

@@ -1,8 +1,12 @@
-//! Node-side fault injection.
+//! The agent, which does everything of deposed's on a node.
 //!
-//! The controller uploads this small static program to each node and exchanges JSON lines with it
-//! over SSH ([`Request`], [`Reply`]). It opens no port. Each fault is a [`Primitive`], which the
-//! [`Agent`] takes through the same steps:
+//! The controller uploads this small static program, starts it over SSH, and sends it [`Request`]s in
+//! the [`protocol`]. It opens no port. It runs the [services](deployment) and keeps the record of what
+//! deposed has created, [watches](watch) them, runs a description's [commands](command), unpacks and
+//! enters container [`image`]s, and is the store's [`power_switch`]. It acts only for the command that
+//! holds the node's [`claim`].
+//!
+//! Each fault is a [`Primitive`], which is taken through the same steps:
 //!
 //! 1. Plan: inspect the node and build an undo record, changing nothing.
 //! 2. Record: sync the undo record to the node's [`Journal`].
@@ -12,36 +16,48 @@
 //! ([`run_watchdog`]) undoes everything in the journal, even if the connection, the controller and
 //! the agent are all gone.
 //!
-//! To add a fault, implement [`Primitive`] and add a line to `registry.rs`.
-//!
-//! The same program unpacks and enters container [`image`]s, lets the controller [`watch`]
-//! services and their logs, and is the store's [`power_switch`].
+//! To add a fault, implement [`Primitive`] and add a line to `registry.rs`. To add a request,
+//! implement [`Request`] and add a line to `dispatch.rs`.
 
-mod agent;
+pub mod claim;
 pub mod clock;
+pub mod command;
+pub mod deployment;
 pub mod disk;
+mod dispatch;
+mod end_session;
 mod error;
+mod fault_handler;
+mod fault_request;
+pub mod files;
+mod heal;
 mod holder;
+pub mod host;
 pub mod image;
 mod journal;
 mod lease;
-mod network;
+pub mod network;
 pub mod power_switch;
 mod primitive;
 mod process;
-mod protocol;
+pub mod protocol;
 mod registry;
+mod request;
 mod serve;
+pub mod session;
 mod state_dir;
+pub mod store_build;
 mod sys;
 pub mod trace;
-mod undo_script;
+mod undo_steps;
 pub mod watch;
 mod watchdog;
 
-pub use agent::Agent;
 pub use clock::system::SystemClock;
+pub use end_session::EndSession;
 pub use error::{AgentError, Result};
+pub use fault_request::{FaultReply, FaultRequest};
+pub use heal::{Heal, ListFaults, heal};
 pub use holder::Holder;
 pub use journal::{Journal, Record};
 pub use lease::Lease;
@@ -53,10 +69,12 @@ pub use primitive::{Observation, Primitive};
 pub use process::kill::Kill;
 pub use process::stop::Stop;
 pub use process::supervisor::{Supervisor, SupervisorAction};
-pub use protocol::{Reply, Request};
 pub use registry::{Spec, Undo};
+pub use request::{Bytes, Listed, Request, RequestKind};
 pub use serve::serve;
 pub use state_dir::StateDir;
-pub use sys::process::{Process, ProcessStatus};
-pub use undo_script::UndoScript;
-pub use watchdog::{heal, heal_faults, run_watchdog};
+pub use sys::machine::DiskSpace;
+pub use sys::process::{Process, ProcessStatus, ThreadStatus};
+pub use sys::sockets::ServicePort;
+pub use undo_steps::UndoSteps;
+pub use watchdog::run_watchdog;

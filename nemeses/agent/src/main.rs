@@ -1,14 +1,13 @@
-//! The agent executable. Its subcommands are internal: `serve`, `watch`, `watchdog`, `hold NAME`,
-//! `heal`, `heal-faults`, `image DIR ...`, `serve-power-switch`, and `ready`, which only shows that the program can
-//! run on this node. Under the name `power-switch` it is the command of that name.
+//! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `heal`,
+//! `service ...`, `client ...` and `image DIR ...`. Under the name `power-switch` it is the command of
+//! that name.
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use deposed_agent::{
-    AgentError, Holder, StateDir, heal, heal_faults, image, power_switch, run_watchdog, serve,
-    watch,
-};
+use deposed_agent::command::become_client;
+use deposed_agent::deployment::service_command;
+use deposed_agent::{AgentError, Holder, StateDir, heal, image, power_switch, run_watchdog, serve};
 
 fn main() -> ExitCode {
     let mut args: Vec<String> = std::env::args().skip(1).collect();
@@ -24,20 +23,14 @@ fn main() -> ExitCode {
     let done = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [node] if is_power_switch => power_switch::power_off(&state, node),
         _ if is_power_switch => Err(AgentError::new("start", "expected the name of one node")),
-        ["serve-power-switch"] => {
-            power_switch::serve(&state, std::io::stdin().lock(), std::io::stdout().lock())
-                .map_err(|error| AgentError::new("serve the power switch", error))
-        }
-        ["serve"] => serve(&state, std::io::stdin().lock(), std::io::stdout().lock())
-            .map_err(|error| AgentError::new("speak to the controller", error)),
-        ["watch"] => watch::serve(std::io::stdin().lock(), std::io::stdout().lock())
+        ["serve"] => serve(&state, std::io::stdin().lock(), std::io::stdout())
             .map_err(|error| AgentError::new("speak to the controller", error)),
         ["watchdog"] => run_watchdog(&state),
         ["hold", name] => Holder::new(&state, name).run(),
         ["heal"] => heal(&state),
-        ["heal-faults"] => heal_faults(&state),
+        ["service", ref args @ ..] => service_command(&state, args),
+        ["client", program, ref args @ ..] => Err(become_client(&state, program, args)),
         ["image", dir, ref args @ ..] => return image::main(dir.as_ref(), args),
-        ["ready"] => Ok(()),
         _ => {
             Err(AgentError::new("start", "unknown subcommand; this program is internal to deposed"))
         }

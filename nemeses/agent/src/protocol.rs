@@ -1,60 +1,61 @@
-//! The controller-agent protocol: one JSON object per line, and one reply per request, in order.
+//! The messages between the controller and the agent. Each is one line of JSON.
+//!
+//! The agent begins with a [`Message::Greeting`]. The controller then sends any number of
+//! [`Envelope`]s, without waiting for replies, and each gets one [`Message::Reply`] with its id.
+
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
-use crate::disk::{Footprint, Reach};
-use crate::{AgentError, Observation, Spec};
+use crate::{AgentError, Process};
 
-/// A request from the controller. Every request can be retried after a lost reply.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "do", rename_all = "kebab-case")]
-pub enum Request {
-    /// Renews the lease.
-    Renew {
-        /// The time until expiry, in milliseconds.
-        ttl_ms: u64,
+/// The time between two [`Message::Heartbeat`]s.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A [request](crate::Request) on its way to the agent. The line is followed by its binary input.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Envelope {
+    /// A number that no other request of the connection has.
+    pub id: u64,
+    /// The token of the sender's [claim](crate::claim), if it has one.
+    pub token: Option<u64>,
+    /// The [name](crate::Listed::NAME) of the request's type.
+    pub name: String,
+    /// The request.
+    pub body: Box<RawValue>,
+    /// The length of the input in bytes.
+    pub input_length: usize,
+}
+
+/// A line from the agent.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Message {
+    /// The agent has started.
+    Greeting {
+        /// Its process, by which the next connection can [end](crate::EndSession) this one.
+        process: Process,
+        /// The user that it runs as.
+        uid: u32,
     },
-    /// Checks whether a fault could be applied, changing nothing.
-    Check {
-        /// The fault.
-        spec: Spec,
-    },
-    /// Journals and applies a fault, first undoing any active fault of the same name.
-    Apply {
-        /// Unique among the injections of a run, safe as a file name: `pause-3`.
-        name: String,
-        /// The fault.
-        spec: Spec,
-    },
-    /// Sets off a fault that `Apply` has only prepared. See [`Primitive::fire`](crate::Primitive::fire).
-    Fire {
-        /// The injection's name.
-        name: String,
-    },
-    /// Observes whether a store uses its data directory.
-    Footprint(Footprint),
-    /// Observes whether a store keeps all its data there.
-    Reach(Reach),
-    /// Observes an active fault.
-    Prove {
-        /// The injection's name.
-        name: String,
-    },
-    /// Undoes a fault and observes the result.
-    Undo {
-        /// The injection's name.
-        name: String,
+    /// The connection is alive.
+    Heartbeat,
+    /// A request has ended.
+    Reply {
+        /// The [`Envelope::id`].
+        id: u64,
+        /// The request's [reply](crate::Request::Reply), or the reason why there is none.
+        result: Result<Box<RawValue>, Rejection>,
     },
 }
 
-/// The agent's reply to a [`Request`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+/// The reason why a request has no reply.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Reply {
-    /// The request succeeded.
-    Done,
-    /// The result of `Footprint`, `Reach`, `Prove` or `Undo`.
-    Observed(Observation),
-    /// The request failed, possibly after taking partial effect.
+pub enum Rejection {
+    /// Somebody else has claimed the node, so nothing was done. The text names them.
+    Fenced(String),
+    /// The request failed.
     Failed(AgentError),
 }

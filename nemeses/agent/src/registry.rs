@@ -96,8 +96,8 @@ macro_rules! primitives {
 primitives! {
     /// Pauses processes with SIGSTOP.
     Stop(crate::process::stop::Stop),
-    /// Journals a script that heals a fault if the controller does not.
-    UndoScript(crate::undo_script::UndoScript),
+    /// Journals the steps that heal a fault if the controller does not.
+    UndoSteps(crate::undo_steps::UndoSteps),
     /// Gives processes clocks of their own.
     Timekeeper(crate::clock::Timekeeper),
     /// Moves those clocks.

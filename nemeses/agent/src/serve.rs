@@ -1,40 +1,97 @@
 //! The request loop on the agent's stdin and stdout.
 
-use std::io::{BufRead, Write};
+use std::io::{self, BufRead, Write};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
 
-use crate::sys::pid_file::PidFile;
-use crate::{Agent, AgentError, Journal, Reply, Request, Result, StateDir};
+use serde_json::value::RawValue;
 
-/// Serves requests until end-of-file. Active faults then remain until the lease expires.
-///
-/// # Errors
-/// If the connection breaks.
-pub fn serve(
-    state: &StateDir,
-    requests: impl BufRead,
-    mut replies: impl Write,
-) -> std::io::Result<()> {
-    take_over(state).map_err(std::io::Error::other)?;
-    let agent = Agent::new(state.clone());
-    for line in requests.lines() {
-        let reply = match serde_json::from_str::<Request>(&line?) {
-            Ok(request) => agent.handle(&request),
-            Err(error) => Reply::Failed(AgentError::new("read a request", error)),
-        };
-        let mut line = serde_json::to_vec(&reply)?;
-        line.push(b'\n');
-        replies.write_all(&line)?;
-        replies.flush()?;
-    }
-    Ok(())
+use crate::dispatch::{self, Handler};
+use crate::protocol::{Envelope, HEARTBEAT_INTERVAL, Message, Rejection};
+use crate::session::Session;
+use crate::{AgentError, RequestKind, StateDir, claim};
+
+/// A request that has been read.
+struct Job {
+    envelope: Envelope,
+    input: Vec<u8>,
+    kind: RequestKind,
+    handler: Handler,
 }
 
-/// Kills the previous agent. The controller has abandoned its connection, but a stale request may
-/// still be buffered there, for example after the node was frozen.
-fn take_over(state: &StateDir) -> Result<()> {
-    // The lock ensures that it is not in the middle of a request.
-    let _journal = Journal::lock(state)?;
-    let pid_file = PidFile(state.volatile().join("server"));
-    pid_file.kill()?;
-    pid_file.register()
+/// Serves requests until end-of-file, each in a thread of its own. Those that are under way then
+/// run to their end, and active faults remain until their lease expires.
+///
+/// # Errors
+/// If the connection breaks, or a line is not an [`Envelope`] with a known request.
+pub fn serve(
+    state: &StateDir,
+    mut requests: impl BufRead,
+    replies: impl Write + Send,
+) -> io::Result<()> {
+    let session = Session::new(state.clone());
+    let replies = Mutex::new(replies);
+    let send = |message: &Message| {
+        let mut line = serde_json::to_vec(message).unwrap_or_default();
+        line.push(b'\n');
+        let mut replies = replies.lock().unwrap_or_else(PoisonError::into_inner);
+        // The reading side notices a broken connection.
+        let _ = replies.write_all(&line).and_then(|()| replies.flush());
+    };
+    let answer = |job: Job| {
+        let id = job.envelope.id;
+        send(&Message::Reply { id, result: carry_out(job, &session) });
+    };
+    send(&Message::Greeting { process: session.process(), uid: nix::unistd::geteuid().as_raw() });
+    let served = thread::scope(|scope| {
+        let (_is_connected, disconnection) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            while disconnection.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                send(&Message::Heartbeat);
+            }
+        });
+        let (faults, fault_queue) = mpsc::channel();
+        scope.spawn(move || fault_queue.into_iter().for_each(answer));
+        let mut accept_all = || {
+            while let Some(job) = read_job(&mut requests)? {
+                if job.kind == RequestKind::Fault {
+                    let _ = faults.send(job);
+                } else {
+                    scope.spawn(move || answer(job));
+                }
+            }
+            Ok(())
+        };
+        let accepted = accept_all();
+        session.end_clients();
+        accepted
+    });
+    session.unregister();
+    served
+}
+
+fn read_job(requests: &mut impl BufRead) -> io::Result<Option<Job>> {
+    let mut line = Vec::new();
+    if requests.read_until(b'\n', &mut line)? == 0 {
+        return Ok(None);
+    }
+    let envelope: Envelope = serde_json::from_slice(&line)?;
+    let mut input = vec![0; envelope.input_length];
+    requests.read_exact(&mut input)?;
+    let unknown = || io::Error::other(AgentError::new("read a request", &envelope.name));
+    let (kind, handler) = dispatch::find(&envelope.name).ok_or_else(unknown)?;
+    Ok(Some(Job { envelope, input, kind, handler }))
+}
+
+fn carry_out(job: Job, session: &Session) -> Result<Box<RawValue>, Rejection> {
+    let Job { envelope, input, kind, handler } = job;
+    let is_change = matches!(kind, RequestKind::Change | RequestKind::Fault);
+    if is_change {
+        // This comes before the check. So a request either sees the token of a successor, or is
+        // seen by the successor and ended.
+        session.register(envelope.token).map_err(Rejection::Failed)?;
+    }
+    claim::admit(session.state(), envelope.token, is_change)?;
+    handler(&envelope.body, session, input).map_err(Rejection::Failed)
 }

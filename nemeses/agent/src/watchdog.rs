@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::unistd::setsid;
 
-use crate::{AgentError, Journal, Lease, Result, Spec, StateDir};
+use crate::{AgentError, Journal, Lease, Result, StateDir};
 
 /// The longest sleep between checks, since the lease may be shortened meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,24 +58,6 @@ pub fn run_watchdog(state: &StateDir) -> Result<()> {
         drop(journal);
         std::thread::sleep(RETRY_INTERVAL);
     }
-}
-
-/// Expires the lease and undoes everything in the journal.
-///
-/// # Errors
-/// Returns the error of the first undo that failed. A running watchdog keeps retrying it.
-pub fn heal(state: &StateDir) -> Result<()> {
-    let journal = Journal::lock(state)?;
-    Lease::new(state).end()?;
-    journal.undo_all()
-}
-
-/// Undoes everything in the journal but the timekeepers, whose end would make clocks jump.
-///
-/// # Errors
-/// Returns the error of the first undo that failed.
-pub fn heal_faults(state: &StateDir) -> Result<()> {
-    Journal::lock(state)?.undo_where(|spec| !matches!(spec, Spec::Timekeeper(_)))
 }
 
 /// Starts a watchdog unless one is running.

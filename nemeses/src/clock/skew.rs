@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use deposed_agent::clock::ClockChange;
+use deposed_agent::host::DescribeHost;
 use deposed_agent::{Observation, Spec, SystemClock};
 use deposed_core::ClockReading;
 use deposed_history::{Disturbance, disturbance};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use crate::Result;
-use crate::evidence::{ensure, on_nodes, sh};
+use crate::evidence::{ensure, on_nodes};
 use crate::kind::{Built, FaultArgs, NemesisKind};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::process::trace::check_tracing;
@@ -93,8 +94,7 @@ impl Clock {
     /// of all other nodes, so that the agent can refuse a clock that is in fact shared.
     async fn system_clock(&self, node: &TargetNode, change: ClockChange) -> Result<Spec> {
         let names = node.cx.node_names();
-        let read =
-            |name| async move { sh(&**node.cx.remote(name)?, format!("cat {BOOT_ID}")).await };
+        let read = |name| async move { Ok(node.cx.remote(name)?.ask(DescribeHost).await?.boot_id) };
         let mut boot_ids = self.boot_ids.get_or_try_init(|| on_nodes(&names, read)).await?.clone();
         boot_ids.remove(&node.name);
         let mut others: BTreeSet<String> = boot_ids.into_values().collect();

@@ -16,9 +16,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
+use deposed_agent::files::{InspectPath, PathKind, ReadFile};
 use deposed_agent::{Observation, Spec};
+use deposed_core::ServiceAction;
 use deposed_core::scenario::Role;
-use deposed_core::{Command, DamageOutcome, FaultError, Service, quote, run_step};
+use deposed_core::{Command, DamageOutcome, FaultError, Service, run_step};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Disk;
 use rand::RngExt;
@@ -176,7 +178,7 @@ struct State {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Change {
-    Byte { file: String, kind: String, offset: u64, is: u64 },
+    Byte { file: String, kind: String, offset: u64, is: u8 },
     Length { file: String, kind: String, is: u64 },
     Everything {},
 }
@@ -208,18 +210,27 @@ impl Damage {
         let mut observation = node.observe().await?;
         let change = Change::deserialize(&observation.figures["change"])
             .map_err(|_| FaultError::Contradicted("the agent reports no change".into()))?;
-        let (script, expected, option) = match change {
+        let option = match change {
             Change::Byte { file, kind, offset, is } => {
-                let script = format!("od -An -tu1 -j {offset} -N 1 {}", quote(&file));
-                (script, is, Some(format!("flip={kind}")))
+                let found = node
+                    .remote
+                    .ask(ReadFile { path: file.into(), offset: Some(offset), length: 1 })
+                    .await?
+                    .0;
+                ensure!(found == [is], "the byte at {offset} is {found:?}, not {is}");
+                Some(format!("flip={kind}"))
             }
             Change::Length { file, kind, is } => {
-                (format!("stat -c %s {}", quote(&file)), is, Some(format!("truncate={kind}")))
+                let found = node.remote.ask(InspectPath { path: file.clone().into() }).await?;
+                ensure!(found == PathKind::File { length: is }, "{file} does not have {is} bytes");
+                Some(format!("truncate={kind}"))
             }
-            Change::Everything {} => (format!("ls -A {} | wc -l", quote(&node.data)), 0, None),
+            Change::Everything {} => {
+                let found = node.remote.ask(InspectPath { path: node.data.clone().into() }).await?;
+                ensure!(found == PathKind::Directory { entries: 0 }, "{} is not empty", node.data);
+                None
+            }
         };
-        let found = node.sh(&script).await?;
-        ensure!(found.parse() == Ok(expected), "`{script}` prints {found}, not {expected}");
         if let Some(option) = option {
             *self.log.log().corruptions.entry(option.clone()).or_default() += 1;
             observation.figures["option"] = option.into();
@@ -259,7 +270,7 @@ impl Damage {
         }
         // A store that another fault has stopped is started when that one is healed.
         if !node.processes().is_empty() {
-            node.sh(node.start_script()).await?;
+            node.start().await?;
         }
         Ok(())
     }
@@ -270,12 +281,12 @@ impl Damage {
         // Joining with an empty disk can fail for want of peers, and the old data may be of no use
         // to a node that has begun to join. So that gets another attempt.
         if node.processes().is_empty() || self.choices == [Corruption::Wipe] {
-            node.sh(node.start_script()).await?;
+            node.start().await?;
         }
         if node.cx.system.ready(&*node.remote).await.is_ok() {
             return Ok(true);
         }
-        node.sh(node.script(Service::stop_script)).await?;
+        node.kill().await?;
         // If the others cannot do without the node, only its return can help them.
         if node.parameter("waits").unwrap_or(false) {
             let _ = self.log.await_writes(patience(node)).await;
@@ -318,9 +329,9 @@ impl NodeFault for Damage {
             choice: self.file_choice(node, &corruption),
             corruption,
             seed: node.parameter("seed")?,
-            stop: node.script(Service::stop_script),
-            start: node.start_script(),
-            runs: node.script(Service::running_script),
+            stop: node.steps(&ServiceAction::Kill),
+            start: node.steps(&ServiceAction::TryStart),
+            runs: node.steps(&ServiceAction::EnsureRunning),
         };
         let position = replicas::position(&node.cx, &node.name).await;
         node.apply(Spec::Damage(damage)).await?;
@@ -359,9 +370,9 @@ impl NodeFault for Damage {
         }
         let mut observation = node.undo().await?;
         let (parent, name) = node.data.rsplit_once('/').unwrap_or_default();
-        let backup = quote(&format!("{parent}/.deposed-backup-{name}"));
+        let backup = format!("{parent}/.deposed-backup-{name}");
         ensure!(
-            node.sh(format!("ls -d {backup}; true")).await?.is_empty(),
+            node.remote.ask(InspectPath { path: backup.clone().into() }).await? == PathKind::Absent,
             "the backup {backup} still exists"
         );
         let (outcome, story) = match Remedy::deserialize(&observation.figures["remedy"]).ok() {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::files::TryWrite;
 use deposed_agent::{Observation, Spec, disk};
-use deposed_core::{Service, quote};
+use deposed_core::ServiceAction;
 use tokio::time::timeout;
 
 use crate::Result;
@@ -14,22 +15,19 @@ use crate::node_fault::{FaultScope, NodeFault, TargetNode};
 /// The time in which a node may recover by itself once there is space again.
 const RESTART_AFTER: Duration = Duration::from_secs(15);
 
-/// Proven if neither the agent nor `dd` can write to the data directory.
+/// Proven if the file system has no space left, and a new file in the data directory cannot be written.
 pub(super) struct DiskFull;
 
 fn spec(node: &TargetNode) -> Spec {
     Spec::DiskFull(disk::DiskFull {
         data: node.data.clone().into(),
         owned: node.data_directories(),
-        start: Some(node.start_script()),
+        start: Some(node.steps(&ServiceAction::TryStart)),
     })
 }
 
 async fn is_writable(node: &TargetNode) -> Result<bool> {
-    let file = quote(&format!("{}/.deposed-dd", node.data));
-    let script =
-        format!("dd if=/dev/zero of={file} bs=64k count=4 conv=fsync && echo ok; rm -f {file}");
-    Ok(node.sh(script).await? == "ok")
+    Ok(node.remote.ask(TryWrite { directory: node.data.clone().into() }).await?)
 }
 
 #[async_trait]
@@ -46,17 +44,17 @@ impl NodeFault for DiskFull {
     }
 
     async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
-        ensure!(!is_writable(node).await?, "dd can still write to the data directory");
+        ensure!(!is_writable(node).await?, "the data directory can still be written to");
         node.observe().await
     }
 
     async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
         let mut observation = node.undo().await?;
-        ensure!(is_writable(node).await?, "dd still cannot write to the data directory");
+        ensure!(is_writable(node).await?, "the data directory still cannot be written to");
         // A store is right to stay out of service until an operator restarts it.
         if timeout(RESTART_AFTER, node.cx.system.ready(&*node.remote)).await.is_err() {
-            node.sh(node.script(Service::stop_script)).await?;
-            node.sh(node.start_script()).await?;
+            node.kill().await?;
+            node.start().await?;
             observation.summary += ", but the store was not ready and was restarted";
         }
         Ok(observation)

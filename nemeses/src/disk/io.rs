@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::host::InspectThread;
 use deposed_agent::trace::{Action, IoKind, Report};
 use deposed_agent::{Observation, Process, Spec};
-use deposed_core::Service;
+use deposed_core::ServiceAction;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -96,7 +97,8 @@ impl NodeFault for DiskIo {
         let action = match self {
             Self::Errors { injected, .. } => {
                 injected.store(true, Ordering::Relaxed);
-                let (stop, start) = (node.script(Service::stop_script), node.start_script());
+                let (stop, start) =
+                    (node.steps(&ServiceAction::Kill), node.steps(&ServiceAction::TryStart));
                 Action::FailAll { kinds: node.parameter("fail")?, stop, start }
             }
             Self::Latency(_) => Action::DelaySyncs { delay_ms: node.parameter("fsync_ms")? },
@@ -119,10 +121,9 @@ impl NodeFault for DiskIo {
 
     async fn heal(&self, node: &TargetNode, tracer: &mut Self::State) -> Result<Observation> {
         node.undo().await?;
-        if let Some(Process { pid, .. }) = tracer {
-            // The command line of a process that has exited is empty.
-            let command = node.sh(format!("grep -cs deposed /proc/{pid}/cmdline; true")).await?;
-            ensure!(matches!(&*command, "" | "0"), "the tracer is still running");
+        if let Some(Process { pid, .. }) = *tracer {
+            let status = node.remote.ask(InspectThread { tid: pid }).await?;
+            ensure!(status.is_none(), "the tracer is still running");
         }
         Ok(observed("no longer traced", json!({})))
     }

@@ -13,13 +13,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::disk::PowerCut;
 use deposed_agent::{Observation, Spec};
-use deposed_core::Service;
+use deposed_core::{ServiceAction, Steps};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::network::sockets::require_ss;
 use crate::node_fault::{FaultScope, NodeFault, TargetNode};
 use crate::process::trace::hold_syncs;
 
@@ -47,13 +46,13 @@ impl Loss {
 /// Proven if the store is down, a synced marker file survived and an unsynced one did not.
 pub(super) struct PowerLoss(pub(super) Loss);
 
-/// Describes the cut, with the parameters of [`Loss::draw`]. Its undo runs the script `start`.
-pub(super) fn power_cut(node: &TargetNode, start: Option<String>) -> Spec {
+/// Describes the cut, with the parameters of [`Loss::draw`]. Its undo takes the steps `start`.
+pub(super) fn power_cut(node: &TargetNode, start: Option<Steps>) -> Spec {
     Spec::PowerCut(PowerCut {
         processes: node.processes(),
         data: node.data.clone().into(),
         owned: node.data_directories(),
-        stop: node.script(Service::stop_script),
+        stop: node.steps(&ServiceAction::Kill),
         start,
         partial: node.parameters["seed"].as_u64(),
     })
@@ -74,7 +73,6 @@ impl NodeFault for PowerLoss {
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        require_ss(&*node.remote).await?;
         node.agent.check(power_cut(node, None)).await
     }
 
@@ -82,17 +80,17 @@ impl NodeFault for PowerLoss {
         if node.is_stopped() {
             return node.apply(power_cut(node, None)).await;
         }
-        if let Some(suppress_restart) = node.suppress_restart_script() {
+        if let Some(suppress_restart) = node.suppress_restart_steps() {
             // A kill of no processes only journals and applies the suppression.
             let kill = deposed_agent::Kill {
                 processes: Vec::new(),
                 suppress_restart: Some(suppress_restart),
-                stop: String::new(),
-                start: node.start_script(),
+                stop: Steps::default(),
+                start: node.steps(&ServiceAction::TryStart),
             };
             node.agent.apply(&format!("{}-unit", node.injection), Spec::Kill(kill)).await?;
         }
-        node.apply(power_cut(node, Some(node.start_script()))).await?;
+        node.apply(power_cut(node, Some(node.steps(&ServiceAction::TryStart)))).await?;
         // Where tracing is forbidden, the cut comes at a random time.
         *stalled = hold_syncs(node, &stall_name(node), SYNC_WAIT).await.unwrap_or_else(|error| {
             tracing::info!(node = node.name, %error, "cannot stall a sync");

@@ -9,13 +9,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use deposed_core::ServiceAction;
 use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::poll::{self, MemberList, Poll};
 use crate::Result;
-use crate::evidence::{ensure, sh};
+use crate::evidence::ensure;
 use crate::replicas;
 use crate::shared::Removed;
 
@@ -175,7 +176,7 @@ impl Change {
                 );
                 for service in services(cx, node)? {
                     if membership.wipe && service.data.is_some() {
-                        service.wipe(remote).await?;
+                        service.control(remote, ServiceAction::Wipe).await?;
                     }
                 }
                 *phase = Phase::Out;
@@ -265,14 +266,14 @@ impl Change {
     /// Kills the store on the node.
     pub(super) async fn stop(&self) -> Result<()> {
         for service in services(&self.cx, &self.node)?.iter().rev() {
-            sh(&**self.cx.remote(&self.node)?, service.stop_script()).await?;
+            service.control(&**self.cx.remote(&self.node)?, ServiceAction::Kill).await?;
         }
         Ok(())
     }
 
     async fn start(&self) -> Result<()> {
         for service in services(&self.cx, &self.node)? {
-            sh(&**self.cx.remote(&self.node)?, service.start_script()).await?;
+            service.control(&**self.cx.remote(&self.node)?, ServiceAction::Start).await?;
         }
         Ok(())
     }

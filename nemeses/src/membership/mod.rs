@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_core::Node;
+use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, MEMBERSHIP_FAULT, Membership,
     Nemesis, NemesisHooks,
@@ -30,6 +32,7 @@ pub use self::poll::MemberList;
 use crate::Result;
 use crate::evidence::on_nodes;
 use crate::kind::{Built, FaultArgs, NemesisKind};
+use crate::node_fault::start_all_steps;
 use crate::shared::Removed;
 use crate::syntax::{Keyword, log_uniform, option_index};
 use crate::target::among;
@@ -97,16 +100,9 @@ fn build(args: &FaultArgs<'_>) -> Built {
             return Err("an injection removes one node; use `one`, `primaries` or a name".into());
         }
     }
-    let mut start_scripts = BTreeMap::<String, String>::new();
-    for node in args.nodes {
-        for service in args.system.services(node) {
-            // A store that does not start must not make the undo fail.
-            let script = format!("({}) || true\n", service.start_script());
-            start_scripts.entry(node.name.to_string()).or_default().push_str(&script);
-        }
-    }
+    let start = |node: &Node| (node.name.to_string(), start_all_steps(&args.system.services(node)));
     Ok(Box::new(RemoveMember {
-        start_scripts,
+        start_steps: args.nodes.iter().map(start).collect(),
         restarted,
         interrupted,
         stopped: stopped.or(membership.stop_first.then_some(true)),
@@ -126,8 +122,8 @@ struct RemoveMember {
     restarted: bool,
     /// Whether it is killed while it joins.
     interrupted: bool,
-    /// The script that starts the services of each node.
-    start_scripts: BTreeMap<String, String>,
+    /// The steps that start the services of each node.
+    start_steps: BTreeMap<String, Steps>,
     removed: Removed,
     active: Option<MembershipInjection>,
 }
@@ -188,9 +184,9 @@ impl Nemesis for RemoveMember {
     }
 
     /// Without the controller, a node can only be started again. It cannot have itself added.
-    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
-        let script = |node: &String| Some((node.clone(), self.start_scripts.get(node)?.clone()));
-        choice.nodes.iter().filter_map(script).collect()
+    fn undo_steps(&self, choice: &Choice) -> Vec<(String, Steps)> {
+        let steps = |node: &String| Some((node.clone(), self.start_steps.get(node)?.clone()));
+        choice.nodes.iter().filter_map(steps).collect()
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {

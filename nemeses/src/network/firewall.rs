@@ -1,13 +1,12 @@
-//! Reading and removing deposed's firewall rules over SSH, independently of the agent.
+//! Reading the counters of deposed's firewall rules.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use deposed_agent::network::ListRules;
 use deposed_core::Remote;
 
-use super::sockets::parse_ip;
 use crate::Result;
-use crate::evidence::sh;
 
 /// The treatment of packets on a cut link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,32 +29,18 @@ impl Mode {
     }
 }
 
-/// Returns a script that removes deposed's chains that block packets, and fails if it cannot.
-pub(crate) fn cleanup_script() -> String {
-    let chains = [Mode::Drop, Mode::Reject].map(Mode::chain).join(" ");
-    format!(
-        r#"status=0
-        for chain in {chains}; do for tool in iptables ip6tables; do
-            $tool -w 5 -S $chain >/dev/null 2>&1 || continue
-            for hook in INPUT FORWARD; do
-                for _ in 1 2 3 4 5 6 7 8; do $tool -w 5 -D $hook -j $chain 2>/dev/null || break; done
-            done
-            $tool -w 5 -F $chain && $tool -w 5 -X $chain || status=1
-        done; done
-        exit $status"#
-    )
-}
-
 /// Returns an entry for each blocked source address, with the number of packets blocked on the
 /// store's ports and in its protocols. The result is empty if the rules are absent.
 pub(super) async fn blocked_packets(
     remote: &dyn Remote,
     mode: Mode,
+    includes_ipv6: bool,
 ) -> Result<BTreeMap<IpAddr, u64>> {
-    let (chain, table) = (mode.chain(), if mode == Mode::Delay { "mangle" } else { "filter" });
-    let script =
-        format!("for tool in iptables ip6tables; do $tool -w 5 -t {table} -vS {chain}; done; true");
-    Ok(parse_counters(&sh(remote, script).await?))
+    let table = if mode == Mode::Delay { "mangle" } else { "filter" };
+    let rules = remote
+        .ask(ListRules { table: table.into(), chain: mode.chain().into(), includes_ipv6 })
+        .await?;
+    Ok(parse_counters(&rules.join("\n")))
 }
 
 fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
@@ -68,7 +53,11 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
         let after = |names: &[&str]| {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)
         };
-        let Some(source) = after(&["-s"]).and_then(parse_ip) else { continue };
+        let Some(source) =
+            after(&["-s"]).and_then(|network| network.split('/').next()?.parse().ok())
+        else {
+            continue;
+        };
         // A rule for all of TCP only chooses the way to reject.
         let protocol = after(&["-p"]).filter(|p| !["tcp", "6"].contains(p));
         let port = after(&["--dport", "--sport"]);

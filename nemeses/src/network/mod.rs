@@ -4,7 +4,6 @@ pub(crate) mod firewall;
 mod grudge;
 mod packets;
 mod partition;
-pub(crate) mod sockets;
 mod topology;
 mod traffic;
 

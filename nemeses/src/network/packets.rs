@@ -4,9 +4,12 @@
 //! link affected packets, and pings show the requested delay.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::network::{ListRules, Ping};
 use deposed_agent::{Degrade, Shape, Spec};
+use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
     ServicePort, TargetBias,
@@ -20,7 +23,7 @@ use serde_json::json;
 use super::topology::{Topology, connections_on};
 use crate::Result;
 use crate::agents::Agents;
-use crate::evidence::{combine, ensure, on_nodes, sh};
+use crate::evidence::{combine, ensure, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 use crate::target::among;
@@ -153,28 +156,29 @@ struct Packets {
     topology: Topology,
 }
 
-async fn is_shaping(cx: &FaultContext, node: &str) -> Result<bool> {
-    let script = "for t in iptables ip6tables; do $t -w 5 -t mangle -S DEPOSED-QUEUE; done; true";
-    let output = sh(&**cx.remote(node)?, script).await?;
-    Ok(output.contains("-j NFQUEUE"))
+async fn is_shaping(cx: &FaultContext, node: &str, topology: &Topology) -> Result<bool> {
+    let list = ListRules {
+        table: "mangle".into(),
+        chain: "DEPOSED-QUEUE".into(),
+        includes_ipv6: topology.has_ipv6(),
+    };
+    Ok(cx.remote(node)?.ask(list).await?.iter().any(|rule| rule.contains("-j NFQUEUE")))
 }
 
 /// Pings over each link from `node`, which also gives idle links packets to act on.
 async fn check_delay(cx: &FaultContext, node: &str, fault: &Degradation) -> Result<()> {
-    // ping goes on waiting for the replies that were lost.
-    let limit = (1.2 + 2.0 * (fault.shape.delay_ms + fault.shape.jitter_ms) / 1e3).min(6.0);
-    let mut script = String::new();
-    for (_, to) in fault.links.iter().filter(|(from, _)| from == node) {
-        // -U measures in user space, so that the time in a receiver's queue is included.
-        let address = cx.remote(to)?.node().addr;
-        script += &format!(
-            "timeout -s INT {limit:.1} ping -Unq -c 8 -i 0.02 -W 2 {address} | grep ^rtt &\n"
-        );
-    }
+    // Replies that were lost are waited for until then.
+    let within = Duration::from_secs_f64(
+        (1.2 + 2.0 * (fault.shape.delay_ms + fault.shape.jitter_ms) / 1e3).min(6.0),
+    );
+    let links = fault.links.iter().filter(|(from, _)| from == node);
+    let addresses = links.map(|(_, to)| Ok(cx.remote(to)?.node().addr)).collect::<Result<_>>()?;
+    let ping =
+        Ping { addresses, requests: 8, replies: 8, interval: Duration::from_millis(20), within };
     // Jitter and reordering lower the mean.
     let minimum = (fault.shape.delay_ms - fault.shape.jitter_ms) / 2.0;
-    let output = sh(&**cx.remote(node)?, script + "wait").await?;
-    for mean in output.lines().filter_map(|line| line.split('/').nth(4)?.parse::<f64>().ok()) {
+    for times in cx.remote(node)?.ask(ping).await?.iter().filter(|times| !times.is_empty()) {
+        let mean = times.iter().sum::<Duration>().as_secs_f64() * 1e3 / times.len() as f64;
         ensure!(mean >= minimum, "a ping took only {mean:.1} ms");
     }
     Ok(())
@@ -201,7 +205,7 @@ impl Nemesis for Packets {
     }
 
     /// The agent journals the undo of what it applies.
-    fn undo_scripts(&self, _: &Choice) -> Vec<(String, String)> {
+    fn undo_steps(&self, _: &Choice) -> Vec<(String, Steps)> {
         Vec::new()
     }
 
@@ -238,7 +242,7 @@ impl Nemesis for Packets {
         let (receivers, mut observations) = (fault.receivers(), Vec::new());
         for node in &receivers {
             observations.push(async move {
-                ensure!(is_shaping(cx, node).await?, "the traffic shaping is gone");
+                ensure!(is_shaping(cx, node, topology).await?, "the traffic shaping is gone");
                 agents.on(cx.remote(node)?).await?.verify(name).await
             });
         }
@@ -249,9 +253,10 @@ impl Nemesis for Packets {
     async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
         let (agents, receivers) =
             (&self.agents, Degradation::deserialize(&choice.parameters)?.receivers());
+        let topology = &self.topology;
         on_nodes(&receivers, |node| async move {
             agents.on(cx.remote(node)?).await?.undo(name).await?;
-            ensure!(!is_shaping(cx, node).await?, "traffic is still being shaped");
+            ensure!(!is_shaping(cx, node, topology).await?, "traffic is still being shaped");
             Ok(())
         })
         .await?;
@@ -265,7 +270,7 @@ impl Nemesis for Packets {
 #[async_trait]
 impl NemesisHooks for Packets {
     async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology = Topology::survey(cx, &self.agents).await?;
+        self.topology = Topology::survey(cx).await?;
         Ok(())
     }
 

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use deposed_agent::network::Ping;
 use deposed_agent::{BlockAction, Cut, Delay, Spec};
+use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
 };
@@ -23,7 +25,7 @@ use super::topology::{Topology, connections_on};
 use super::traffic::Traffic;
 use crate::Result;
 use crate::agents::Agents;
-use crate::evidence::{ensure, eventually, on_nodes, sh};
+use crate::evidence::{ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use deposed_core::majority;
 
@@ -98,7 +100,7 @@ impl Partitioner {
     async fn count_blocked(&self, cx: &FaultContext, grudge: &Grudge) -> Result<(u64, Value)> {
         let receivers = grudge.receivers();
         let counters = on_nodes(&receivers, |node| async move {
-            blocked_packets(&**cx.remote(node)?, self.mode).await
+            blocked_packets(&**cx.remote(node)?, self.mode, self.topology.has_ipv6()).await
         })
         .await?;
         let (mut total, mut figures) = (0, json!({}));
@@ -148,13 +150,17 @@ impl Partitioner {
 
 /// Returns those of `peers` that answer a ping from `node`.
 async fn ping(cx: &FaultContext, node: &str, peers: &[String]) -> Result<Vec<String>> {
-    let mut script = String::new();
-    for (index, peer) in peers.iter().enumerate() {
-        let address = cx.remote(peer)?.node().addr;
-        script += &format!("(ping -n -c 1 -i 0.2 -w 2 {address} >/dev/null && echo {index}) &\n");
-    }
-    let output = sh(&**cx.remote(node)?, script + "wait").await?;
-    Ok(output.lines().filter_map(|line| peers.get(line.parse::<usize>().ok()?).cloned()).collect())
+    let addresses =
+        peers.iter().map(|peer| Ok(cx.remote(peer)?.node().addr)).collect::<Result<_>>()?;
+    let interval = Duration::from_millis(200);
+    let ping = Ping { addresses, requests: 10, replies: 1, interval, within: 10 * interval };
+    let round_trips = cx.remote(node)?.ask(ping).await?;
+    Ok(peers
+        .iter()
+        .zip(round_trips)
+        .filter(|(_, times)| !times.is_empty())
+        .map(|(peer, _)| peer.clone())
+        .collect())
 }
 
 #[async_trait]
@@ -179,7 +185,7 @@ impl Nemesis for Partitioner {
     }
 
     /// The agent journals the undo of what it applies.
-    fn undo_scripts(&self, _: &Choice) -> Vec<(String, String)> {
+    fn undo_steps(&self, _: &Choice) -> Vec<(String, Steps)> {
         Vec::new()
     }
 
@@ -234,7 +240,7 @@ impl Nemesis for Partitioner {
             let remote = cx.remote(node)?;
             let undone = this.agents.on(remote).await?.undo(name).await?;
             ensure!(
-                blocked_packets(&**remote, this.mode).await?.is_empty(),
+                blocked_packets(&**remote, this.mode, this.topology.has_ipv6()).await?.is_empty(),
                 "the firewall rules are still present"
             );
             Ok(undone.figures["delivered"].as_u64().unwrap_or(0))
@@ -264,7 +270,7 @@ impl Nemesis for Partitioner {
 #[async_trait]
 impl NemesisHooks for Partitioner {
     async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        self.topology = Topology::survey(cx, &self.agents).await?;
+        self.topology = Topology::survey(cx).await?;
         Ok(())
     }
 

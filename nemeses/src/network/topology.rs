@@ -3,27 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use deposed_agent::host::DescribeHost;
+use deposed_agent::network::{
+    Connection, InspectFirewall, Interface, ListConnections, ListInterfaces, ListListeners,
+};
 use deposed_agent::{Mac, Port, Protocol, Roaming, SshExemption};
 use deposed_core::{FaultContext, FaultError, ServicePort};
 
-use super::sockets::{self, Connection, parse_ip};
 use super::traffic::Traffic;
 use crate::Result;
-use crate::agents::Agents;
-use crate::evidence::{on_nodes, sh};
-
-/// Prints one capability per line. sudo drops `SSH_CONNECTION`, but an ancestor still has it.
-const SURVEY: &str = r#"
-if iptables -w 5 -S INPUT >/dev/null 2>&1 && command -v iptables-restore >/dev/null; then
-    echo iptables
-    ip6tables -w 5 -S INPUT >/dev/null 2>&1 && echo ipv6
-fi
-ssh=${SSH_CONNECTION:-} pid=$$
-while [ -z "$ssh" ] && [ "$pid" -gt 1 ]; do
-    ssh=$(tr '\0' '\n' <"/proc/$pid/environ" 2>/dev/null | sed -n 's/^SSH_CONNECTION=//p')
-    pid=$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$pid/status")
-done
-echo "ssh $ssh""#;
+use crate::evidence::on_nodes;
 
 /// The limit on undeclared ports, each of which costs two firewall rules per peer address.
 const MAX_DISCOVERED_PORTS: usize = 8;
@@ -44,6 +33,20 @@ pub(super) struct Host {
     interfaces: BTreeMap<Mac, bool>,
 }
 
+impl Host {
+    fn set_interfaces(&mut self, interfaces: &[Interface]) {
+        self.addresses = interfaces.iter().flat_map(Interface::global_addresses).collect();
+        self.interfaces.clear();
+        for interface in interfaces {
+            // The members of a bond share its address.
+            if let Some(mac) = interface.mac {
+                *self.interfaces.entry(mac).or_default() |=
+                    interface.global_addresses().next().is_some();
+            }
+        }
+    }
+}
+
 /// The network configuration of all nodes.
 #[derive(Default)]
 pub(super) struct Topology {
@@ -55,15 +58,20 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// Inspects all nodes and starts their agents. Refuses nodes that share their address, or
+    /// Inspects all nodes. Refuses nodes that share their address, or
     /// whose packets iptables cannot filter.
-    pub(super) async fn survey(cx: &FaultContext, agents: &Agents) -> Result<Self> {
+    pub(super) async fn survey(cx: &FaultContext) -> Result<Self> {
         let nodes = cx.node_names();
         let hosts = on_nodes(&nodes, |node| async move {
             let remote = cx.remote(node)?;
-            sockets::require_ss(&**remote).await?;
-            agents.start(remote).await?;
-            Ok(parse_host(&sh(&**remote, SURVEY).await?))
+            let firewall = remote.ask(InspectFirewall).await?;
+            let ssh = remote.ask(DescribeHost).await?.ssh;
+            Ok(Host {
+                has_iptables: firewall.filters_ipv4,
+                filters_ipv6: firewall.filters_ipv6,
+                ssh,
+                ..Host::default()
+            })
         });
         let mut topology = Self { hosts: hosts.await?, ..Self::default() };
         topology.refresh_addresses(cx, &nodes).await?;
@@ -94,12 +102,11 @@ impl Topology {
         cx: &FaultContext,
         nodes: &[String],
     ) -> Result<()> {
-        let script = "ip -o addr show scope global; ip -o link";
-        let list = |node| async move { sh(&**cx.remote(node)?, script).await };
-        for (node, output) in on_nodes(nodes, list).await? {
+        let list = |node| async move { Ok(cx.remote(node)?.ask(ListInterfaces).await?) };
+        for (node, interfaces) in on_nodes(nodes, list).await? {
             let own = cx.remote(&node)?.node().addr;
             let host = self.hosts.entry(node).or_default();
-            (host.addresses, host.interfaces) = parse_interfaces(&output);
+            host.set_interfaces(&interfaces);
             self.secondary_addresses.extend(host.addresses.iter().filter(|ip| **ip != own));
             host.addresses.insert(own);
         }
@@ -115,7 +122,7 @@ impl Topology {
             for service in cx.system.services(remote.node()) {
                 pids.extend(service.processes(remote).await?.iter().map(|p| p.pid));
             }
-            let mut listeners = sockets::listeners(remote).await?;
+            let mut listeners = remote.ask(ListListeners { ports: None }).await?;
             listeners.retain(|listener| listener.pids.iter().any(|pid| pids.contains(pid)));
             Ok(listeners)
         });
@@ -137,6 +144,12 @@ impl Topology {
     pub(super) fn addresses(&self, node: &str) -> BTreeSet<IpAddr> {
         let all = self.hosts.get(node).into_iter().flat_map(|host| host.addresses.iter().copied());
         all.filter(|ip| self.owner(*ip) == Some(node)).collect()
+    }
+
+    /// Returns whether any node has been seen with an IPv6 address.
+    pub(super) fn has_ipv6(&self) -> bool {
+        let present = self.hosts.values().flat_map(|host| &host.addresses);
+        present.chain(&self.secondary_addresses).any(IpAddr::is_ipv6)
     }
 
     /// Returns the only node that has `ip`.
@@ -229,49 +242,13 @@ pub(super) async fn connections_on(
     ports: &BTreeSet<Port>,
 ) -> Result<BTreeMap<String, Vec<Connection>>> {
     on_nodes(nodes, |node| async move {
-        let mut connections = sockets::connections(&**cx.remote(node)?).await?;
-        let wanted = |number| ports.contains(&Port { protocol: Protocol::Tcp, number });
-        connections.retain(|c| {
-            !c.peer.ip().is_loopback() && (wanted(c.local.port()) || wanted(c.peer.port()))
-        });
+        let tcp = ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+        let list = ListConnections { ports: tcp.map(|port| port.number).collect() };
+        let mut connections = cx.remote(node)?.ask(list).await?;
+        connections.retain(|connection| !connection.peer.ip().is_loopback());
         Ok(connections)
     })
     .await
-}
-
-/// Parses the output of `ip -o addr` and `ip -o link`, whose lines begin with the interface's index.
-fn parse_interfaces(output: &str) -> (BTreeSet<IpAddr>, BTreeMap<Mac, bool>) {
-    let (mut addresses, mut in_use, mut interfaces) =
-        (BTreeSet::new(), Vec::new(), BTreeMap::new());
-    for line in output.lines() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        if let [index, _, "inet" | "inet6", address, ..] = words[..] {
-            addresses.extend(parse_ip(address));
-            in_use.push(index);
-        } else if let Some(&["link/ether", mac]) =
-            words.windows(2).find(|pair| pair[0] == "link/ether")
-            && let Some(mac) = Mac::parse(mac)
-        {
-            // The members of a bond share its address.
-            *interfaces.entry(mac).or_default() |= in_use.contains(&words[0]);
-        }
-    }
-    (addresses, interfaces)
-}
-
-fn parse_host(output: &str) -> Host {
-    let mut host = Host::default();
-    for line in output.lines() {
-        match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["iptables"] => host.has_iptables = true,
-            ["ipv6"] => host.filters_ipv6 = true,
-            ["ssh", from, _, _, port] => {
-                host.ssh = parse_ip(from).zip(port.parse::<u16>().ok()).map(Into::into)
-            }
-            _ => {}
-        }
-    }
-    host
 }
 
 #[cfg(test)]

@@ -4,17 +4,17 @@
 //! fault that leaves the monotonic clock behind or ahead leaves the timekeeper too, until its processes
 //! are gone or the run is over.
 
-use deposed_agent::clock::{Clock, ClockChange, Timekeeper};
+use deposed_agent::clock::{
+    CLIENTS_TIMEKEEPER, Clock, ClockChange, Timekeeper, service_timekeeper,
+};
+use deposed_agent::deployment::InspectProcesses;
+use deposed_agent::session::CLIENT_MARKER;
 use deposed_agent::{Observation, Process, Spec};
-use deposed_core::timekeeper::{CLIENT_MARKER, CLIENTS_TIMEKEEPER, service_timekeeper};
 use serde::Deserialize;
 
 use super::{TargetNode, TargetService};
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually};
-
-/// The pattern of the line for a clock cell in `/proc/PID/maps`.
-const CELL: &str = r"/timekeeper-.*\.cell$";
 
 impl TargetService {
     fn timekeeper(&self) -> String {
@@ -86,13 +86,11 @@ impl TargetNode {
         Ok(())
     }
 
-    /// Checks without the agent that every process maps a clock cell, and then asks the agent.
+    /// Checks that every process maps a clock cell, and then asks the timekeepers.
     pub(crate) async fn observe_clocks(&self) -> Result<Observation> {
         eventually(SETTLE_TIME, || async {
-            for (pid, maps) in self.grep_processes("maps", &format!(r"{CELL}|\[stack\]")).await? {
-                let has_cell = maps.iter().any(|line| line.ends_with(".cell"));
-                ensure!(has_cell, "pid {pid} sees the true time");
-            }
+            let unpatched = self.pids_where(|process| process.sees_true_time).await?;
+            ensure!(unpatched.is_empty(), "pid {} sees the true time", unpatched[0]);
             Ok(())
         })
         .await?;
@@ -111,28 +109,26 @@ impl TargetNode {
     }
 
     async fn ensure_clients_are_patched(&self) -> Result<()> {
-        // A process that is starting a program or has just exited has no stack.
-        let script = format!(
-            r"for file in $(grep -lsz ^{CLIENT_MARKER}= /proc/[0-9]*/environ); do
-                found=$(grep -hsE '{CELL}|\[stack\]' ${{file%/*}}/maps)
-                case $found in *.cell* | '') ;; *) echo ${{file%/*}} ;; esac
-            done"
-        );
-        let unpatched = self.sh(script).await?;
-        ensure!(unpatched.is_empty(), "the client {unpatched} sees the true time");
+        for client in self.remote.ask(InspectProcesses::OfClients).await? {
+            ensure!(
+                !client.sees_true_time,
+                "the client with pid {} sees the true time",
+                client.pid
+            );
+        }
         Ok(())
     }
 
-    /// Ends the change, and gives the kernel's clocks back wherever that is no jump.
+    /// Ends the change, and gives the kernel's clocks back wherever nobody would notice that.
     pub(crate) async fn heal_clocks(&self) -> Result<Observation> {
         let observation = self.undo_services().await?;
         for (_, target) in self.running_services() {
-            if observation.figures[&target.service.name]["kept_ns"] == 0 {
+            if observation.figures[&target.service.name]["needs_timekeeper"] == false {
                 self.agent.undo(&target.timekeeper()).await?;
             }
         }
         if let Some(name) = self.clients_injection()
-            && self.agent.undo(&name).await?.figures["kept_ns"] == 0
+            && self.agent.undo(&name).await?.figures["needs_timekeeper"] == false
         {
             self.agent.undo(CLIENTS_TIMEKEEPER).await?;
         }

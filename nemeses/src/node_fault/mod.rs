@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
+use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Evidence, FaultContext, FaultError, InputError, Nemesis, NemesisHooks,
     Service, TargetBias, data_disk,
@@ -18,7 +19,7 @@ use deposed_history::Disturbance;
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-pub(crate) use target_node::start_all_script;
+pub(crate) use target_node::start_all_steps;
 pub use target_node::{TargetNode, TargetService};
 
 use crate::Result;
@@ -44,7 +45,7 @@ pub enum FaultScope {
 
 /// One node's part of a fault. [`adapt`] turns it into a [`Nemesis`].
 ///
-/// A fault that changes anything must supply an [`undo_script`](Self::undo_script), so that the node
+/// A fault that changes anything must supply [`undo_steps`](Self::undo_steps), so that the node
 /// recovers even if the controller dies.
 #[async_trait]
 pub trait NodeFault: Send + Sync + 'static {
@@ -94,16 +95,11 @@ pub trait NodeFault: Send + Sync + 'static {
         json!({})
     }
 
-    /// Returns a shell script that undoes the fault on a node, given the selected services and the
-    /// drawn parameters. It is journaled before the injection, and the node runs it as root only if
-    /// the controller dies or fails to heal the fault. So it must also succeed if nothing was
+    /// Returns the steps that undo the fault on a node, given the selected services and the
+    /// drawn parameters. They are journaled before the injection, and the node takes them as root only if
+    /// the controller dies or fails to heal the fault. So they must also succeed if nothing was
     /// injected. The built-in faults that the node's agent applies itself need none.
-    fn undo_script(
-        &self,
-        _node: &str,
-        _services: &[Service],
-        _parameters: &Value,
-    ) -> Option<String> {
+    fn undo_steps(&self, _node: &str, _services: &[Service], _parameters: &Value) -> Option<Steps> {
         None
     }
 
@@ -368,13 +364,13 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         Err(FaultError::NoTarget(format!("no available node matches `{target}`")))
     }
 
-    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
+    fn undo_steps(&self, choice: &Choice) -> Vec<(String, Steps)> {
         choice
             .nodes
             .iter()
             .filter_map(|node| {
                 let services = self.services.get(node)?;
-                Some((node.clone(), self.fault.undo_script(node, services, &choice.parameters)?))
+                Some((node.clone(), self.fault.undo_steps(node, services, &choice.parameters)?))
             })
             .collect()
     }

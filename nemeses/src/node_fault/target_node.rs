@@ -1,19 +1,20 @@
 //! One node of an injection: its services, its agent, and the inspections that faults share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use deposed_agent::deployment::{InspectProcesses, ProcessDetails, ServiceId};
 use deposed_agent::disk::{Footprint, Reach};
 use deposed_agent::image::Mount;
+use deposed_agent::network::ListListeners;
 use deposed_agent::{Observation, Process, Spec};
-use deposed_core::{FaultContext, Remote, Service, quote};
+use deposed_core::{Command, FaultContext, Remote, Service, ServiceAction, Steps};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::Result;
 use crate::agents::Agent;
-use crate::evidence::{SETTLE_TIME, ensure, eventually, observed, sh};
-use crate::network::sockets;
+use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 
 /// A service with the processes that it had just before the injection.
 pub struct TargetService {
@@ -25,22 +26,13 @@ pub struct TargetService {
 
 impl TargetService {
     pub(super) async fn inspect(service: Service, remote: &dyn Remote) -> Result<Self> {
-        let found = service.processes(remote).await?;
-        let processes = found.iter().map(|p| Process { pid: p.pid, start_ticks: p.start_ticks });
-        Ok(Self { service, processes: processes.collect() })
-    }
-
-    /// Returns a start script that always succeeds. A store that does not start is a finding for
-    /// the executor to record, and must not make the agent's undo fail.
-    pub(crate) fn start_script(&self) -> String {
-        format!("({}) || true", self.service.start_script())
+        Ok(Self { processes: service.processes(remote).await?, service })
     }
 }
 
 /// Returns the undo of a fault that stops services. A store that does not start must not make it fail.
-pub(crate) fn start_all_script(services: &[Service]) -> String {
-    let start = |service: &Service| format!("({}) || true", service.start_script());
-    Vec::from_iter(services.iter().map(start)).join("\n")
+pub(crate) fn start_all_steps(services: &[Service]) -> Steps {
+    Steps::for_each(services.iter().map(Service::id), &ServiceAction::TryStart)
 }
 
 /// A node that a [`NodeFault`](super::NodeFault) acts on.
@@ -79,10 +71,6 @@ impl TargetNode {
     /// Returns whether none of the affected services was running just before the injection.
     pub fn is_stopped(&self) -> bool {
         self.services.iter().all(|target| target.processes.is_empty())
-    }
-
-    pub(crate) fn start_script(&self) -> String {
-        self.services.iter().map(|target| target.start_script() + "\n").collect()
     }
 
     /// Returns the data directories of the affected services.
@@ -131,26 +119,38 @@ impl TargetNode {
         Ok(())
     }
 
-    /// Joins one script per service into a script that succeeds if they all do.
-    pub(crate) fn script(&self, script: fn(&Service) -> String) -> String {
-        let scripts = self.services.iter().map(|target| format!("({})", script(&target.service)));
-        scripts.collect::<Vec<_>>().join(" && ")
+    pub(crate) fn service_ids(&self) -> Vec<ServiceId> {
+        self.services.iter().map(|target| target.service.id()).collect()
     }
 
-    /// Returns the script that keeps systemd from restarting the services, if any is a unit.
-    pub(crate) fn suppress_restart_script(&self) -> Option<String> {
-        let scripts =
-            self.services.iter().filter_map(|target| target.service.suppress_restart_script());
-        scripts.reduce(|a, b| format!("({a}) && ({b})"))
+    /// Returns the same action for each of the services.
+    pub(crate) fn steps(&self, action: &ServiceAction) -> Steps {
+        Steps::for_each(self.service_ids(), action)
     }
 
-    /// Runs a shell script as root and returns its trimmed output. The script must be idempotent,
+    /// Returns the steps that keep systemd from restarting the services, if any is a unit.
+    pub(crate) fn suppress_restart_steps(&self) -> Option<Steps> {
+        let has_unit = self.services.iter().any(|target| target.service.unit.is_some());
+        has_unit.then(|| self.steps(&ServiceAction::SuppressRestart))
+    }
+
+    /// Starts the services. One that does not start is a finding for the executor to record, and no error.
+    pub(crate) async fn start(&self) -> Result<()> {
+        Ok(self.remote.ask(self.steps(&ServiceAction::TryStart)).await?)
+    }
+
+    pub(crate) async fn kill(&self) -> Result<()> {
+        Ok(self.remote.ask(self.steps(&ServiceAction::Kill)).await?)
+    }
+
+    /// Runs a shell script as root, for a fault of your own, and returns its trimmed output. The script must be idempotent,
     /// because it is repeated if the connection is lost.
     ///
     /// # Errors
     /// If the node is unreachable, or the script fails or takes more than 15 seconds.
     pub async fn sh(&self, script: impl AsRef<str>) -> Result<String> {
-        sh(&*self.remote, script).await
+        let command = Command::new(script.as_ref()).deadline(Duration::from_secs(15));
+        Ok(self.remote.run(command.idempotent()).await?)
     }
 
     pub(crate) async fn apply(&self, spec: Spec) -> Result<()> {
@@ -190,35 +190,33 @@ impl TargetNode {
         Ok(merge(observations))
     }
 
-    /// Lists the services' current processes and returns, by pid, the lines of `/proc/PID/FILES`
-    /// that match `pattern`. Processes without a match, such as those that just exited, are omitted.
-    pub(crate) async fn grep_processes(
+    /// Reads what the services' current processes are doing.
+    pub(crate) async fn inspect_processes(&self) -> Result<Vec<ProcessDetails>> {
+        Ok(self.remote.ask(InspectProcesses::OfServices(self.service_ids())).await?)
+    }
+
+    /// Returns the pids of those for which `is_selected` holds.
+    pub(crate) async fn pids_where(
         &self,
-        files: &str,
-        pattern: &str,
-    ) -> Result<BTreeMap<u32, Vec<String>>> {
-        let (list, pattern) = (self.script(Service::list_script), quote(pattern));
-        let script = format!(
-            r#"list=$( {list} ) || exit 1
-            grep -HsE {pattern} /dev/null $(echo "$list" | sed -n 's|^\([0-9]*\) .*|/proc/\1/{files}|p'); true"#
-        );
-        let mut matches = BTreeMap::<u32, Vec<String>>::new();
-        for (path, line) in self.sh(script).await?.lines().filter_map(|line| line.split_once(':')) {
-            if let Some(pid) = path.split('/').nth(2).and_then(|pid| pid.parse().ok()) {
-                matches.entry(pid).or_default().push(line.to_owned());
-            }
-        }
-        Ok(matches)
+        is_selected: fn(&ProcessDetails) -> bool,
+    ) -> Result<Vec<u32>> {
+        Ok(self
+            .inspect_processes()
+            .await?
+            .into_iter()
+            .filter(is_selected)
+            .map(|process| process.pid)
+            .collect())
     }
 
     /// Fails if a port of the services is served by a process outside `pids`. That reveals a store
     /// that runs outside the tracked process set, for example under a container runtime.
     pub(crate) async fn ensure_ports_belong_to(&self, pids: &[u32]) -> Result<()> {
-        for listener in sockets::listeners(&*self.remote).await? {
+        let ports = self.services.iter().flat_map(|target| target.service.ports.clone());
+        for listener in self.remote.ask(ListListeners { ports: Some(ports.collect()) }).await? {
             let port = listener.port;
-            let declared = self.services.iter().any(|target| target.service.ports.contains(&port));
             ensure!(
-                !declared || listener.pids.iter().any(|pid| pids.contains(pid)),
+                listener.pids.iter().any(|pid| pids.contains(pid)),
                 "port {port} is still served by a process outside the service (pids {:?})",
                 listener.pids
             );
@@ -229,10 +227,10 @@ impl TargetNode {
     /// Fails unless the services have no processes and their ports are closed.
     pub(crate) async fn ensure_down(&self) -> Result<()> {
         eventually(SETTLE_TIME, || async {
-            let processes = self.grep_processes("status", "^State:");
+            let processes = self.pids_where(|_| true);
             let (alive, ports) = tokio::join!(processes, self.ensure_ports_belong_to(&[]));
             let alive = alive?;
-            ensure!(alive.is_empty(), "pids {:?} are still alive", alive.keys());
+            ensure!(alive.is_empty(), "pids {alive:?} are still alive");
             ports
         })
         .await

@@ -2,10 +2,9 @@
 
 use async_trait::async_trait;
 use deposed_agent::{Observation, Spec};
-use deposed_core::Service;
+use deposed_core::ServiceAction;
 
 use crate::Result;
-use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode};
 
 /// Kills the services. Proven if no process is left and their ports are closed.
@@ -15,16 +14,12 @@ pub(super) struct Kill;
 impl NodeFault for Kill {
     type State = ();
 
-    async fn check(&self, node: &TargetNode) -> Result<()> {
-        require_ss(&*node.remote).await
-    }
-
     async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {
         node.apply(Spec::Kill(deposed_agent::Kill {
             processes: node.processes(),
-            suppress_restart: node.suppress_restart_script(),
-            stop: node.script(Service::stop_script),
-            start: node.start_script(),
+            suppress_restart: node.suppress_restart_steps(),
+            stop: node.steps(&ServiceAction::Kill),
+            start: node.steps(&ServiceAction::TryStart),
         }))
         .await
     }

@@ -7,13 +7,11 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use deposed_agent::{Observation, Spec, Stop};
-use deposed_core::Service;
 use serde_json::json;
 
 use super::status::{Status, ensure_resumed, statuses};
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
-use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode};
 
 pub(crate) struct Pause;
@@ -23,13 +21,9 @@ impl NodeFault for Pause {
     /// The statuses when all processes were first found stopped.
     type State = Option<BTreeMap<u32, Status>>;
 
-    async fn check(&self, node: &TargetNode) -> Result<()> {
-        require_ss(&*node.remote).await
-    }
-
     async fn inject(&self, node: &TargetNode, _: &mut Self::State) -> Result<()> {
-        let list = Some(node.script(Service::list_script));
-        node.apply(Spec::Stop(Stop { processes: node.processes(), list })).await
+        node.apply(Spec::Stop(Stop { processes: node.processes(), services: node.service_ids() }))
+            .await
     }
 
     async fn verify(&self, node: &TargetNode, first: &mut Self::State) -> Result<Observation> {

@@ -1,6 +1,8 @@
-//! The scheduling state of a service's processes, read from `/proc` without the agent.
+//! The scheduling state of a service's processes.
 
 use std::collections::BTreeMap;
+
+use deposed_agent::ThreadStatus;
 
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually};
@@ -18,17 +20,17 @@ pub(crate) struct Status {
 
 /// Returns the status of each current process, by pid.
 pub(super) async fn statuses(node: &TargetNode) -> Result<BTreeMap<u32, Status>> {
-    let found = node.grep_processes("task/*/status", "^State:|ctxt_switches:").await?;
-    let parse = |lines: Vec<String>| {
-        let values = || lines.iter().filter_map(|line| line.split_whitespace().nth(1));
-        Status {
-            stopped: values().any(|value| matches!(value, "T" | "t"))
-                && !values().any(|value| matches!(value, "R" | "S" | "D" | "I")),
-            held: values().any(|value| value == "t"),
-            switches: values().filter_map(|value| value.parse::<u64>().ok()).sum(),
-        }
+    let status = |threads: &[ThreadStatus]| Status {
+        stopped: threads.iter().all(|thread| thread.is_stopped),
+        held: threads.iter().any(|thread| thread.is_held),
+        switches: threads.iter().map(|thread| thread.switches).sum(),
     };
-    Ok(found.into_iter().map(|(pid, lines)| (pid, parse(lines))).collect())
+    Ok(node
+        .inspect_processes()
+        .await?
+        .iter()
+        .map(|process| (process.pid, status(&process.threads)))
+        .collect())
 }
 
 /// Fails if a process stays stopped. Returns the final statuses.

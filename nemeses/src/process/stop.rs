@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
+use deposed_core::Steps;
 use deposed_core::{Service, Termination};
 use deposed_history::StopFigures;
 use serde_json::{Value, json};
 
-use super::kill::Kill;
 use crate::Result;
 use crate::evidence::{ensure, observed};
 use crate::kind::FaultArgs;
-use crate::node_fault::{NodeFault, TargetNode, start_all_script};
+use crate::node_fault::{NodeFault, TargetNode, start_all_steps};
 use crate::syntax::{Keyword, TIME_UNITS, quantity};
 use deposed_core::InputError;
 
@@ -52,12 +52,8 @@ pub(super) type Terminations = Vec<(String, Termination)>;
 impl NodeFault for GracefulStop {
     type State = Terminations;
 
-    fn undo_script(&self, _: &str, services: &[Service], _: &Value) -> Option<String> {
-        Some(start_all_script(services))
-    }
-
-    async fn check(&self, node: &TargetNode) -> Result<()> {
-        Kill.check(node).await
+    fn undo_steps(&self, _: &str, services: &[Service], _: &Value) -> Option<Steps> {
+        Some(start_all_steps(services))
     }
 
     async fn inject(&self, node: &TargetNode, ended: &mut Terminations) -> Result<()> {
@@ -78,7 +74,7 @@ impl NodeFault for GracefulStop {
     }
 
     async fn heal(&self, node: &TargetNode, _: &mut Terminations) -> Result<Observation> {
-        node.sh(node.start_script()).await?;
+        node.start().await?;
         Ok(observed("started", json!({})))
     }
 }

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use deposed_agent::{Observation, Spec, SupervisorAction};
+use deposed_core::ServiceAction;
 use deposed_core::{InputError, Service};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -44,8 +45,8 @@ impl NodeFault for Supervisor {
                 process: target.processes[0],
                 children: target.processes[1..].to_vec(),
                 action,
-                stop: target.service.stop_script(),
-                start: target.start_script(),
+                stop: target.service.steps(&ServiceAction::Kill),
+                start: target.service.steps(&ServiceAction::TryStart),
             };
             node.agent.apply(&name, Spec::Supervisor(spec)).await?;
         }

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::host::InspectThread;
 use deposed_agent::image::Mount;
 use deposed_agent::trace::{self, Action, CallFailure, Report, Restarts, Trace, TracedService};
 use deposed_agent::{Observation, Spec};
-use deposed_core::{FaultError, Service};
+use deposed_core::FaultError;
+use deposed_core::ServiceAction;
 use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, When};
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -20,7 +22,6 @@ use tokio::time::{Instant, sleep};
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
-use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode, TargetService, adapt};
 use crate::syntax::{Keyword, option_index};
 
@@ -86,7 +87,11 @@ pub(crate) async fn hold_syncs(
     name: &str,
     within: Duration,
 ) -> Result<Option<String>> {
-    if !node.grep_processes("task/*/status", "^TracerPid:\\s[1-9]").await?.is_empty() {
+    if !node
+        .pids_where(|process| process.threads.iter().any(|thread| thread.is_traced))
+        .await?
+        .is_empty()
+    {
         return Ok(None);
     }
     let (when, call) = (trace::When::Before, trace::Call::Sync);
@@ -170,15 +175,13 @@ impl NodeFault for Triggered {
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        if self.kills() {
-            require_ss(&*node.remote).await?;
-        }
         check_tracing(node).await
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
         let trigger = self.agent_trigger()?;
-        let (suppress_restart, start) = (node.suppress_restart_script(), node.start_script());
+        let (suppress_restart, start) =
+            (node.suppress_restart_steps(), node.steps(&ServiceAction::TryStart));
         let action = match self.strike {
             Strike::Kill => Action::Kill { trigger, tear: None, suppress_restart, start },
             Strike::Tear => Action::Kill {
@@ -194,7 +197,7 @@ impl NodeFault for Triggered {
                     trigger,
                     failures,
                     seed,
-                    stop: node.script(Service::stop_script),
+                    stop: node.steps(&ServiceAction::Kill),
                     start,
                 }
             }
@@ -317,8 +320,10 @@ pub(crate) async fn check_tracing(node: &TargetNode) -> Result<()> {
 /// Fails unless every process of the services has a tracer.
 pub(crate) async fn ensure_traced(node: &TargetNode) -> Result<()> {
     eventually(SETTLE_TIME, || async {
-        let untraced = node.grep_processes("status", "^TracerPid:\\s0$").await?;
-        ensure!(untraced.is_empty(), "pids {:?} are not traced", untraced.keys());
+        let untraced = node
+            .pids_where(|process| !process.threads.iter().any(|thread| thread.is_traced))
+            .await?;
+        ensure!(untraced.is_empty(), "pids {untraced:?} are not traced");
         Ok(())
     })
     .await
@@ -341,7 +346,7 @@ pub(crate) fn trace_of(node: &TargetNode, action: Action) -> Trace {
         .collect(),
         restarts: match service.run_directory() {
             Some(directory) => Restarts::Gated(directory.into()),
-            None => Restarts::Polled(service.list_script()),
+            None => Restarts::Polled(service.id()),
         },
     };
     Trace {
@@ -373,10 +378,9 @@ async fn undo(node: &TargetNode, undone: &mut Undone) -> Result<Report> {
 async fn ensure_held(node: &TargetNode, report: &Report, expected: bool) -> Result<()> {
     for tid in report.threads.iter().map(|thread| thread.pid) {
         eventually(SETTLE_TIME, || async {
-            let line = node.sh(format!("grep -s ^State: /proc/{tid}/status; true")).await?;
-            let state = line.split_whitespace().nth(1).filter(|state| !"ZX".contains(state));
+            let status = node.remote.ask(InspectThread { tid }).await?;
             ensure!(
-                state.is_none_or(|state| (state == "t") == expected),
+                status.is_none_or(|status| status.is_held == expected),
                 "thread {tid} is {} held",
                 if expected { "not" } else { "still" }
             );

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
+use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
     Service, Upgradable,
@@ -136,8 +137,8 @@ impl NodeFault for Step {
     const NEEDS_PROCESSES: bool = false;
 
     /// The node starts again on whichever build it has by then.
-    fn undo_script(&self, node: &str, services: &[Service], parameters: &Value) -> Option<String> {
-        GracefulStop::PATIENT.undo_script(node, services, parameters)
+    fn undo_steps(&self, node: &str, services: &[Service], parameters: &Value) -> Option<Steps> {
+        GracefulStop::PATIENT.undo_steps(node, services, parameters)
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
@@ -240,8 +241,8 @@ impl Nemesis for RollingUpgrade {
         Ok(Choice { nodes: vec![node], parameters: json!(UpgradeStep { build, steps, members }) })
     }
 
-    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
-        self.step.undo_scripts(choice)
+    fn undo_steps(&self, choice: &Choice) -> Vec<(String, Steps)> {
+        self.step.undo_steps(choice)
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_agent::{Spec, UndoScript};
+use deposed_agent::{Spec, UndoSteps};
 use deposed_core::scenario::Place;
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultError, StateDetail, Stop,
@@ -103,15 +103,15 @@ impl<'a> Driver<'a> {
         Vec::from_iter(nodes)
     }
 
-    /// Journals the fault's undo scripts on their nodes, and applies it.
+    /// Journals the fault's undo steps on their nodes, and applies it.
     pub(super) async fn inject(&mut self, choice: &Choice, name: &str) -> Result<()> {
         if self.history_closed {
             return Err(FaultError::NoTarget("the history is closed".into()));
         }
-        for (node, script) in self.fault.nemesis.undo_scripts(choice) {
+        for (node, steps) in self.fault.nemesis.undo_steps(choice) {
             let agent = self.run.shared.agents.on(self.run.cx.remote(&node)?).await?;
             let name = format!("{name}-undo");
-            agent.apply(&name, Spec::UndoScript(UndoScript { name: name.clone(), script })).await?;
+            agent.apply(&name, Spec::UndoSteps(UndoSteps { name: name.clone(), steps })).await?;
         }
         self.fault.nemesis.inject(&self.run.cx, choice, name).await
     }
@@ -159,7 +159,7 @@ impl<'a> Driver<'a> {
         // That is the store's doing, so the run goes on. Nothing may start a node that is no member.
         if has_failed_to_join(&evidence) {
             self.record(event, FaultAction::Heal, Some(evidence)).await;
-            return self.discard_undo_scripts(choice, name).await.map(|()| choice.nodes.clone());
+            return self.discard_undo_steps(choice, name).await.map(|()| choice.nodes.clone());
         }
         let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
         if healed && self.fault.footprint().restarts_services() {
@@ -214,7 +214,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Makes one attempt to remove the fault. On success, discards the journaled undo scripts.
+    /// Makes one attempt to remove the fault. On success, discards the journaled undo steps.
     /// A node that the store has fenced has to boot first.
     pub(super) async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
         self.run.locks.begin_healing(self.index);
@@ -223,13 +223,13 @@ impl<'a> Driver<'a> {
         }
         let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
         if evidence.effect == Effect::Proven {
-            self.discard_undo_scripts(choice, name).await?;
+            self.discard_undo_steps(choice, name).await?;
         }
         Ok(evidence)
     }
 
-    async fn discard_undo_scripts(&self, choice: &Choice, name: &str) -> Result<()> {
-        for (node, _) in self.fault.nemesis.undo_scripts(choice) {
+    async fn discard_undo_steps(&self, choice: &Choice, name: &str) -> Result<()> {
+        for (node, _) in self.fault.nemesis.undo_steps(choice) {
             let agent = self.run.shared.agents.on(self.run.cx.remote(&node)?).await?;
             agent.undo(&format!("{name}-undo")).await?;
         }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use deposed_core::{Command, FaultContext, FaultError, RemoteError, Stop, SystemError, run_step};
+use deposed_core::ServiceAction;
+use deposed_core::{FaultContext, FaultError, RemoteError, Stop, SystemError};
 use tokio::time::sleep;
 
 use super::locks::TargetLocks;
@@ -40,7 +41,7 @@ pub(super) async fn restart(
                 Ok(()) => return Restart::Ready,
                 Err(FaultError::System(
                     error @ (SystemError::NotReady { .. }
-                    | SystemError::Remote(RemoteError::Exit { .. })),
+                    | SystemError::Remote(RemoteError::Failed { .. })),
                 )) if period.is_some() && period == locks.quiet_period() => {
                     return Restart::Failed(error.to_string());
                 }
@@ -67,8 +68,7 @@ async fn start_services(cx: &FaultContext, node: &str) -> Result<()> {
     let mut services = cx.system.services(remote.node());
     services.sort_by_key(|service| service.stage);
     for service in &services {
-        let start = Command::new(service.start_script()).idempotent();
-        run_step(remote, &format!("start {}", service.name), start).await?;
+        service.control(remote, ServiceAction::Start).await?;
         cx.system.service_ready(remote, service).await?;
     }
     Ok(())

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use deposed_agent::{FaultRequest, ListFaults, Listed};
+use deposed_nemeses::AGENT_PATH;
 use futures_util::future::join_all;
 
 use crate::namespaces::Namespaces;
@@ -11,21 +13,33 @@ use crate::{Fault, assert_fails, lease};
 /// Kills the serving agents of a node, but not their watchdog.
 const KILL_AGENTS: &str = "while pids=$(pgrep -f 'agent-[0-9a-f]* serve$'); do kill -9 $pids; done";
 
-/// Replaces the agent with a script that confirms every request and does nothing.
+/// Puts filters around the agent, which confirm every request about a fault and keep it from being carried
+/// out. The agent gets a harmless request instead, whose id they recognize by its prefix.
 fn install_fake_agent(net: &Namespaces) {
-    net.on_all(
-        r#"cat >/run/fake <<'END'
-#!/bin/sh
-while read -r line; do echo '{"observed":{"holds":true,"summary":"fine","figures":{}}}'; done
-END
-chmod +x /run/fake; mount --bind /run/fake /var/lib/deposed-agent/agent-*"#,
+    let divert = format!(
+        r#"s/^."id":([0-9]+),.*"name":"{}".*/{{"id":99999\1,"name":"{}","body":null,"input_length":0}}/"#,
+        FaultRequest::NAME,
+        ListFaults::NAME
     );
-    net.on_all(KILL_AGENTS);
+    let confirm = r#"s/"id":99999([0-9]+),.*/"id":\1,"result":{"Ok":{"observed":{"holds":true,"summary":"fine","figures":{}}}}}}/"#;
+    net.on_all(&format!(
+        r#"cp {AGENT_PATH} /run/agent-0; cat >/run/fake <<'END'
+#!/bin/sh
+[ "$1" = serve ] || exec /run/agent-0 "$@"
+sed -uE '{divert}' | /run/agent-0 serve | sed -uE '{confirm}'
+END
+chmod +x /run/fake; mount --bind /run/fake {AGENT_PATH}"#
+    ));
+    reconnect(net);
+}
+
+fn reconnect(net: &Namespaces) {
+    net.cluster.remotes().iter().for_each(|remote| remote.disconnect());
 }
 
 fn restore_agent(net: &Namespaces) {
-    net.on_all("umount -l /var/lib/deposed-agent/agent-*");
-    net.on_all(KILL_AGENTS);
+    net.on_all(&format!("umount -l {AGENT_PATH}"));
+    reconnect(net);
 }
 
 #[tokio::test]
@@ -80,7 +94,7 @@ async fn a_false_claim_of_injection_is_detected() {
 #[tokio::test]
 async fn a_false_claim_of_healing_is_detected() {
     let (net, cx) = cluster(4).await;
-    // A node serves one connection at a time, so concurrent faults must share it, as in a run.
+    // The faults share one lease, as in a run.
     let (shared, mut faults) = (lease(300), Vec::new());
     for (spec, expected) in [
         ("partition:n1", "rules are still present"),

@@ -11,13 +11,16 @@ async fn every_process_of_the_service_sees_the_offset_also_after_a_restart() {
     let evidence = clock.verify().await.unwrap();
     assert_eq!(evidence.figures["n1"]["main"]["wall"]["offset_ns"], -600_000_000_000_i64);
     assert_eq!(patched(), ["3", "0"]);
-    clock.heal().await.unwrap();
-    assert_eq!(patched(), ["0", "0"]);
+    // The store keeps its clocks only if it has read the time of a file meanwhile.
+    let healed = clock.heal().await.unwrap();
+    let is_kept = healed.figures["n1"]["main"]["needs_timekeeper"] == true;
+    assert_eq!(patched(), [if is_kept { "3" } else { "0" }, "0"]);
 
     clock.inject().await.unwrap();
     Fault::injected("kill:n1", &cx).await.heal().await.unwrap();
     clock.verify().await.unwrap();
     clock.heal().await.unwrap();
+    assert!(deposed_nemeses::heal_all(&cx.cluster).await.values().all(Result::is_ok));
     until_clean(&net).await;
 }
 

@@ -2,19 +2,21 @@
 //!
 //! All their processes die with the test, which also removes their links, mounts and rules.
 
-use std::io::BufRead as _;
+use std::io::{BufRead as _, Write as _};
 use std::net::IpAddr;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
 use std::process::{Child, Command as Std, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Once, OnceLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Cluster, Command, LineChannel, MachineControl, Node, Output, Remote, RemoteError,
+    AgentRemote, Call, Cluster, MachineControl, Node, Remote, RemoteError, Transport,
 };
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process::{ChildStdin, ChildStdout};
+use deposed_nemeses::{AGENT_PATH, AGENT_PROGRAM};
+use serde_json::value::RawValue;
 
 /// A few nodes `n1`, `n2`, … at 10.99.0.1/fd99::1, 10.99.0.2/fd99::2, …
 pub(crate) struct Namespaces {
@@ -46,13 +48,51 @@ impl Drop for Holder {
 
 /// One node.
 pub(crate) struct Namespace {
-    node: Node,
-    holder: Holder,
-    /// `SSH_CONNECTION` as commands see it.
-    ssh: Mutex<Option<String>>,
-    /// Whether the controller's commands fail as if the connection were lost.
-    unreachable: Arc<Mutex<bool>>,
+    agent: AgentRemote,
+    entrance: Arc<Entrance>,
+    _holder: Holder,
+    /// Whether the controller's requests fail as if the connection were lost.
+    is_unreachable: AtomicBool,
     machine_control: OnceLock<Box<dyn MachineControl>>,
+}
+
+/// The way into a node.
+struct Entrance {
+    pid: u32,
+    /// `SSH_CONNECTION` as the agent sees it.
+    ssh: Mutex<Option<String>>,
+}
+
+impl Entrance {
+    fn enter(&self, script: &str) -> Std {
+        let mut command = Std::new("nsenter");
+        command.args(["-t", &self.pid.to_string(), "-n", "-m", "-p", "sh", "-c", script]);
+        command
+    }
+
+    fn install_agent(&self) {
+        let script = format!("install -D /dev/stdin {AGENT_PATH}");
+        let mut install = self.enter(&script).stdin(Stdio::piped()).spawn().unwrap();
+        install.stdin.take().unwrap().write_all(AGENT_PROGRAM).unwrap();
+        assert!(install.wait().unwrap().success());
+    }
+}
+
+impl Transport for Entrance {
+    fn address(&self) -> String {
+        format!("pid {}", self.pid)
+    }
+
+    fn open(&self) -> Result<UnixStream, String> {
+        let (near, far) = UnixStream::pair().unwrap();
+        let mut command = self.enter(&format!("exec {AGENT_PATH} serve"));
+        command.env_remove("SSH_CONNECTION");
+        command.envs(self.ssh.lock().unwrap().iter().map(|ssh| ("SSH_CONNECTION", ssh)));
+        command.stdin(OwnedFd::from(far.try_clone().unwrap())).stdout(OwnedFd::from(far));
+        let mut agent = command.spawn().unwrap();
+        std::thread::spawn(move || agent.wait());
+        Ok(near)
+    }
 }
 
 impl Holder {
@@ -120,7 +160,7 @@ impl Namespaces {
     pub(crate) fn pingable<'a>(&self, tries: &[(usize, &'a str)]) -> Vec<(usize, &'a str)> {
         let ping = |(from, to): &(usize, &str)| {
             let script = format!("exec ping -c 1 -W 1 {to} >/dev/null 2>&1");
-            self.node(*from).enter(&script).spawn().unwrap()
+            self.node(*from).entrance.enter(&script).spawn().unwrap()
         };
         let pings: Vec<Child> = tries.iter().map(ping).collect();
         let answered = tries.iter().zip(pings);
@@ -156,133 +196,60 @@ impl Namespace {
         must("nsenter", &format!("-t {pid} -n ip link set eth0 up"));
         let addr: IpAddr = format!("10.99.0.{i}").parse().unwrap();
         let node = Node::new(format!("n{i}"), addr);
-        let machine_control = OnceLock::new();
+        let entrance = Arc::new(Entrance { pid, ssh: Mutex::default() });
+        entrance.install_agent();
         Self {
-            node,
-            holder,
-            ssh: Mutex::new(None),
-            unreachable: Arc::new(Mutex::new(false)),
-            machine_control,
+            agent: AgentRemote::new(node, entrance.clone(), None),
+            entrance,
+            _holder: holder,
+            is_unreachable: AtomicBool::new(false),
+            machine_control: OnceLock::new(),
         }
     }
 
-    /// Makes commands look as if they came over SSH: `FROM PORT TO PORT`.
+    /// Makes requests look as if they came over SSH: `FROM PORT TO PORT`.
     pub(crate) fn set_ssh(&self, connection: &str) {
-        *self.ssh.lock().unwrap() = Some(connection.to_owned());
+        *self.entrance.ssh.lock().unwrap() = Some(connection.to_owned());
+        self.agent.disconnect();
     }
 
-    pub(crate) fn set_unreachable(&self, unreachable: bool) {
-        *self.unreachable.lock().unwrap() = unreachable;
+    pub(crate) fn set_unreachable(&self, is_unreachable: bool) {
+        self.is_unreachable.store(is_unreachable, Ordering::SeqCst);
     }
 
     pub(crate) fn set_machine_control(&self, machine_control: impl MachineControl + 'static) {
         assert!(self.machine_control.set(Box::new(machine_control)).is_ok(), "already set");
     }
 
-    fn enter(&self, script: &str) -> Std {
-        let mut command = Std::new("nsenter");
-        command.args(["-t", &self.holder.1.to_string(), "-n", "-m", "-p", "sh", "-c", script]);
-        command
-    }
-
     /// Runs a script, even if the node is marked unreachable, and returns its trimmed output.
     pub(crate) fn sh(&self, script: &str) -> String {
-        let done = self.enter(script).output().unwrap();
+        let done = self.entrance.enter(script).output().unwrap();
         String::from_utf8_lossy(&done.stdout).trim().to_owned()
-    }
-
-    fn lost(&self, command: &str) -> RemoteError {
-        RemoteError::Lost {
-            node: self.node.name.to_string(),
-            command: command.chars().take(20).collect(),
-            reason: "unreachable".into(),
-        }
     }
 }
 
 #[async_trait]
 impl Remote for Namespace {
     fn node(&self) -> &Node {
-        &self.node
+        self.agent.node()
     }
 
     fn machine_control(&self) -> Option<&dyn MachineControl> {
         self.machine_control.get().map(Box::as_ref)
     }
 
-    async fn exec(&self, command: Command) -> Result<Output, RemoteError> {
-        if *self.unreachable.lock().unwrap() {
-            return Err(self.lost(&command.script));
+    async fn send(&self, call: Call) -> Result<Box<RawValue>, RemoteError> {
+        if self.is_unreachable.load(Ordering::SeqCst) {
+            return Err(RemoteError::Lost {
+                node: self.node().name.to_string(),
+                command: call.name.into(),
+                reason: "unreachable".into(),
+            });
         }
-        let pid = self.holder.1.to_string();
-        let mut child = tokio::process::Command::new("nsenter");
-        child.args(["-t", &pid, "-n", "-m", "-p", "sh", "-c", &command.script]);
-        child.env_remove("SSH_CONNECTION");
-        if let Some(ssh) = &*self.ssh.lock().unwrap() {
-            child.env("SSH_CONNECTION", ssh);
-        }
-        child.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = child.kill_on_drop(true).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(&command.stdin).await.unwrap();
-        match tokio::time::timeout(command.deadline, child.wait_with_output()).await {
-            Ok(done) => {
-                let done = done.unwrap();
-                let status = done.status.code().unwrap_or(128);
-                Ok(Output { status, stdout: done.stdout, stderr: done.stderr })
-            }
-            Err(_) => Err(RemoteError::Deadline {
-                node: self.node.name.to_string(),
-                command: command.script,
-                deadline: command.deadline,
-            }),
-        }
+        self.agent.send(call).await
     }
 
-    async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
-        let script = format!("mkdir -p \"$(dirname {to})\" && cat >{to} && chmod {mode:o} {to}");
-        self.run(Command::new(script).stdin(bytes)).await.map(drop)
-    }
-
-    async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
-        if *self.unreachable.lock().unwrap() {
-            return Err(self.lost(script));
-        }
-        let mut child = tokio::process::Command::from(self.enter(script));
-        child.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = child.spawn().unwrap();
-        let pipes = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
-        let unreachable = Arc::clone(&self.unreachable);
-        Ok(Box::new(Pipes { node: self.node.clone(), pipes: pipes.into(), unreachable }))
-    }
-}
-
-/// A line channel to a program on a node.
-struct Pipes {
-    node: Node,
-    pipes: tokio::sync::Mutex<(ChildStdin, BufReader<ChildStdout>)>,
-    unreachable: Arc<Mutex<bool>>,
-}
-
-#[async_trait]
-impl LineChannel for Pipes {
-    async fn ask(&self, line: &str, deadline: Duration) -> Result<String, RemoteError> {
-        let lost = |reason: &str| RemoteError::Lost {
-            node: self.node.name.to_string(),
-            command: line.chars().take(40).collect(),
-            reason: reason.into(),
-        };
-        if *self.unreachable.lock().unwrap() {
-            return Err(lost("unreachable"));
-        }
-        let mut pipes = self.pipes.lock().await;
-        let mut answer = String::new();
-        let exchange = async {
-            pipes.0.write_all(format!("{line}\n").as_bytes()).await?;
-            pipes.1.read_line(&mut answer).await
-        };
-        match tokio::time::timeout(deadline, exchange).await {
-            Ok(Ok(length)) if length > 0 => Ok(answer),
-            _ => Err(lost("no answer")),
-        }
+    fn disconnect(&self) {
+        self.agent.disconnect();
     }
 }

@@ -204,7 +204,6 @@ async fn unsuitable_nodes_are_refused() {
     for (change, expected) in [
         ("mount --bind /dev/null $(readlink -f /usr/sbin/iptables)", "n2: iptables does not work"),
         ("ip addr add 10.99.0.1/24 dev lo", "10.99.0.1 does not identify n1"),
-        ("mount -o remount,noexec /var/lib", "without noexec"),
     ] {
         net.node(2).sh(change);
         assert_fails(Fault::prepare("partition", &cx, &lease(15)).await, expected);

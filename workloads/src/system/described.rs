@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::files::{ChangeFile, FileChange, InspectPath, PathKind};
+use deposed_agent::host::UserExists;
 use deposed_checkers::Guarantees;
 use deposed_core::plan::{Claim, Protection};
 use deposed_core::{
@@ -11,7 +13,7 @@ use deposed_core::{
     Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
     PrimaryClaim, ProbeError, ReadRecords, Records, RecordsError, Remote, Service, StoreBuild,
     System, SystemError, SystemInfo, Upgradable, UpgradePlan, Upload, excerpt, preflight_services,
-    quote, run_step,
+    run_step,
 };
 use deposed_history::Op;
 use tokio::time::timeout;
@@ -61,7 +63,6 @@ pub struct DescribedSystem {
     pub(super) upgrade: Option<UpgradePlan>,
     /// The programs that commands take from an image by name.
     pub(super) image_programs: Vec<String>,
-    pub(super) agent: image::AgentProgram,
     pub(super) records: Option<ReadRecords>,
 }
 
@@ -99,10 +100,10 @@ impl DescribedSystem {
         remote: &dyn Remote,
     ) -> Result<(), SystemError> {
         if build.image.is_none() {
-            return store_build::deploy(build, state, remote).await;
+            return store_build::deploy(build, remote).await;
         }
         let services = &self.config(remote.node())?.services_and_jobs();
-        image::deploy(build, &self.image_programs, services, self.agent, state, remote).await
+        image::deploy(build, &self.image_programs, services, state, remote).await
     }
 
     /// Fails if the selected build was not started, since the run would then test another one under
@@ -136,10 +137,13 @@ impl DescribedSystem {
         }
         for (position, (remote, script)) in due {
             // After a fault in the first start, the stages are gone through again.
-            let notes = quote(&NodeState::new(self.name(), remote.node()).path("initialized"));
-            let (done, script) = (format!("{notes}/{position}"), quote(script));
-            let script = format!("[ -e {done} ] || {{ (eval {script}) && mkdir -p {done}; }}");
-            run_step(&**remote, "init.run", Command::new(script).deadline(SETUP_TIMEOUT)).await?;
+            let done =
+                NodeState::new(self.name(), remote.node()).path(&format!("initialized/{position}"));
+            if remote.ask(InspectPath { path: done.clone().into() }).await? == PathKind::Absent {
+                run_step(&**remote, "init.run", Command::new(script).deadline(SETUP_TIMEOUT))
+                    .await?;
+                remote.ask(ChangeFile { path: done.into(), change: FileChange::Create }).await?;
+            }
         }
         Ok(())
     }
@@ -213,7 +217,8 @@ impl System for DescribedSystem {
         let services = config.services_and_jobs();
         let others = services.iter().filter_map(|one| self.other_images.get(&one.name));
         steps.extend(self.store.iter().chain(others).map(|store| {
-            format!("copy {} to {}, and delete it at teardown", store.dir.display(), store.node_dir)
+            let (from, to) = (store.dir.display(), &store.node_dir);
+            format!("copy {from} to {to} unless it is there; the copy is deleted after a week without use")
         }));
         steps.extend(config.services.iter().flat_map(Service::dry_run));
         steps
@@ -250,8 +255,8 @@ impl System for DescribedSystem {
             {
                 return refuse(format!("cannot upload {}: no such file", from.display()));
             }
-            let irregular = Command::new(format!("[ -e {0} ] && [ ! -f {0} ]", quote(path)));
-            if remote.exec(irregular.idempotent()).await?.success() {
+            let found = remote.ask(InspectPath { path: path.into() }).await?;
+            if !matches!(found, PathKind::Absent | PathKind::File { .. }) {
                 return refuse(format!("cannot write {path}: it exists and is not a regular file"));
             }
         }
@@ -264,7 +269,7 @@ impl System for DescribedSystem {
         // An installation step may yet create the user.
         if missing.is_empty() && config.install.is_empty() {
             for user in config.services.iter().filter_map(|service| service.user.as_ref()) {
-                if !remote.exec(Command::new(format!("id -- {}", quote(user)))).await?.success() {
+                if !remote.ask(UserExists { user: user.clone() }).await? {
                     return refuse(format!(
                         "there is no user `{user}`: create it in `install.run`"
                     ));
@@ -290,7 +295,7 @@ impl System for DescribedSystem {
             if let Some(other) = self.other_images.get(&service.name)
                 && deployed.insert(&other.node_dir)
             {
-                image::deploy(other, &[], &services, self.agent, &state, remote).await?;
+                image::deploy(other, &[], &services, &state, remote).await?;
             }
         }
         for file in &config.files {

@@ -22,5 +22,5 @@ pub use load::{
 pub use schema::{SystemOption, system_schema};
 pub use source::{LoadError, bundled_systems, find_system};
 pub use store_build::cache::CachedBuild;
-pub use store_build::image::{AgentProgram, ImageConfig, ImageReference, pull_image};
-pub use store_build::{default_version, fetch_store, local_store};
+pub use store_build::image::{ImageConfig, ImageReference, pull_image};
+pub use store_build::{default_version, fetch_store, local_store, share_with_labs};

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use deposed_core::{Command, Endpoint, NodeState, Probe, Remote, Service, SystemError, quote};
+use deposed_agent::files::{ChangeFile, FileChange};
+use deposed_core::{Endpoint, NodeState, Probe, Remote, Service, SystemError};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -114,8 +115,8 @@ impl NodeFile {
 
     pub(super) async fn set_owner(&self, remote: &dyn Remote) -> Result<(), SystemError> {
         if let Some(owner) = &self.owner {
-            let chown = format!("chown -h -- {}: {}", quote(owner), quote(&self.path));
-            remote.run(Command::new(chown).idempotent()).await?;
+            let change = FileChange::SetOwner(owner.clone());
+            remote.ask(ChangeFile { path: self.path.clone().into(), change }).await?;
         }
         Ok(())
     }

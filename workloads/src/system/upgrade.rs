@@ -6,8 +6,8 @@
 
 use async_trait::async_trait;
 use deposed_core::{
-    Build, Command, NodeState, Readiness, Remote, StoreBuild, System, SystemError, Upgradable,
-    run_step,
+    Build, Command, NodeState, Readiness, Remote, ServiceAction, StoreBuild, System, SystemError,
+    Upgradable, run_step,
 };
 
 use super::described::DescribedSystem;
@@ -80,7 +80,9 @@ impl Upgradable for DescribedSystem {
                 file.set_owner(remote).await?;
             }
             for service in config.services.iter().filter(|_| other.is_none()) {
-                service.update_seed(remote, &file.path).await?;
+                service
+                    .control(remote, ServiceAction::UpdateSeed(file.path.clone().into()))
+                    .await?;
             }
         }
         state.select_build(remote, build).await

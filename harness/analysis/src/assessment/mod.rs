@@ -85,7 +85,7 @@ impl<'a> Assessment<'a> {
         let excuses = Excuses::new(run.plan, run.record, run.history);
         let waivers = Waivers::new(&run.plan.system.guarantees, run.history);
         let mut findings = findings::group(&run, &waivers, &excuses);
-        if gaps::full_disk(run, &faults).is_some() {
+        if gaps::voids_findings(run, &faults) {
             findings.clear();
         }
         let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
@@ -124,7 +124,7 @@ impl<'a> Assessment<'a> {
 
     /// Returns the worst verdict of any guarantee. A gap or an undecided check prevents `valid`.
     pub fn verdict(&self) -> Verdict {
-        if gaps::full_disk(self.run, &self.faults).is_some() {
+        if gaps::voids_findings(self.run, &self.faults) {
             return Verdict::Unknown;
         }
         let guarantees = self.guarantees.iter().map(|result| result.status.verdict());

@@ -198,7 +198,11 @@ impl Judge<'_> {
         if !logged && status.is_none_or(ExitStatus::is_kill) {
             return self.doubt(node, unexplained(death));
         }
-        let ended = status.map_or("ended".into(), |status| format!("ended with {status}"));
+        let ended = match status {
+            _ if death.lacked_memory => "was killed for lack of memory".into(),
+            Some(status) => format!("ended with {status}"),
+            None => "ended".into(),
+        };
         (crash.status, crash.time_ns) = (*status, crash.time_ns.or(Some(at.to_ns)));
         if let Some(injection) = restart {
             let event = format!("{service} on {node} {ended} {}", self.occasion(injection));
@@ -451,12 +455,14 @@ fn logged(log: &CollectedLog, CrashReport { pattern, lines, .. }: CrashReport) -
 }
 
 /// The gap for a death that may be neither the store's doing nor a fault's.
-fn unexplained(Death { node, service, status, at, .. }: &Death) -> Gap {
+fn unexplained(Death { node, service, status, at, lacked_memory, .. }: &Death) -> Gap {
     let when = when(at.to_ns);
     match status {
+        _ if *lacked_memory => Gap::new(format!("{service} on {node} was killed for lack of memory {when}"))
+            .advice("the report draws its memory under the timeline; give the node more, or lower --rate"),
         Some(signal) => {
             Gap::new(format!("{service} on {node} was killed by {signal} {when}, but not by a fault"))
-                .advice("look for the OOM killer in the node's kernel log")
+                .advice("look for the sender, such as a service manager or a monitor, in the node's logs")
         }
         None => Gap::new(format!(
             "the server of {service} died on {node} {when}, but not by a fault, and only its parent process knows how"

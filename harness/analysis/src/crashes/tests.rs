@@ -38,6 +38,7 @@ impl Case<'_> {
             ..CollectedLog::default()
         };
         let death = |&(time, status): &(f64, i16)| Death {
+            lacked_memory: false,
             node: "n1".into(),
             service: "db".into(),
             status: status.try_into().ok().map(ExitStatus::from_shell),

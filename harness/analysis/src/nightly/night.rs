@@ -22,6 +22,9 @@ pub struct Night {
     pub label: Option<String>,
     /// The reason why the execution could not start or finish, or why its results are unsound.
     pub problem: Option<String>,
+    /// The stores that earlier runs had left on its hosts, and that it removed: `etcd on n1`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<String>,
     /// Whether the execution was still going on when its results were read.
     pub in_progress: bool,
     /// Whether its process was killed, or its machine went down, before it ended.

@@ -7,7 +7,7 @@ use deposed_core::plan::Plan;
 use deposed_core::scenario::{
     Attempt, Checkpoint, Duty, ExperimentRecord, Place, Repair, Shortfall,
 };
-use deposed_core::{WrongTime, wrong_times};
+use deposed_core::{Death, WrongTime, wrong_times};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
@@ -118,8 +118,11 @@ impl<'a> Checkpoints<'a> {
         let during = time_of(failed.attempt);
         let recovery_ns = self.plan.limits.recovery_time().as_nanos() as u64;
         let is_down = |other: &Shortfall| matches!(other.duty, Duty::Run { .. });
+        // The repair stops the service right after the attempt, and the time of a death is not exact.
+        let is_during =
+            |death: &Death| death.at.overlaps(during.into()) && death.at.to_ns <= during.to as i64;
         let has_death = failed.attempt.shortfalls.iter().any(is_down)
-            || self.record.deaths.iter().any(|death| death.at.overlaps(during.into()));
+            || self.record.deaths.iter().any(is_during);
         let processor_ns = shortfall.lasted_ns as f64 * self.record.processor_share(during);
         if has_death {
             Some(Doubt::Died)

@@ -163,7 +163,7 @@ fn a_hung_node_is_a_violation_only_if_nothing_else_explains_it() {
     let healed = "partition:n2 heal:n2";
     let at = Span { from_ns: 9 * SECOND as i64, to_ns: 10 * SECOND as i64 };
     let (node, service, seen_ns) = ("n2".into(), "db".into(), at.to_ns);
-    let death = Death { node, service, status: None, at, seen_ns, dependent: false };
+    let death = Death { node, service, status: None, at, seen_ns, ..Death::default() };
     for (script, record, doubt) in [
         (hung(healed, 16), record(0.5), None),
         (hung(healed, 16), record(4.0), None),

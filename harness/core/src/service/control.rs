@@ -1,30 +1,31 @@
-//! One service on one node, and the scripts that start, list and kill its processes.
+//! One service on one node, and the requests that start, list and stop its processes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use deposed_agent::deployment::{
+    AwaitReady, DumpStacks, FindOwnedData, ListPreexistingLogs, ListProcesses, ListProcessesUsing,
+    ReadLogTail, ReadyCheck, ReadyState, RegisterService, ServiceAction, ServiceId, ServiceSpec,
+    Steps, Terminate, Termination,
+};
+use deposed_agent::{Process, ServicePort};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::error::{SystemError, run_step};
+use super::error::SystemError;
 use super::image::ServiceImage;
 use super::node_state::NodeState;
-use super::port::ServicePort;
-use super::status::Process;
-use super::termination::Termination;
-use super::timekeeper::{join_timekeeper_script, service_timekeeper};
-use crate::{Command, Node, ProbeError, Remote, quote};
+use crate::{Node, ProbeError, Remote, RemoteError, excerpt, quote};
 
-/// The least and the greatest pause between two readiness checks.
+/// The time for which the agent repeats a readiness check. It goes on for no longer if nobody waits any more.
+const READY_WAIT: Duration = Duration::from_secs(1);
+/// The least and the greatest pause between two readiness checks by a client.
 const READY_POLL_INTERVAL: (Duration, Duration) =
     (Duration::from_millis(50), Duration::from_millis(200));
-/// The least time between two looks at the processes of a service that is not ready.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const READY_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most characters that an error shows of a line of the log, and of the output of a check.
+const LINE_CHARS_MAX: usize = 500;
 
 /// One service on one node: a command and all processes that descend from it, or a systemd unit.
-///
-/// The `*_script` methods return idempotent scripts for `/bin/sh` that contain no secrets and need
-/// no controller. They work from setup until teardown, across reboots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
     /// The name, which is unique on the node.
@@ -128,50 +129,43 @@ impl Service {
         }
     }
 
-    /// The script that starts the service unless it is running. If the data directory is empty, it
-    /// restores the files that setup put there and uses [`Service::rejoin`].
-    pub fn start_script(&self) -> String {
-        self.control("start")
+    /// Returns the name by which the node's agent knows the service.
+    pub fn id(&self) -> ServiceId {
+        self.state.id.service(&self.name)
     }
 
-    /// The script that sends SIGKILL to all processes and waits until they are gone.
-    pub fn stop_script(&self) -> String {
-        self.control("stop")
+    /// Returns the one step of doing something to the service, for example as the undo of a fault.
+    pub fn steps(&self, action: &ServiceAction) -> Steps {
+        Steps::for_each([self.id()], action)
     }
 
-    /// The script that succeeds if the service has a process.
-    pub fn running_script(&self) -> String {
-        format!("sh {} running", quote(&self.control_path()))
+    /// Does something to the service.
+    ///
+    /// # Errors
+    /// If the node is unreachable, or the action fails.
+    pub async fn control(
+        &self,
+        remote: &dyn Remote,
+        action: ServiceAction,
+    ) -> Result<(), SystemError> {
+        Ok(remote.ask(self.steps(&action)).await?)
     }
 
-    /// The script that prints `PID START_TICKS` on one line per process, the main process first.
-    pub fn list_script(&self) -> String {
-        self.control("list")
-    }
-
-    /// The script that prints a [`crate::ServiceStatus`] and brings [`Service::log_file`] up to date.
-    pub fn status_script(&self) -> String {
-        self.control("status")
-    }
-
-    /// The script that keeps systemd from restarting a unit, until [`Service::start_script`] runs.
-    pub fn suppress_restart_script(&self) -> Option<String> {
-        self.unit.is_some().then(|| self.control("suppress_restart"))
+    /// Returns a shell command that acts on the service without the controller, for a fault of the user's.
+    /// `action` is one of those of [`NodeState::service_command`].
+    pub fn shell_command(&self, action: &str) -> String {
+        format!("{} {} {action}", self.state.service_command(), quote(&self.name))
     }
 
     /// The directory in which the service's main process registers, and waits for a tracer, before
     /// it runs its command. A systemd unit has none.
     pub fn run_directory(&self) -> Option<String> {
-        self.unit
-            .is_none()
-            .then(|| format!("/run/deposed/services/{}/{}", self.state.id, self.name))
+        self.unit.is_none().then(|| self.id().run_directory().to_string_lossy().into())
     }
 
-    /// The file that makes [`Service::start_script`] repeat the first start, for as long as it exists.
-    /// `None` if that start cannot be repeated.
-    pub fn first_start_marker(&self) -> Option<String> {
-        let is_repeatable = self.bootstrap.is_none() || self.repeat_bootstrap;
-        self.run_directory().filter(|_| is_repeatable).map(|directory| directory + "/first")
+    /// Returns whether a start can [repeat the first one](ServiceAction::RepeatFirstStart).
+    pub const fn can_repeat_first_start(&self) -> bool {
+        self.unit.is_none() && (self.bootstrap.is_none() || self.repeat_bootstrap)
     }
 
     /// Lists the live processes. The main process comes first if it is alive.
@@ -180,12 +174,7 @@ impl Service {
     /// [`SystemError::Remote`] if the node is unreachable. A service that is not running is no
     /// error.
     pub async fn processes(&self, remote: &dyn Remote) -> Result<Vec<Process>, SystemError> {
-        let output = self.run(remote, "list").await?;
-        let parse = |line: &str| {
-            let (pid, ticks) = line.split_once(' ')?;
-            Some(Process { pid: pid.parse().ok()?, start_ticks: ticks.parse().ok()? })
-        };
-        Ok(output.lines().filter_map(parse).collect())
+        Ok(remote.ask(ListProcesses(self.id())).await?)
     }
 
     /// Returns the real path of the data directory after setup, if faults may destroy its contents.
@@ -193,16 +182,7 @@ impl Service {
     /// # Errors
     /// Unless deposed created this very directory or the user handed it over.
     pub async fn owned_data(&self, remote: &dyn Remote) -> Result<String, SystemError> {
-        let script = format!("sh {} owned_data", quote(&self.control_path()));
-        run_step(remote, "check the data directory", Command::new(script).idempotent()).await
-    }
-
-    /// Empties the data directory, durably.
-    ///
-    /// # Errors
-    /// If the service is running, or the directory is not [ours](Self::owned_data).
-    pub async fn wipe(&self, remote: &dyn Remote) -> Result<(), SystemError> {
-        self.run(remote, "wipe").await.map(drop)
+        Ok(remote.ask(FindOwnedData(self.id())).await?)
     }
 
     /// Describes what a run does for this service besides running its commands, one step per entry.
@@ -219,7 +199,8 @@ impl Service {
                 (Some(_), false) => None,
             }
         }));
-        steps.push(format!("write {}, and delete it at teardown", self.control_path()));
+        let record = self.state.path(&format!("services/{name}"));
+        steps.push(format!("write {record}, and delete it at teardown"));
         steps.push(match &self.unit {
             Some(unit) => format!("attach to {unit}; set Restart=no while a fault keeps it down"),
             None => format!("start {name} as {}", self.user.as_deref().unwrap_or("root")),
@@ -230,7 +211,7 @@ impl Service {
     /// Lists the files of [`Service::logs`] that existed before setup, each with its length then.
     ///
     /// # Errors
-    /// [`SystemError::Remote`] if the node is unreachable or the service's control script fails.
+    /// [`SystemError::Remote`] if the node is unreachable.
     pub async fn preexisting_logs(
         &self,
         remote: &dyn Remote,
@@ -238,17 +219,7 @@ impl Service {
         if self.logs.is_empty() {
             return Ok(Vec::new());
         }
-        let output = self.run(remote, "preexisting_logs").await?;
-        let fields = output.lines().filter_map(|line| line.split_once(' '));
-        Ok(fields.filter_map(|(length, path)| Some((path.into(), length.parse().ok()?))).collect())
-    }
-
-    /// Runs [`Service::stop`] and kills the remaining processes. A unit is left running.
-    ///
-    /// # Errors
-    /// [`SystemError::Remote`] if the node is unreachable or the service cannot be stopped.
-    pub async fn shut_down(&self, remote: &dyn Remote) -> Result<(), SystemError> {
-        self.run(remote, "shut_down").await.map(drop)
+        Ok(remote.ask(ListPreexistingLogs(self.id())).await?)
     }
 
     /// Runs [`Service::stacks`], and returns what it and the service have printed in response. The
@@ -261,14 +232,11 @@ impl Service {
         if self.stacks.is_none() || self.unit.is_some() {
             return Ok(None);
         }
-        let command = Command::new(self.control("dump_stacks")).deadline(Duration::from_secs(45));
-        let output =
-            run_step(remote, &format!("dump the stacks of {}", self.name), command).await?;
-        Ok(Some(output).filter(|output| !output.is_empty()))
+        Ok(remote.ask(DumpStacks(self.id())).await?)
     }
 
     /// Asks the service to stop, with [`Service::stop`] or else SIGTERM, and waits until it has.
-    /// Whatever is left after `grace`, in whole seconds, is killed.
+    /// Whatever is left after `grace` is killed.
     ///
     /// # Errors
     /// If the node is unreachable, or a process survives SIGKILL.
@@ -277,11 +245,7 @@ impl Service {
         remote: &dyn Remote,
         grace: Duration,
     ) -> Result<Termination, SystemError> {
-        let limit = grace + Termination::GRACE_PERIOD * 2;
-        let script = self.control(&format!("terminate {}", grace.as_secs()));
-        let step = format!("stop {}", self.name);
-        let output = run_step(remote, &step, Command::new(script).deadline(limit)).await?;
-        Ok(Termination::parse(&output, grace))
+        Ok(remote.ask(Terminate { service: self.id(), grace }).await?)
     }
 
     /// Selects the services that have ports, or all if none has. Only these can show which build of
@@ -295,23 +259,15 @@ impl Service {
     /// that run in the image there.
     ///
     /// # Errors
-    /// If the node is unreachable, or the parent of `directory` does not exist.
+    /// If the node is unreachable.
     pub async fn processes_using(
         &self,
         remote: &dyn Remote,
         directory: &str,
     ) -> Result<Vec<u32>, SystemError> {
-        let output = self.run(remote, &format!("using {}", quote(directory))).await?;
-        Ok(output.lines().filter_map(|pid| pid.parse().ok()).collect())
-    }
-
-    /// Makes the present contents of a file those that return after a wipe, if setup put it into the
-    /// data directory.
-    ///
-    /// # Errors
-    /// If the node is unreachable, or the file cannot be copied.
-    pub async fn update_seed(&self, remote: &dyn Remote, path: &str) -> Result<(), SystemError> {
-        self.run(remote, &format!("update_seed {}", quote(path))).await.map(drop)
+        Ok(remote
+            .ask(ListProcessesUsing { service: self.id(), directory: directory.into() })
+            .await?)
     }
 
     /// The file on the node that receives the service's output.
@@ -342,48 +298,40 @@ impl Service {
         [self].into_iter().chain(self.upgraded.as_deref())
     }
 
-    /// The assignments at the top of the control script.
-    fn variables(&self) -> String {
-        let optional = |value: &Option<String>| value.clone().unwrap_or_default();
-        let or_start = |value: &Option<String>| value.as_ref().unwrap_or(&self.start).clone();
-        let variables = [
-            ("name", self.name.clone()),
-            ("unit", optional(&self.unit)),
-            ("user", optional(&self.user)),
-            ("capabilities", self.capabilities.iter().map(|name| format!(",+{name}")).collect()),
-            ("data", optional(&self.data)),
-            ("allow_data_loss", self.allow_data_loss.to_string()),
-            ("image", self.image.iter().map(|image| &*image.dir).collect()),
-            ("own_files", self.image.iter().map(|image| image.own_files.join("\n")).collect()),
-            ("log_file", self.log_file()),
-            ("log_patterns", self.logs.join("\n")),
-            ("ports", self.ports.iter().map(|port| format!("{port} ")).collect()),
-            ("start_command", self.start.clone()),
-            ("bootstrap_command", or_start(&self.bootstrap)),
-            ("rejoin_command", or_start(&self.rejoin)),
-            ("stop_command", optional(&self.stop)),
-            ("stacks_command", optional(&self.stacks)),
-            ("join_timekeeper", join_timekeeper_script(&service_timekeeper(&self.name))),
-        ];
-        variables.map(|(name, value)| format!("{name}={}\n", quote(&value))).concat()
+    fn spec(&self) -> ServiceSpec {
+        let or_start = |command: &Option<String>| command.as_ref().unwrap_or(&self.start).clone();
+        ServiceSpec {
+            unit: self.unit.clone(),
+            user: self.user.clone(),
+            capabilities: self.capabilities.clone(),
+            data: self.data.as_ref().map(Into::into),
+            allows_data_loss: self.allow_data_loss,
+            image: self.image.as_ref().map(|image| image.dir.clone().into()),
+            own_files: self
+                .image
+                .iter()
+                .flat_map(|image| &image.own_files)
+                .map(Into::into)
+                .collect(),
+            log_file: self.log_file().into(),
+            log_patterns: self.logs.clone(),
+            ports: self.ports.clone(),
+            bootstrap: or_start(&self.bootstrap),
+            start: self.start.clone(),
+            rejoin: or_start(&self.rejoin),
+            stop: self.stop.clone(),
+            stacks: self.stacks.clone(),
+        }
     }
 
-    /// Writes the control script, and hands the directories to the service's user.
+    /// Tells the agent of the service, and hands the directories to the service's user.
     pub(super) async fn register(&self, remote: &dyn Remote) -> Result<(), SystemError> {
-        let upgraded = self.upgraded.as_deref().unwrap_or(self);
-        let variables = self.state.by_build(&self.variables(), &upgraded.variables());
-        let backend = match self.unit {
-            Some(_) => include_str!("scripts/systemd.sh"),
-            None => include_str!("scripts/managed.sh"),
-        };
-        let body = [&variables, include_str!("scripts/service.sh"), backend, "\"$@\""];
-        let script = self.state.script(&body.join("\n"));
-        remote.upload(script.as_bytes(), &self.control_path(), 0o600).await?;
-        self.run(remote, "prepare").await.map(drop)
+        let upgraded = self.upgraded.as_deref().map(Self::spec);
+        Ok(remote.ask(RegisterService { id: self.id(), spec: self.spec(), upgraded }).await?)
     }
 
     pub(crate) async fn bootstrap(&self, remote: &dyn Remote) -> Result<(), SystemError> {
-        self.run(remote, "bootstrap").await.map(drop)
+        self.control(remote, ServiceAction::Bootstrap).await
     }
 
     /// Waits until the service passes its readiness check. `probe` is the check of `ready.client`.
@@ -396,76 +344,65 @@ impl Service {
         probe: impl Fn() -> F,
     ) -> Result<(), SystemError> {
         let deadline = Instant::now() + self.ready_timeout;
-        let check = |script: String| async {
-            let command = Command::new(script).idempotent().deadline(READY_PROBE_TIMEOUT);
-            run_step(remote, "readiness check", command).await.map(drop).map_err(ProbeError::failed)
-        };
-        let has_image = self.builds().any(|service| service.image.is_some());
-        let mut looked_at = Instant::now();
         let reason = loop {
-            let began = Instant::now();
-            let result = match &self.ready {
-                Readiness::Port(port) => check(self.control(&format!("listening {port}"))).await,
-                Readiness::Command(script) => check(script.clone()).await,
-                Readiness::Client => timeout(READY_PROBE_TIMEOUT, probe())
-                    .await
-                    .unwrap_or_else(|_| Err(ProbeError::failed("the client got no reply"))),
+            let within = READY_WAIT.min(deadline.saturating_duration_since(Instant::now()));
+            let wait = |check| remote.ask(AwaitReady { service: self.id(), check, within });
+            let state = match &self.ready {
+                Readiness::Port(port) => wait(ReadyCheck::Port(*port)).await?,
+                Readiness::Command(script) => wait(ReadyCheck::Command(script.clone())).await?,
+                Readiness::Client => self.check_with_client(remote, probe()).await?,
             };
-            // A description could name an image and yet start the node's own copy of the store.
-            let result = match result {
-                Ok(()) if has_image => check(self.control("check_image")).await,
-                result => result,
-            };
-            // A check can pass without the service, for example by reaching another node.
-            let mut running = true;
-            if result.is_ok()
-                || looked_at.elapsed() > EXIT_POLL_INTERVAL
-                || Instant::now() > deadline
-            {
-                running = !self.processes(remote).await?.is_empty();
-                looked_at = Instant::now();
-            }
-            match result.and(running.then_some(()).ok_or_else(|| ProbeError::failed("no process")))
-            {
-                Ok(()) => return Ok(()),
-                // systemd may be about to restart a unit.
-                Err(_) if !running && self.unit.is_none() => break "it exited".to_owned(),
-                Err(last) if Instant::now() > deadline => {
-                    break format!("gave up after {:?}: {last}", self.ready_timeout);
+            match state {
+                ReadyState::Ready => return Ok(()),
+                ReadyState::Exited => break "it exited".to_owned(),
+                ReadyState::NotYet(last) if Instant::now() >= deadline => {
+                    break format!(
+                        "gave up after {:?}: {}",
+                        self.ready_timeout,
+                        shorten_lines(&last)
+                    );
                 }
-                // A check that starts programs must leave the CPU to the service.
-                Err(_) => {
-                    let (least, greatest) = READY_POLL_INTERVAL;
-                    sleep((began.elapsed() * 8).clamp(least, greatest)).await;
-                }
+                ReadyState::NotYet(_) => {}
             }
         };
-        let reason = match self.run(remote, "log_tail").await {
+        let reason = match remote.ask(ReadLogTail(self.id())).await {
             Ok(tail) if tail.is_empty() => format!("{reason}; its log is empty"),
-            Ok(tail) => format!("{reason}; the end of {}:\n{tail}", self.log_file()),
+            Ok(tail) => {
+                format!("{reason}; the end of {}:\n{}", self.log_file(), shorten_lines(&tail))
+            }
             Err(error) => format!("{reason}; its log cannot be read: {error}"),
         };
         let node = remote.node().name.to_string();
         Err(SystemError::NotReady { service: self.name.clone(), node, reason })
     }
 
-    pub(super) async fn run(
+    /// Makes one check with a client, and pauses if it fails.
+    async fn check_with_client(
         &self,
         remote: &dyn Remote,
-        action: &str,
-    ) -> Result<String, SystemError> {
-        let command = Command::new(self.control(action)).idempotent();
-        run_step(remote, &format!("{action} {}", self.name), command).await
+        probe: impl Future<Output = Result<(), ProbeError>>,
+    ) -> Result<ReadyState, RemoteError> {
+        let began = Instant::now();
+        let probed = timeout(READY_PROBE_TIMEOUT, probe).await;
+        let probed = probed.unwrap_or_else(|_| Err(ProbeError::failed("the client got no reply")));
+        let look =
+            AwaitReady { service: self.id(), check: ReadyCheck::Running, within: Duration::ZERO };
+        let state = match (remote.ask(look).await?, probed) {
+            (ReadyState::Exited, _) => return Ok(ReadyState::Exited),
+            (ReadyState::Ready, Ok(())) => return Ok(ReadyState::Ready),
+            (_, Err(error)) => ReadyState::NotYet(error.to_string()),
+            (state, Ok(())) => state,
+        };
+        // A check that starts programs must leave the CPU to the service.
+        let (least, greatest) = READY_POLL_INTERVAL;
+        sleep((began.elapsed() * 8).clamp(least, greatest)).await;
+        Ok(state)
     }
+}
 
-    /// Calls the control script. Before setup and after teardown there is nothing to control, and
-    /// a late undo must succeed without bringing the service back.
-    fn control(&self, action: &str) -> String {
-        let path = quote(&self.control_path());
-        format!("if [ -e {path} ]; then sh {path} {action}; fi")
-    }
-
-    fn control_path(&self) -> String {
-        self.state.path(&format!("services/{}.sh", self.name))
-    }
+/// Keeps the last lines of a text, and the beginning of each.
+fn shorten_lines(text: &str) -> String {
+    const LINES_MAX: usize = 8;
+    let lines = Vec::from_iter(text.lines().map(|line| excerpt(line, LINE_CHARS_MAX)));
+    lines[lines.len().saturating_sub(LINES_MAX)..].join("\n")
 }

@@ -38,7 +38,7 @@ impl SystemError {
     }
 }
 
-/// Runs a generated script that must succeed, and returns its output. Errors show `step` instead
+/// Runs a script that must succeed, and returns its output. Errors show `step` instead
 /// of the script, which may be long or contain secrets.
 ///
 /// # Errors

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use deposed_agent::host::{FindPackages, FindPrograms};
+
 use super::error::{SystemError, run_step};
 use crate::{Command, Remote, quote};
 
+const APT_GET: &str = "apt-get";
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A Debian package that a system needs on its nodes.
@@ -26,20 +29,22 @@ impl Package {
         packages: &[Self],
         remote: &dyn Remote,
     ) -> Result<Vec<String>, SystemError> {
-        let mut script = "PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin\n".to_owned();
-        for package in packages {
-            let name = quote(&package.name);
-            let present = match &package.program {
-                Some(program) => format!("command -v {} >/dev/null", quote(program)),
-                None => format!("dpkg-query -W -f '${{Status}}' {name} | grep -q 'ok installed'"),
-            };
-            script += &format!("{present} || echo {name}\n");
-        }
-        let output =
-            run_step(remote, "look for packages", Command::new(script).idempotent()).await?;
-        let missing = Vec::from_iter(output.lines().map(str::to_owned).collect::<BTreeSet<_>>());
-        if !missing.is_empty() && !remote.exec(Command::new("command -v apt-get")).await?.success()
-        {
+        let mut names =
+            Vec::from_iter(packages.iter().filter_map(|package| package.program.clone()));
+        names.push(APT_GET.into());
+        let programs = remote.ask(FindPrograms { names }).await?;
+        let by_name = packages.iter().filter(|package| package.program.is_none());
+        let names = by_name.map(|package| package.name.clone()).collect();
+        let installed = remote.ask(FindPackages { names }).await?;
+        let is_missing = |package: &&Self| match &package.program {
+            Some(program) => !programs.contains(program),
+            None => !installed.contains_key(&package.name),
+        };
+        let missing = BTreeSet::from_iter(
+            packages.iter().filter(is_missing).map(|package| package.name.clone()),
+        );
+        let missing = Vec::from_iter(missing);
+        if !missing.is_empty() && !programs.iter().any(|program| program == APT_GET) {
             let reason = format!(
                 "there is no apt-get to install {}; install the equivalents yourself, and list them as `packages = {{ PROGRAM = \"PACKAGE\" }}` so that they are found",
                 missing.join(", ")

@@ -66,6 +66,7 @@ pub(crate) fn build(
     directory(&root)?;
     mount_fs(root_device, "ext4", &disk, MsFlags::MS_NOATIME, "noinit_itable")?;
     let (upper, work, blank) = (disk.join("upper"), disk.join("work"), disk.join("blank"));
+    let is_first_boot = !upper.exists();
     for path in [&upper, &work, &blank] {
         directory(path)?;
     }
@@ -73,6 +74,10 @@ pub(crate) fn build(
     mount_fs("overlay", "overlay", &root, MsFlags::empty(), &layers)?;
 
     hide_private(&root, &blank)?;
+    if is_first_boot {
+        // If the host is a node itself, its claim and its faults are not this node's.
+        let _ = fs::remove_dir_all(root.join("var/lib/deposed-agent"));
+    }
     let data = root.join(&DATA_DIR[1..]);
     fs::create_dir_all(&data).map_err(|error| LabError::path("create", &data, error))?;
     // By default ext4 flushes a file that replaces another, which would hide a missing fsync.

@@ -24,7 +24,11 @@ pub fn text_table(rows: &[Vec<String>]) -> String {
 fn remarks(triage: &Triage<'_>) -> Vec<[String; 2]> {
     let tested =
         Some(wording::stores(triage.latest).join(", ")).filter(|stores| !stores.is_empty());
-    let remarks = [("tested", tested), ("problem", triage.latest.problem.clone())];
+    let removed = &triage.latest.removed;
+    let removed = (!removed.is_empty())
+        .then(|| format!("what earlier runs had left: {}", removed.join(", ")));
+    let remarks =
+        [("tested", tested), ("removed", removed), ("problem", triage.latest.problem.clone())];
     let changes = triage.new_changes().map(|(trend, change)| {
         ("lasting change", Some(wording::change_line(trend, change, triage.nights)))
     });

@@ -315,6 +315,13 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
         return Vec::new();
     }
     let mut blocks = vec![Block::Figure("timeline".into(), plot::timeline::draw(report))];
+    if let Some(machines) = plot::machines::draw(report) {
+        let figure = Block::Figure("machines".into(), machines);
+        blocks.push(match report.verdict() {
+            Verdict::Valid => Block::Collapsed("The machines".into(), vec![figure]),
+            Verdict::Unknown | Verdict::Invalid => figure,
+        });
+    }
     if !timeline.polled {
         blocks.push(Block::Note(
             "The system reported no leader, so failovers are not counted.".into(),

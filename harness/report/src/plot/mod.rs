@@ -2,6 +2,7 @@
 
 pub(crate) mod canvas;
 mod frame;
+pub(crate) mod machines;
 pub(crate) mod performance;
 pub(crate) mod timeline;
 pub(crate) mod witness;

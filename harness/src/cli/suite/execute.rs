@@ -151,6 +151,7 @@ impl ExecuteArgs {
             assured: budget
                 .map(|budget| rotation::assured(&dir.pending(), budget))
                 .unwrap_or_default(),
+            has_attached_store: may_attach(dir, registry),
             ..self.executor.settings(clusters, self.select.allow_data_loss, budget)?
         };
         let tested_before = builds::tested(dir);
@@ -187,6 +188,17 @@ impl ExecuteArgs {
         }
         Ok(())
     }
+}
+
+/// Returns whether any cell attaches to a store of the user's, or cannot be shown not to.
+fn may_attach(dir: &SuiteDir, registry: &Registry) -> bool {
+    let locators = BTreeSet::from_iter(
+        dir.manifest.cells.iter().filter_map(|cell| cell.expanded_args().ok()?.into_iter().next()),
+    );
+    locators.iter().any(|locator| {
+        let summary = registry.system(locator).and_then(|system| system.summary());
+        !summary.is_ok_and(|summary| !summary.info.attached)
+    })
 }
 
 /// Installs packages before the first lab starts, because labs share this machine's files. A

@@ -24,8 +24,8 @@ enum Executor {
 pub(in crate::cli) struct ExecutorArgs {
     /// Number of runs at a time
     ///
-    /// The default is one per cluster. In labs, it is 1.5 per core for a validation and 1 for a
-    /// suite. A suite on Slurm has no limit.
+    /// The default is one per cluster. In labs, a validation runs as many as the processors can carry
+    /// for its store, and a suite runs 1. A suite on Slurm has no limit.
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Where runs take place
@@ -72,11 +72,11 @@ impl ExecutorArgs {
         let flags = [("--no-install", self.no_install), ("--allow-data-loss", allow_data_loss)];
         let given = flags.into_iter().filter(|(_, given)| *given);
         Ok(Settings {
-            assured: Vec::new(),
             clusters: clusters.collect::<Result<_, _>>().map_err(Failure::usage)?,
             run_flags: given.map(|(flag, _)| flag.into()).collect(),
             deadline: budget.map(|budget| Utc::now() + budget),
             min_free_bytes: self.min_free,
+            ..Settings::default()
         })
     }
 

@@ -141,6 +141,14 @@ impl SelectArgs {
     pub(super) fn dry_run(&self, file: SuiteFile, registry: &Registry) -> Result<u8, Failure> {
         let pool = self.pool(&file)?;
         let manifest = self.plan(file, &pool, registry)?;
+        for hosts in &pool {
+            out(&format!(
+                "Before each cell, the suite waits until nobody else claims the hosts of {0}. It then powers them \
+                 on, and REMOVES the leftovers of every store that a run has left there, except those that are \
+                 still kept. To list them: deposed heal --dry-run --cluster {0}\n\n",
+                hosts.plan.origin
+            ))?;
+        }
         let mut shown = BTreeSet::new();
         for cell in &manifest.cells {
             out(&format!("== {}: deposed {}\n", cell.name, arguments(cell)))?;

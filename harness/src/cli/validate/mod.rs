@@ -38,6 +38,9 @@ const OVERRUN: Duration = Duration::from_secs(30);
 const SURVEY_TIME: Duration = Duration::from_secs(600);
 /// The memory that a lab of five nodes may need, with its checkers.
 const KIB_PER_JOB: usize = 3 << 20;
+/// The trials that a core carries for most stores, and for the lightest. The workers find the true number.
+const USUAL_JOBS_PER_CORE: f64 = 1.5;
+const JOBS_PER_CORE_MAX: f64 = 3.0;
 /// The labs of one machine share its disk and its kernel's limits, so more are started only on request.
 const DEFAULT_JOBS_MAX: usize = 8;
 
@@ -238,7 +241,11 @@ fn execute(
     jobs: usize,
     interrupt: &Interrupt,
 ) -> Result<Scorecard, Failure> {
-    let workers = &args.plan_workers(dir, jobs)?;
+    let is_reduction = matches!(dir.manifest.focus, Some(Focus::Finding(_)));
+    let yields =
+        args.executor.uses_local_labs(clusters) && args.executor.jobs(0).is_none() && !is_reduction;
+    let jobs = if yields { labs_that_fit(JOBS_PER_CORE_MAX) } else { jobs };
+    let workers = &args.plan_workers(dir, jobs, yields)?;
     // These flags repeat a trial. Consent is left for the user to give again.
     let run_flags = clusters.iter().take(1).map(|file| format!("--cluster={}", file.display()));
     let (path, run_flags) = (&relative(&dir.path), &Vec::from_iter(run_flags));
@@ -379,23 +386,21 @@ impl Args {
         })
     }
 
-    /// Returns the number of labs that this machine can carry. A trial needs about half a core, and
-    /// without some to spare its store would be too slow to judge.
+    /// Returns the number of jobs with which the time of a validation is estimated.
     fn default_jobs(&self, clusters: &[PathBuf]) -> usize {
-        if !self.executor.uses_local_labs(clusters) {
-            return 1;
-        }
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-        let kib = available.and_then(|it| it.split_whitespace().next()?.parse::<usize>().ok());
-        (cores * 3 / 2).min(kib.unwrap_or(0) / KIB_PER_JOB).clamp(1, DEFAULT_JOBS_MAX)
+        if self.executor.uses_local_labs(clusters) { labs_that_fit(USUAL_JOBS_PER_CORE) } else { 1 }
     }
 
     /// Writes a suite with one cell for each worker.
-    fn plan_workers(&self, dir: &ValidationDir, jobs: usize) -> Result<SuiteDir, Failure> {
+    fn plan_workers(
+        &self,
+        dir: &ValidationDir,
+        jobs: usize,
+        yields: bool,
+    ) -> Result<SuiteDir, Failure> {
         let mut args = self.target.words()?;
         args.push(format!("--dir={}", dir.path.display()));
+        args.extend(yields.then(|| "--yields".into()));
         let time = dir.manifest.remaining() + OVERRUN;
         let cells = (1..=jobs).map(|number| Cell::trials(number, args.clone(), time)).collect();
         // With the same id, Slurm finds the workers of an execution whose coordinator was killed.
@@ -403,6 +408,17 @@ impl Args {
             Manifest { id: dir.manifest.plan.id.clone(), cells, ..Manifest::new("workers") };
         SuiteDir::create(&dir.path, manifest)
     }
+}
+
+/// Returns a number of labs for each core of this machine, as far as its memory allows.
+fn labs_that_fit(per_core: f64) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
+    let kib = available.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
+    ((cores as f64 * per_core) as usize)
+        .min(kib.unwrap_or(0) / KIB_PER_JOB)
+        .clamp(1, DEFAULT_JOBS_MAX)
 }
 
 /// Shortens a path below the working directory.

@@ -6,9 +6,9 @@ use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
 use crate::cli::hosts::Hosts;
-use crate::cli::values::{GuaranteeArgs, image, pair, upgrade_to};
+use crate::cli::values::{GuaranteeArgs, SecretArgs, image, pair, upgrade_to, values_of};
 use crate::plan::{self, Consent, Plan, Test};
-use crate::suite::manifest::expand_variables;
+use crate::suite::manifest::{expand_variables, variables_in};
 use crate::validate::store::Store;
 use crate::{Failure, Registry};
 
@@ -38,6 +38,8 @@ pub(in crate::cli) struct TargetArgs {
     upgrade_to: Option<String>,
     #[command(flatten)]
     guarantees: GuaranteeArgs,
+    #[command(flatten)]
+    secrets: SecretArgs,
     /// Nodes in each lab [default: the system's or 3, and also 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     pub(super) lab_nodes: Option<u8>,
@@ -113,6 +115,7 @@ impl TargetArgs {
     ) -> Result<Plan, Failure> {
         let mut base = self.plan()?;
         let (names, values): (Vec<_>, Vec<_>) = self.set.iter().cloned().unzip();
+        base.secrets = values_of(variables_in(&values).chain(self.secrets.names()));
         let values = expand_variables(&values).map_err(|error| Failure::usage(anyhow!(error)))?;
         base.system.set = names.into_iter().zip(values).collect();
         base.system.build = begun.and_then(|plan| plan.system.build.clone());
@@ -186,6 +189,7 @@ impl TargetArgs {
         let upgrade = upgrade_to(self.upgrade_to.as_deref())?;
         words.extend(upgrade.map(|upgrade| format!("--upgrade-to={}", upgrade.to)));
         words.extend(self.guarantees.assignments().iter().map(|one| format!("--guarantee={one}")));
+        words.extend(self.secrets.names().map(|name| format!("--secret-variable={name}")));
         words.extend(self.lab_nodes.map(|nodes| format!("--lab-nodes={nodes}")));
         Ok(words)
     }

@@ -27,6 +27,9 @@ pub(in crate::cli) struct Args {
     no_install: bool,
     #[arg(long)]
     allow_data_loss: bool,
+    /// Start a trial only if this machine has room for it
+    #[arg(long)]
+    yields: bool,
 }
 
 pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
@@ -41,6 +44,7 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
         None => {
             sudo::ensure_root()?;
             lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
+            runner::share_builds(&test.plan);
             runner::start_lab(store.nodes_max(), test.system.info())
                 .map(|(nodes, lab)| (nodes, Some(lab)))?
         }
@@ -57,8 +61,9 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
             _ => {}
         }),
         interrupt: &Interrupt::new(),
+        yields: args.yields,
         on_start: &|run| {
-            let started = run_log::start(&run.file("run.log"), test.redactor.clone());
+            let started = run_log::start(&run.own_file("run.log"), test.redactor.clone());
             started.unwrap_or_else(|error| note(&error.to_string()));
         },
     };

@@ -1,4 +1,4 @@
-//! Starts the agent on each node and determines which faults are available there.
+//! Determines which faults are available on each node.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,6 @@ use deposed_core::{FaultContext, MEMBERSHIP_FAULT};
 use deposed_core::{FaultSpec, Target};
 use deposed_history::UPGRADE_FAULT;
 use deposed_nemeses::{Nemeses, SharedState};
-use futures_util::future::join_all;
 
 use super::diagnosis::Diagnosis;
 
@@ -14,9 +13,10 @@ use super::diagnosis::Diagnosis;
 const ESSENTIAL: [&str; 3] = ["partition", "kill", "pause"];
 
 pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis> {
+    if cx.cluster.remotes().is_empty() {
+        return Vec::new();
+    }
     let shared = SharedState::default();
-    let agents =
-        join_all(cx.cluster.remotes().iter().map(|remote| shared.agents.start(remote))).await;
     let mut faults = Vec::new();
     // These two need a real store, and of a node only what `stop` does.
     let left_out = [UPGRADE_FAULT, MEMBERSHIP_FAULT];
@@ -27,14 +27,7 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis
         ));
     }
     let mut diagnoses = Vec::new();
-    for (node, agent) in cx.cluster.nodes().zip(agents) {
-        if let Err(error) = agent {
-            diagnoses.push(
-                Diagnosis::ok(node, "agent", format!("no fault is available: {error}")).fail(""),
-            );
-            continue;
-        }
-        diagnoses.push(Diagnosis::ok(node, "agent", "started"));
+    for node in cx.cluster.nodes() {
         let mut by_reason = BTreeMap::<Option<String>, Vec<&str>>::new();
         for &(name, works_everywhere) in &faults {
             let error = match works_everywhere {

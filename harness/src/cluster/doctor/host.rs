@@ -1,95 +1,124 @@
-//! Checks of a node's operating system: privileges, tools, addresses, cgroups and disk.
+//! Checks of a node's operating system, of the claims on it, and of what runs have left there.
 
-use deposed_core::{Command, Node, NodeState, Remote};
+use deposed_agent::ListFaults;
+use deposed_agent::claim::{Claimant, ReadClaim};
+use deposed_agent::deployment::ListLeftovers;
+use deposed_agent::host::{DescribeHost, FindPrograms, MeasureDisks};
+use deposed_agent::network::ListInterfaces;
+use deposed_core::{Remote, RemoteError};
 
 use super::diagnosis::Diagnosis;
+use crate::cluster::claim;
 
-/// The check for active faults, for stores that were not torn down, and for another run's lock.
+/// The check for active faults and for stores that were not torn down.
 pub(super) const LEFTOVERS: &str = "leftovers";
+/// The programs that the agent runs for any service.
+const TOOLS: [&str; 3] = ["cp", "id", "setpriv"];
 
-/// Prints one `KEY VALUE` fact per line.
-const SCRIPT: &str = r#"
-echo "uid $(id -u)"
-for tool in setsid flock awk find ip ss; do command -v $tool >/dev/null || echo "missing $tool"; done
-command -v apt-get >/dev/null && echo "packages apt"
-ip -o addr | awk '{ sub("/.*", "", $4); print "address", $4 }'
-awk '$4 ~ /^rw/ && ($3 == "cgroup2" || $3 == "cgroup" && $4 ~ /pids/) { print "cgroups", $2 }' /proc/mounts
-df -Pm / /var/lib /tmp | awk 'NR > 1 { print "free", $4 }'
-for record in /run/deposed/faults/*.json /var/lib/deposed-agent/faults/*.json; do
-    [ -e "$record" ] && echo "fault $(basename "$record" .json)"
-done
-read -r run expiry </run/deposed/claim && [ "$(cut -d. -f1 /proc/uptime)" -lt "$expiry" ] && echo "run $run"
-true"#;
-
-pub(super) async fn check(remote: &dyn Remote) -> Vec<Diagnosis> {
-    match remote.run(Command::new(SCRIPT).idempotent()).await {
-        Ok(facts) => {
-            let stores = NodeState::leftovers(remote).await.unwrap_or_default();
-            evaluate(remote.node(), &facts, &stores)
-        }
-        // Whether another run is using the node is then unknown as well.
-        Err(error) => {
-            vec![Diagnosis::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
-        }
-    }
+pub(super) async fn check(remote: &dyn Remote, claimant: &Claimant) -> Vec<Diagnosis> {
+    let checks = async {
+        let mut diagnoses = programs(remote).await?;
+        diagnoses.push(address(remote).await?);
+        diagnoses.push(cgroups(remote).await?);
+        diagnoses.push(disk(remote).await?);
+        diagnoses.extend(use_by_runs(remote, claimant).await?);
+        Ok(diagnoses)
+    };
+    let failed = |error: RemoteError| {
+        vec![Diagnosis::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
+    };
+    checks.await.unwrap_or_else(failed)
 }
 
-fn evaluate(node: &Node, facts: &str, stores: &[NodeState]) -> Vec<Diagnosis> {
-    let values =
-        |key| facts.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
-    let list = |key| values(key).collect::<Vec<_>>().join(", ");
-    let diagnosis = |check, message: &str| Diagnosis::ok(node, check, message);
-    let free_mib: u64 = values("free").filter_map(|mib| mib.parse().ok()).min().unwrap_or(0);
-    let disk = diagnosis("disk", &format!("at least {free_mib} MiB free in /, /var/lib and /tmp"));
-    vec![
-        match &*list("uid") {
-            "0" => diagnosis("root", "commands run as root"),
-            uid => diagnosis("root", &format!("commands run as uid {uid}"))
-                .fail("log in as root, or allow the user to use sudo"),
-        },
-        match &*list("missing") {
-            "" => diagnosis("tools", "all present"),
-            missing => diagnosis("tools", &format!("not found: {missing}"))
-                .fail("install util-linux, findutils, iproute2 and an awk"),
-        },
-        match values("address").any(|addr| addr.parse() == Ok(node.addr)) {
-            true => diagnosis("address", &format!("peers use {}", node.addr)),
-            false => diagnosis("address", &format!("the node does not have {}", node.addr)).fail(
-                format!(
-                    "set `addr` to one of its own addresses ({}), and put a translated one in \
-                 `ssh_addr` and `client_addr`",
-                    list("address")
-                ),
-            ),
-        },
-        match &*list("packages") {
-            "" => diagnosis("packages", "no supported package manager (apt)")
-                .warn("install the store's programs yourself before the run"),
-            manager => diagnosis("packages", manager),
-        },
-        match &*list("cgroups") {
-            "" => {
-                diagnosis("cgroups", "none are writable, so faults may miss daemonized processes")
-                    .warn("mount cgroup2 at /sys/fs/cgroup")
-            }
-            mounts => diagnosis("cgroups", mounts),
-        },
-        match free_mib {
-            ..100 => disk.fail("free some space"),
-            100..1024 => disk.warn("a long run can write gigabytes of logs and data"),
-            _ => disk,
-        },
-        match (&*list("run"), &*list("fault")) {
-            ("", "") if stores.is_empty() => diagnosis(LEFTOVERS, "none"),
-            ("", "") => {
-                let names = Vec::from_iter(stores.iter().map(NodeState::system)).join(", ");
-                diagnosis(LEFTOVERS, &format!("a run that was killed or kept has left {names}"))
-                    .warn("run `deposed heal` on this cluster")
-            }
-            ("", faults) => diagnosis(LEFTOVERS, &format!("active faults: {faults}"))
-                .fail("run `deposed heal` on this cluster"),
-            (run, _) => diagnosis(LEFTOVERS, &format!("run {run} is using the node"))
-                .fail("wait for it to finish; a killed run's lock expires within 20 s"),
-        },
-    ]
+async fn programs(remote: &dyn Remote) -> Result<Vec<Diagnosis>, RemoteError> {
+    let names = TOOLS.iter().chain(&["apt-get"]).map(|&name| name.into()).collect();
+    let found = remote.ask(FindPrograms { names }).await?;
+    let has = |name: &str| found.iter().any(|program| program == name);
+    let missing = Vec::from_iter(TOOLS.into_iter().filter(|tool| !has(tool))).join(", ");
+    let node = remote.node();
+    let tools = match &*missing {
+        "" => Diagnosis::ok(node, "tools", "all present"),
+        _ => Diagnosis::ok(node, "tools", format!("not found: {missing}"))
+            .fail("install coreutils and util-linux"),
+    };
+    let packages = if has("apt-get") {
+        Diagnosis::ok(node, "packages", "apt")
+    } else {
+        Diagnosis::ok(node, "packages", "no supported package manager (apt)")
+            .warn("install the store's programs yourself before the run")
+    };
+    Ok(vec![tools, packages])
+}
+
+async fn address(remote: &dyn Remote) -> Result<Diagnosis, RemoteError> {
+    let node = remote.node();
+    let interfaces = remote.ask(ListInterfaces).await?;
+    let addresses =
+        Vec::from_iter(interfaces.into_iter().flat_map(|interface| interface.addresses));
+    if addresses.contains(&node.addr) {
+        return Ok(Diagnosis::ok(node, "address", format!("peers use {}", node.addr)));
+    }
+    let own = Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ");
+    Ok(Diagnosis::ok(node, "address", format!("the node does not have {}", node.addr)).fail(format!(
+        "set `addr` to one of its own addresses ({own}), and put a translated one in `ssh_addr` and `client_addr`"
+    )))
+}
+
+async fn cgroups(remote: &dyn Remote) -> Result<Diagnosis, RemoteError> {
+    let node = remote.node();
+    Ok(match remote.ask(DescribeHost).await?.cgroups {
+        Some(mount) => Diagnosis::ok(node, "cgroups", mount.display().to_string()),
+        None => Diagnosis::ok(
+            node,
+            "cgroups",
+            "none are writable, so faults may miss daemonized processes",
+        )
+        .warn("mount cgroup2 at /sys/fs/cgroup"),
+    })
+}
+
+async fn disk(remote: &dyn Remote) -> Result<Diagnosis, RemoteError> {
+    let disks = remote
+        .ask(MeasureDisks { paths: ["/", "/var/lib", "/tmp"].map(Into::into).into() })
+        .await?;
+    let free_mib = disks.iter().map(|disk| disk.free_bytes >> 20).min().unwrap_or(0);
+    let disk = Diagnosis::ok(
+        remote.node(),
+        "disk",
+        format!("at least {free_mib} MiB free in /, /var/lib and /tmp"),
+    );
+    Ok(match free_mib {
+        ..100 => disk.fail("free some space"),
+        100..1024 => disk.warn("a long run can write gigabytes of logs and data"),
+        _ => disk,
+    })
+}
+
+/// Reports the claims on the node and, unless a run is at work there, the leftovers.
+async fn use_by_runs(
+    remote: &dyn Remote,
+    claimant: &Claimant,
+) -> Result<Vec<Diagnosis>, RemoteError> {
+    let node = remote.node();
+    let claims = remote.ask(ReadClaim).await?;
+    let described = Diagnosis::ok(node, "claim", claim::describe(&claims));
+    if !claims.clone().against(claimant).is_empty() {
+        return Ok(vec![described.fail("wait for that, or ask that person")]);
+    }
+    let claim = if claims.is_empty() { Diagnosis::ok(node, "claim", "none") } else { described };
+    let faults = remote.ask(ListFaults).await?.join(", ");
+    let stores = remote.ask(ListLeftovers).await?;
+    let stores = Vec::from_iter(stores.iter().map(|store| store.deployment.system())).join(", ");
+    let advice = "run `deposed heal` on this cluster";
+    let leftovers = match (&*faults, &*stores) {
+        ("", "") => Diagnosis::ok(node, LEFTOVERS, "none"),
+        ("", _) => Diagnosis::ok(
+            node,
+            LEFTOVERS,
+            format!("a run that was killed or kept has left {stores}"),
+        )
+        .warn(advice),
+        _ => Diagnosis::ok(node, LEFTOVERS, format!("active faults: {faults}")).fail(advice),
+    };
+    Ok(vec![claim, leftovers])
 }

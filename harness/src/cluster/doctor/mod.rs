@@ -19,6 +19,7 @@ use tokio::time::timeout;
 
 pub use diagnosis::{Diagnosis, Severity, render};
 
+use super::claim::{self, Claim};
 use super::connect_node;
 use super::inventory::{ClockOwner, NodeSpec};
 
@@ -41,9 +42,12 @@ pub async fn examine(
             Err(error) => diagnoses.push(diagnosis(error.to_string()).fail("")),
         }
     }
-    diagnoses.extend(join_all(remotes.iter().map(|remote| host::check(&**remote))).await.concat());
-    // Starting an agent would replace the one that a live run is using.
-    let is_idle = diagnoses.iter().all(|f| f.check != host::LEFTOVERS || f.state != Severity::Fail);
+    let claimant = claim::claimant("`deposed doctor`".into(), None);
+    diagnoses.extend(
+        join_all(remotes.iter().map(|remote| host::check(&**remote, &claimant))).await.concat(),
+    );
+    let is_clean =
+        diagnoses.iter().all(|one| one.check != host::LEFTOVERS || one.state != Severity::Fail);
     let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
     let own_clocks = own_clocks.map(|spec| spec.node.name.to_string()).collect();
     let cx = FaultContext {
@@ -55,9 +59,12 @@ pub async fn examine(
 
     let clients = join_all(cx.cluster.nodes().map(|node| client_ports(node, &*cx.system)));
     diagnoses.extend(clients.await.into_iter().flatten());
-    if is_idle && !cx.cluster.remotes().is_empty() {
+    // Trying the faults changes the nodes. The claims of others have been reported above.
+    if is_clean && let Ok(claim) = Claim::take(&cx.cluster, claimant, false).await {
+        let cx = FaultContext { cluster: claim.cluster().clone(), ..cx };
         diagnoses.extend(faults::check(&cx, nemeses).await);
         release_nodes(&cx.cluster).await;
+        claim.release().await;
     }
     diagnoses
         .sort_by_key(|diagnosis| nodes.iter().position(|spec| spec.node.name == diagnosis.node));

@@ -55,6 +55,9 @@ pub struct PowerCommands {
     pub off: String,
     /// Switches the power on. It need not wait for the boot.
     pub on: String,
+    /// Whether `deposed heal`, and so a night, may switch a host off and on once if it does not answer.
+    #[serde(default)]
+    pub cycle_if_hung: bool,
 }
 
 /// An indirect route to an SSH server.

@@ -3,7 +3,7 @@
 mod lab;
 mod power;
 
-use deposed_core::MachineControl;
+use deposed_core::{MachineControl, MachineError};
 
 use super::inventory::NodeSpec;
 
@@ -13,4 +13,15 @@ pub fn machine_control(spec: &NodeSpec) -> Option<Box<dyn MachineControl>> {
         Some(commands) => Some(Box::new(power::PowerControl::new(spec, commands))),
         None => Some(Box::new(lab::LabControl::of(spec)?)),
     }
+}
+
+/// Returns whether a node's SSH server does not even greet, as when its machine is off or hangs.
+pub(crate) async fn is_dark(spec: &NodeSpec) -> bool {
+    !super::ssh::responds(&spec.ssh).await
+}
+
+/// Switches a machine that does not answer off and on again, if it has power commands.
+pub(crate) async fn power_cycle(spec: &NodeSpec) -> Result<(), MachineError> {
+    let Some(commands) = &spec.power else { return Ok(()) };
+    power::PowerControl::new(spec, commands).cycle().await
 }

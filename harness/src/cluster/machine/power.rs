@@ -8,7 +8,8 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_core::{Command, Machine, MachineControl, MachineError, Remote, RemoteError};
+use deposed_agent::host::DescribeHost;
+use deposed_core::{Machine, MachineControl, MachineError, Remote, RemoteError};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -60,8 +61,14 @@ impl PowerControl {
     }
 
     async fn boot_id(&self) -> Result<String, RemoteError> {
-        let command = Command::new("cat /proc/sys/kernel/random/boot_id").idempotent();
-        SshRemote::connect(&self.spec).await?.run(command).await
+        let remote: &dyn Remote = &SshRemote::new(&self.spec, None);
+        Ok(remote.ask(DescribeHost).await?.boot_id)
+    }
+
+    pub(super) async fn cycle(&self) -> Result<(), MachineError> {
+        // Some tools fail on a machine that is off already.
+        let _ = self.run("power off", &self.commands.off).await;
+        self.power_on().await.map(drop)
     }
 
     /// Runs the `on` command and returns the boot id once the node accepts logins.

@@ -1,30 +1,27 @@
-//! An authenticated SSH connection with a root shell running on it.
+//! Logging in to a node, and starting its agent there.
 
 use std::io::{Read, Write};
-use std::os::fd::OwnedFd;
-use std::time::Instant;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
 
+use rand::RngExt;
 use ssh2::{Channel, ExtendedData, Session};
 
+use super::bootstrap::{BootstrapError, Launch, start_agent};
 use super::error::ConnectError;
 use super::host_key::Fingerprint;
-use super::shell::{Launch, Shell, ShellError, Stream};
 use super::transport::{Transport, set_deadline};
 use crate::cluster::inventory::{NodeSpec, Sudo};
 
-/// The SSH channel on which a shell runs.
-pub(super) struct Connection {
+const TIME_AFTER_PROGRESS: Duration = Duration::from_secs(20);
+
+/// The SSH channel on which the agent is being started.
+struct Connection {
     /// Dropped first, because libssh2 waits for the peer when it closes a channel on a live socket.
-    pub(super) transport: Transport,
+    transport: Transport,
     channel: Channel,
     session: Session,
     deadline: Instant,
-}
-
-impl Stream for Connection {
-    fn set_deadline(&mut self, deadline: Instant) {
-        self.deadline = deadline;
-    }
 }
 
 impl Read for Connection {
@@ -35,9 +32,12 @@ impl Read for Connection {
 }
 
 impl Write for Connection {
+    /// Progress extends the deadline, so that the agent can be uploaded over a slow link.
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         set_deadline(&self.session, self.deadline)?;
-        self.channel.write(bytes)
+        let count = self.channel.write(bytes)?;
+        self.deadline = self.deadline.max(Instant::now() + TIME_AFTER_PROGRESS);
+        Ok(count)
     }
 
     /// Does nothing: writes are unbuffered, and libssh2's flush would discard received data.
@@ -46,31 +46,30 @@ impl Write for Connection {
     }
 }
 
-/// Connects, logs in and starts a shell. `opened` receives the socket as soon as it exists, so
-/// that another thread can shut it down.
+/// Connects, logs in and starts the agent. Returns the socket that leads to it, and the host key.
 pub(super) fn open(
     spec: &NodeSpec,
-    token: &str,
-    orphan: Option<&str>,
     deadline: Instant,
-    opened: &dyn Fn(&OwnedFd),
-) -> Result<(Shell<Connection>, Fingerprint), ConnectError> {
+) -> Result<(UnixStream, Fingerprint), ConnectError> {
     let transport = Transport::open(&spec.ssh, deadline)?;
-    opened(&transport.socket);
     let (session, fingerprint) = transport.authenticate(&spec.ssh, deadline)?;
     let mut stream =
         Connection { transport, channel: session.channel_session()?, session, deadline };
-    // Errors from sudo or the login shell arrive on stderr. The framing shell never writes there.
+    // Errors from sudo or the login shell arrive on stderr. The agent writes there only when it fails.
     stream.channel.handle_extended_data(ExtendedData::Merge)?;
     let launch = launch(spec);
-    stream.channel.exec(&launch.command(token))?;
-    match Shell::start(stream, token, &launch, orphan, deadline) {
-        Ok(shell) => Ok((shell, fingerprint)),
-        Err(ShellError::Lost(message)) => {
-            Err(ConnectError::Permanent(no_shell(spec, &launch, &message)))
+    let token = format!("{:032x}", rand::rng().random::<u128>());
+    stream.channel.exec(&launch.command(&token))?;
+    start_agent(&mut stream, &token, &launch).map_err(|error| match error {
+        BootstrapError::NoShell(message) => {
+            ConnectError::Permanent(no_shell(spec, &launch, &message))
         }
-        Err(_) => Err(ConnectError::TimedOut),
-    }
+        BootstrapError::NoAgent(reason) => ConnectError::Permanent(reason),
+        BootstrapError::Io(error) => error.into(),
+    })?;
+    let (near, far) = UnixStream::pair()?;
+    stream.transport.relay_in_background(&stream.session, stream.channel, far)?;
+    Ok((near, fingerprint))
 }
 
 fn launch(spec: &NodeSpec) -> Launch {

@@ -1,22 +1,18 @@
-//! Commands and file transfers over SSH, on libssh2.
+//! The connection to a node's agent over SSH, on libssh2.
 //!
-//! An [`SshRemote`] has a small pool of threads, each with its own session and one long-running
-//! `/bin/sh`. Commands are framed over that shell, so each costs one round trip, and a broken
-//! connection can never be mistaken for an exit status.
+//! An [`SshRemote`] has one session with one channel, on which the agent runs. A thread relays between
+//! that channel and the socket of an [`AgentRemote`](deposed_core::AgentRemote).
 //!
 //! The design avoids the weak spots of libssh2: a session is used by one thread at a time, has no
 //! keepalive, and its channels are dropped only after the socket has been shut down.
 
-mod channel;
+mod bootstrap;
 mod connection;
 mod error;
 mod host_key;
 mod host_pattern;
 mod login;
-mod pool;
 mod remote;
-mod shell;
-mod transfer;
 mod transport;
 
 pub use host_key::Fingerprint;

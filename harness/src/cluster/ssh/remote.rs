@@ -1,93 +1,119 @@
 //! The SSH implementation of [`Remote`].
 
-use std::sync::Arc;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_core::{Command, LineChannel, MachineControl, Node, Output, Remote, RemoteError};
-use tokio::sync::oneshot;
+use deposed_agent::host::DescribeHost;
+use deposed_core::{AgentRemote, Call, MachineControl, Node, Remote, RemoteError, Transport};
+use rand::RngExt;
+use serde_json::value::RawValue;
 
-use super::channel::SshChannel;
+use super::connection;
+use super::error::ConnectError;
 use super::host_key::Fingerprint;
-
-use super::pool::{self, Job, Pool};
-use super::shell::GRACE;
-use super::transfer;
 use crate::cluster::inventory::NodeSpec;
 
-/// A cap that keeps deadline arithmetic from overflowing.
-const DEADLINE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// The timeout for the first connection.
-const FIRST_DEADLINE: Duration = Duration::from_secs(30);
+/// The time limit from the first packet to a running shell, including bastions.
+const CONNECT_TIME: Duration = Duration::from_secs(20);
+/// The number of attempts for a login that the server drops.
+const LOGINS_MAX: u32 = 8;
 
-/// Runs commands and transfers files on one node. Dropping it closes all its connections.
-///
-/// A command's deadline includes the wait for a free connection, and the call returns at most 1.5 s
-/// after it. Dropping the future does not stop the command.
+/// The agent of one node, behind one SSH channel. Dropping it closes the connection.
 pub struct SshRemote {
-    queue: Arc<Pool>,
-    pub(in crate::cluster) machine_control: Option<Box<dyn MachineControl>>,
+    agent: AgentRemote,
+    login: Arc<Login>,
 }
 
 impl SshRemote {
-    /// Connects and logs in.
+    /// Connects, logs in, and starts the agent, which is uploaded first if the node lacks it.
     ///
     /// # Errors
     /// [`RemoteError::Connect`], with a suggested fix.
     pub async fn connect(spec: &NodeSpec) -> Result<Self, RemoteError> {
-        let remote = Self { queue: Pool::new(spec.clone()), machine_control: None };
-        let hello = Command::new(":").deadline(FIRST_DEADLINE).idempotent();
-        remote.run(hello).await?;
-        Ok(remote)
+        Self::new(spec, None).connected().await
+    }
+
+    /// Refers to a node without connecting to it. The first request does that.
+    pub(in crate::cluster) fn new(
+        spec: &NodeSpec,
+        machine_control: Option<Box<dyn MachineControl>>,
+    ) -> Self {
+        let login = Arc::new(Login { spec: spec.clone(), fingerprint: Mutex::default() });
+        Self { agent: AgentRemote::new(spec.node.clone(), login.clone(), machine_control), login }
+    }
+
+    pub(in crate::cluster) async fn connected(self) -> Result<Self, RemoteError> {
+        (&self as &dyn Remote).ask(DescribeHost).await?;
+        Ok(self)
     }
 
     /// Returns the host key of the latest connection.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
-        self.queue.fingerprint()
-    }
-}
-
-impl Drop for SshRemote {
-    fn drop(&mut self) {
-        self.queue.close();
+        self.login.fingerprint.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 #[async_trait]
 impl Remote for SshRemote {
     fn node(&self) -> &Node {
-        &self.queue.spec.node
+        self.agent.node()
     }
 
     fn machine_control(&self) -> Option<&dyn MachineControl> {
-        self.machine_control.as_deref()
+        self.agent.machine_control()
     }
 
-    async fn exec(&self, command: Command) -> Result<Output, RemoteError> {
-        let deadline = Instant::now() + command.deadline.min(DEADLINE_MAX);
-        let timed_out = pool::timed_out(&self.queue.spec, &command);
-        let lost = pool::lost(&self.queue.spec, &command, "its thread died".to_owned());
-        let (reply, answer) = oneshot::channel();
-        self.queue.submit(Job { command, deadline, reply })?;
-        // The worker enforces the deadline, except while the job is queued or an SSH agent hangs.
-        match tokio::time::timeout_at((deadline + GRACE * 3 / 2).into(), answer).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(lost),
-            Err(_) => Err(timed_out),
+    async fn send(&self, call: Call) -> Result<Box<RawValue>, RemoteError> {
+        self.agent.send(call).await
+    }
+
+    fn disconnect(&self) {
+        self.agent.disconnect();
+    }
+}
+
+/// The way to a node's agent through its SSH server.
+struct Login {
+    spec: NodeSpec,
+    fingerprint: Mutex<Option<Fingerprint>>,
+}
+
+impl Transport for Login {
+    fn address(&self) -> String {
+        self.spec.ssh.to_string()
+    }
+
+    /// Tries again where a busy server drops logins.
+    fn open(&self) -> Result<UnixStream, String> {
+        let deadline = Instant::now() + CONNECT_TIME;
+        let mut last_reason = String::new();
+        for attempt in 0..LOGINS_MAX {
+            std::thread::sleep(Duration::from_millis(rand::rng().random_range(50..150)) * attempt);
+            match connection::open(&self.spec, deadline) {
+                Ok((socket, fingerprint)) => {
+                    *self.fingerprint.lock().unwrap_or_else(PoisonError::into_inner) =
+                        Some(fingerprint);
+                    return Ok(socket);
+                }
+                Err(ConnectError::Transient(reason)) => last_reason = reason,
+                Err(ConnectError::Permanent(reason)) => return Err(reason),
+                Err(ConnectError::TimedOut) => {
+                    return Err(format!(
+                        "no answer within {CONNECT_TIME:?}: is the node up, and `addr` and `port` right?"
+                    ));
+                }
+            }
         }
-    }
-
-    async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
-        transfer::upload(self, bytes, to, mode).await
-    }
-
-    async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
-        Ok(Box::new(SshChannel::start(&self.queue, script).await?))
+        Err(format!("{last_reason} ({LOGINS_MAX} attempts); the SSH server may be overloaded"))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use deposed_core::Command;
+
     use super::*;
 
     #[tokio::test]
@@ -95,7 +121,7 @@ mod tests {
         let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut spec = NodeSpec::new("n1", "127.0.0.1".parse().unwrap());
         spec.ssh.port = mute.local_addr().unwrap().port();
-        let remote = SshRemote { queue: Pool::new(spec), machine_control: None };
+        let remote = SshRemote::new(&spec, None);
 
         let call = remote.exec(Command::new(":").deadline(Duration::from_millis(300)));
         assert!(matches!(call.await, Err(RemoteError::Deadline { .. })));

@@ -24,7 +24,7 @@ use crate::cluster::inventory::{Proxy, SshHost};
 
 /// A connected socket. Dropping it ends the tunnel or proxy command behind it.
 pub(super) struct Transport {
-    pub(super) socket: OwnedFd,
+    socket: OwnedFd,
     /// The proxy command and its stderr.
     command: Option<(Child, NamedTempFile)>,
 }
@@ -84,8 +84,25 @@ impl Transport {
         Ok((session, fingerprint))
     }
 
+    /// Starts a thread that copies bytes between a channel on this transport and `local`, until either closes.
+    pub(super) fn relay_in_background(
+        self,
+        session: &Session,
+        mut channel: Channel,
+        local: UnixStream,
+    ) -> io::Result<()> {
+        local.set_nonblocking(true)?;
+        session.set_blocking(false);
+        let relay = move || {
+            // The other end of `local` sees any failure as a closed socket.
+            let _ = relay(&mut channel, &self.socket, &local);
+            drop(self);
+        };
+        std::thread::Builder::new().name("ssh relay".into()).spawn(relay).map(drop)
+    }
+
     /// Returns 1 if input is pending, 0 at end-of-file, and otherwise `EAGAIN`.
-    pub(super) fn peek(&self) -> nix::Result<usize> {
+    fn peek(&self) -> nix::Result<usize> {
         socket::recv(self.socket.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT)
     }
 }
@@ -101,7 +118,7 @@ impl Drop for Transport {
 }
 
 /// Ends a connection, waking any thread that is blocked on it.
-pub(super) fn shut_down(socket: &OwnedFd) {
+fn shut_down(socket: &OwnedFd) {
     let _ = socket::shutdown(socket.as_raw_fd(), socket::Shutdown::Both);
 }
 
@@ -156,10 +173,9 @@ fn tunnel(
     local: UnixStream,
     deadline: Instant,
 ) -> Result<(), ConnectError> {
-    local.set_nonblocking(true)?;
     let transport = Transport::open(bastion, deadline)?;
     let (session, _) = transport.authenticate(bastion, deadline)?;
-    let mut channel =
+    let channel =
         session.channel_direct_tcpip(&target.host, target.port, None).map_err(|error| {
             shut_down(&transport.socket);
             match error.code() {
@@ -173,21 +189,16 @@ fn tunnel(
                 _ => error.into(),
             }
         })?;
-    session.set_blocking(false);
-    std::thread::Builder::new().name("ssh tunnel".into()).spawn(move || {
-        // The tunnel's user sees any failure as a closed socket.
-        let _ = relay(&mut channel, &transport.socket, &local);
-        drop(transport);
-    })?;
-    Ok(())
+    Ok(transport.relay_in_background(&session, channel, local)?)
 }
 
 /// Copies bytes in both directions until either side closes.
 fn relay(channel: &mut Channel, remote: &OwnedFd, mut local: &UnixStream) -> io::Result<()> {
     let (mut outgoing, mut incoming) = (Vec::new(), Vec::new());
+    let mut buffer = vec![0; 32 << 10];
     loop {
-        let sent = copy_some(&mut local, channel, &mut outgoing)?;
-        let received = copy_some(channel, &mut local, &mut incoming)?;
+        let sent = copy_some(&mut local, channel, &mut outgoing, &mut buffer)?;
+        let received = copy_some(channel, &mut local, &mut incoming, &mut buffer)?;
         if sent || received {
             continue;
         }
@@ -208,10 +219,14 @@ fn relay(channel: &mut Channel, remote: &OwnedFd, mut local: &UnixStream) -> io:
 }
 
 /// Performs one non-blocking read or write, and returns whether it made progress.
-fn copy_some(from: &mut impl Read, to: &mut impl Write, pending: &mut Vec<u8>) -> io::Result<bool> {
+fn copy_some(
+    from: &mut impl Read,
+    to: &mut impl Write,
+    pending: &mut Vec<u8>,
+    buffer: &mut [u8],
+) -> io::Result<bool> {
     let result = if pending.is_empty() {
-        let mut buffer = [0; 32 << 10];
-        from.read(&mut buffer).inspect(|&count| pending.extend_from_slice(&buffer[..count]))
+        from.read(buffer).inspect(|&count| pending.extend_from_slice(&buffer[..count]))
     } else {
         to.write(pending).inspect(|&count| drop(pending.drain(..count)))
     };

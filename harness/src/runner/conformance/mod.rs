@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_core::{
-    ClientFactory, Cluster, Command, CustomFault, Primaries, Primary, StateDetail, StateProbe,
-    System, SystemError, quote,
+    ClientFactory, Cluster, CustomFault, Primaries, Primary, StateDetail, StateProbe, System,
+    SystemError,
 };
 use deposed_nemeses::perform_action;
 use deposed_workloads::client::exercise;
@@ -17,12 +17,14 @@ use tokio::time::{Instant, sleep};
 
 use super::clients::StartedClients;
 use super::deployment::{Deployment, all, connect, on_each};
-use super::node_lock;
 use crate::Failure;
+use crate::cluster::claim::{Claim, claimant};
 use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::Test;
+use deposed_agent::files::ReadFile;
+use deposed_agent::watch::FileQuery;
 
 /// The result of [`check_conformance`].
 #[derive(Debug)]
@@ -73,9 +75,12 @@ pub async fn check_conformance(
     test.exposure_warning(nodes).into_iter().for_each(|warning| events.warn(warning));
     events.working("connecting to the nodes");
     let cluster = connect(nodes, events).await?;
+    let claimant = claimant(format!("`deposed doctor` for {}", test.plan.system.name), None);
+    let claim = Claim::take(&cluster, claimant, false).await;
+    let claim = claim.map_err(|reason| Failure::infrastructure(anyhow!("{reason}")))?;
+    let cluster = claim.cluster().clone();
     let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
     let trial = async {
-        node_lock::acquire(&cluster, &test.plan.id).await?;
         let preflight = on_each(&cluster, |remote| test.system.preflight(&cluster, remote)).await;
         all(preflight.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
         let tried = async {
@@ -102,9 +107,9 @@ pub async fn check_conformance(
     };
     let steps = tokio::select! {
         steps = trial => steps,
-        never = node_lock::renew(&cluster, &test.plan.id) => match never {},
+        () = claim.lost() => Err(Failure::infrastructure(anyhow!("somebody else has claimed the nodes"))),
     };
-    node_lock::release(&cluster, &test.plan.id).await;
+    claim.release().await;
     let (steps, logs) = steps.map_err(|error| {
         Failure::infrastructure(anyhow!(test.redactor.text(&error.to_string())))
     })?;
@@ -122,10 +127,20 @@ async fn read_logs(Deployment { cluster, system }: &Deployment) -> BTreeMap<Stri
         let services = system.services(remote.node());
         let paths =
             services.iter().flat_map(|one| one.logs.iter().cloned().chain([one.log_file()]));
-        let patterns = quote(&Vec::from_iter(BTreeSet::from_iter(paths)).join("\n"));
-        let script = format!("IFS='\n' patterns={patterns}\ntail -v -c 1048576 -- $patterns");
-        let output = remote.exec(Command::new(script).idempotent()).await;
-        output.map_or_else(|error| error.to_string(), |output| output.text())
+        let files =
+            remote.ask(FileQuery { patterns: paths.collect(), ..FileQuery::default() }).await;
+        let mut text = String::new();
+        for path in BTreeSet::from_iter(files.map(|report| report.matches).unwrap_or_default()) {
+            let end = remote
+                .ask(ReadFile { path: path.clone().into(), offset: None, length: 1 << 20 })
+                .await;
+            let end = end.map_or_else(
+                |error| error.to_string(),
+                |end| String::from_utf8_lossy(&end.0).into(),
+            );
+            text += &format!("==> {path} <==\n{end}\n");
+        }
+        text.trim_end().to_owned()
     })
     .await
 }

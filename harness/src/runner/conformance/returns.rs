@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use deposed_core::ServiceAction;
 use deposed_core::{
-    ClusterView, Command, DamageOutcome, Effect, Evidence, FaultContext, FaultError,
-    MEMBERSHIP_FAULT, Remote, Service, excerpt, run_step,
+    ClusterView, DamageOutcome, Effect, Evidence, FaultContext, FaultError, MEMBERSHIP_FAULT,
+    Remote, Service, excerpt,
 };
 use deposed_nemeses::{MemberList, Nemeses, SharedState};
 use rand::SeedableRng;
@@ -136,10 +137,10 @@ async fn restart(remote: &dyn Remote, cx: &FaultContext) -> Result<String, Fault
     let mut services = cx.system.services(remote.node());
     services.retain(|service| !service.auxiliary);
     for service in services.iter().rev() {
-        run_step(remote, "kill", Command::new(service.stop_script())).await?;
+        service.control(remote, ServiceAction::Kill).await?;
     }
     for service in &services {
-        run_step(remote, "start", Command::new(service.start_script())).await?;
+        service.control(remote, ServiceAction::Start).await?;
     }
     Ok(format!("{} was killed and started again", remote.node().name))
 }

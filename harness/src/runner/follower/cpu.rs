@@ -6,9 +6,9 @@
 
 use std::fs;
 
+use deposed_agent::watch::{CpuWaits, cpu_waits};
 use deposed_analysis::CpuWait;
 use deposed_core::Span;
-use deposed_nemeses::watch::{CpuWaits, cpu_waits};
 
 /// Shorter waits, as a part of the time between two samples, are not worth recording.
 const NOTABLE_PARTS: u64 = 20;
@@ -59,7 +59,7 @@ pub(super) fn sample_clients() -> CpuWaits {
 
 #[cfg(test)]
 mod tests {
-    use deposed_nemeses::watch::ThreadTimes;
+    use deposed_agent::watch::ThreadTimes;
 
     use super::*;
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::mem::take;
 
+use deposed_agent::watch::{FileQuery, FileRead, FileReport, Stamp};
 use deposed_core::Service;
-use deposed_nemeses::watch::{FileQuery, FileRead, FileReport, Stamp};
 
 /// The number of bytes that are read again to recognize a file.
 const OVERLAP_BYTES: usize = 256;

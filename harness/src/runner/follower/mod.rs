@@ -1,8 +1,9 @@
-//! Follows the logs and the services of a deployment.
+//! Follows the logs, the services and the machines of a deployment.
 
 mod announcements;
 mod cpu;
 mod files;
+mod machine;
 mod node;
 mod services;
 
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use deposed_analysis::CpuWait;
 use deposed_core::scenario::ExperimentEvent;
-use deposed_core::{CollectedLog, Death, EventSender, Span};
+use deposed_core::{CollectedLog, Death, EventSender, MachineSample, Span};
 use deposed_history::{FaultAction, FaultEvent, Header, History, OpType, Position};
 use deposed_nemeses::AnnouncedExits;
 use futures_util::future::join_all;
@@ -31,7 +32,7 @@ use announcements::Announcements;
 use cpu::CpuMeter;
 use node::NodeFollower;
 
-/// The bounds of the pause between two polls of a node.
+/// The bounds of the pause after each poll of a node. The next follows when the node tells of a change.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(2));
 /// The pause as a multiple of the duration of a poll, so that polling leaves the CPU to the store.
 const PAUSE_FACTOR: u32 = 25;
@@ -87,6 +88,7 @@ pub(super) struct Observed {
     pub(super) missing: Vec<String>,
     /// The waits for a processor, if every machine reported its own.
     pub(super) cpu_waits: Option<Vec<CpuWait>>,
+    pub(super) machines: BTreeMap<String, Vec<MachineSample>>,
 }
 
 impl Follower {
@@ -149,6 +151,7 @@ impl Follower {
                     // Faults make nodes unreachable. `collect` reports one that stays so.
                     let _ = node.follower.lock().await.poll().await;
                     sleep((start.elapsed() * PAUSE_FACTOR).clamp(INTERVAL.0, INTERVAL.1)).await;
+                    NodeFollower::await_change(&node.follower).await;
                 }
             });
         }
@@ -177,13 +180,15 @@ impl Follower {
                 missing,
                 // A node without services has nothing that could starve.
                 cpu_waits: node.cpu.waits.clone().or(node.has_no_services().then(Vec::new)),
+                machines: [(name.clone(), node.machine.samples())].into(),
             }
         });
         let cpu_waits = self.clients_cpu.lock().await.waits.clone();
         let mut all = Observed { cpu_waits, ..Observed::default() };
-        for Observed { logs, deaths, missing, cpu_waits } in join_all(collecting).await {
+        for Observed { logs, deaths, missing, cpu_waits, machines } in join_all(collecting).await {
             all.cpu_waits =
                 all.cpu_waits.zip(cpu_waits).map(|(known, more)| [known, more].concat());
+            all.machines.extend(machines);
             all.logs.extend(logs);
             all.deaths.extend(deaths);
             all.missing.extend(missing);
@@ -203,6 +208,7 @@ impl Observed {
             batches.chain(&mut log.truncations).for_each(shift);
         }
         self.cpu_waits.iter_mut().flatten().for_each(|wait| shift(&mut wait.during));
+        self.machines.values_mut().flatten().for_each(|sample| shift(&mut sample.during));
         for death in &mut self.deaths {
             shift(&mut death.at);
             death.seen_ns += by_ns;

@@ -8,18 +8,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use deposed_core::{
-    Batch, ClockReading, CollectedLog, Death, Remote, Service, ServiceStatus, Span,
-};
-use deposed_nemeses::watch::{Query, StatusQuery, Watcher};
+use deposed_agent::watch::{AwaitChange, QUIET_MAX, Query};
+use deposed_core::{Batch, ClockReading, CollectedLog, Death, Remote, Service, Span};
+use tokio::sync::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::announcements::Announcements;
 use super::cpu::CpuMeter;
 use super::files::{Change, LogFiles};
+use super::machine::MachineMeter;
 use super::services::{Poll, ServiceWatch};
 use crate::redact::Redactor;
+use crate::run_dir::note_own_file;
 
 /// The number of rounds that one poll may spend on a backlog, or on files that are being rotated.
 const ROUNDS_MAX: usize = 16;
@@ -35,10 +36,11 @@ pub(super) struct NodeFollower {
     remote: Arc<dyn Remote>,
     redactor: Redactor,
     epoch: Instant,
-    watcher: Watcher,
+    /// The request that waits until the last round is out of date.
+    next: Option<AwaitChange>,
     files: LogFiles,
     services: Vec<ServiceWatch>,
-    /// The time at which the last successful round was sent.
+    /// The last time at which the services were as the last round has shown them.
     polled_ns: Option<i64>,
     clock_offset_ns: i64,
     /// The last time before which every line has been read.
@@ -51,9 +53,8 @@ pub(super) struct NodeFollower {
     pub(super) announcements: Option<Announcements>,
     /// The first failure to write to the run directory.
     write_error: Option<String>,
-    /// The services' processes in the last round, and their waits for a processor.
-    pids: Vec<u32>,
     pub(super) cpu: CpuMeter,
+    pub(super) machine: MachineMeter,
     /// The start of the first round that has had no answer.
     silent_since: Option<Instant>,
     /// Takes the length of each time in which the node was unreachable, when that is over.
@@ -77,7 +78,7 @@ impl NodeFollower {
         Self {
             services: services.iter().map(watch).collect(),
             files: LogFiles::new(&services),
-            watcher: Watcher::new(remote.clone()),
+            next: None,
             remote,
             redactor,
             epoch,
@@ -89,7 +90,7 @@ impl NodeFollower {
             deaths: Vec::new(),
             announcements: None,
             write_error: None,
-            pids: Vec::new(),
+            machine: MachineMeter::default(),
             cpu: CpuMeter::default(),
             silent_since: None,
             silences,
@@ -118,6 +119,34 @@ impl NodeFollower {
             }
         }
         Ok(())
+    }
+
+    /// Waits until the node tells of something new, or for a few seconds. Others can poll meanwhile.
+    pub(super) async fn await_change(follower: &Mutex<Self>) {
+        let mut own = follower.lock().await;
+        let Some(request) = own.next.take().filter(|_| own.is_settled()) else { return };
+        let remote = Arc::clone(&own.remote);
+        let sent = Instant::now();
+        drop(own);
+        let reply = timeout(QUIET_MAX + UNREACHABLE_AFTER, remote.ask(request)).await;
+        let mut own = follower.lock().await;
+        match reply {
+            // Whatever the next round brings has happened after this.
+            Ok(Ok(Some(quiet))) => {
+                let quiet_ns = (sent + quiet - own.epoch).as_nanos() as i64;
+                own.polled_ns = own.polled_ns.max(Some(quiet_ns));
+                own.read_ns = own.read_ns.max(quiet_ns);
+            }
+            Ok(Ok(None) | Err(_)) => {}
+            Err(_) => drop(own.silent_since.get_or_insert(sent + QUIET_MAX)),
+        }
+    }
+
+    /// Returns whether a further round can bring only what has not happened yet.
+    fn is_settled(&self) -> bool {
+        let is_read =
+            self.files.backlog() == 0 && !self.files.is_unsettled() && !self.files.is_in_mid_line();
+        is_read && !self.services.iter().any(ServiceWatch::has_pending)
     }
 
     /// Reads everything that has happened until now, but does not chase a log that keeps growing.
@@ -150,15 +179,11 @@ impl NodeFollower {
     }
 
     async fn round(&mut self) -> anyhow::Result<()> {
-        let status = |ServiceWatch { service, .. }: &ServiceWatch| StatusQuery {
-            script: service.status_script(),
-            run_directory: service.run_directory().map(Into::into),
-        };
-        let services = self.services.iter().map(status).collect();
-        let query = Query { services, files: self.files.query(), pids: self.pids.clone() };
+        let services = self.services.iter().map(|watch| watch.service.id()).collect();
+        let query = Query { services, files: self.files.query() };
         let sent_ns = self.now();
         self.silent_since.get_or_insert_with(Instant::now);
-        let report = self.watcher.ask(&query).await?;
+        let report = self.remote.ask(query).await?;
         let silence = self.silent_since.take().map(|since| since.elapsed());
         if let Some(silence) = silence.filter(|&time| time > UNREACHABLE_AFTER) {
             // Nobody listens after the workload has ended.
@@ -168,12 +193,13 @@ impl NodeFollower {
         let poll = Poll { previous_ns, sent_ns, received_ns: self.now() };
 
         self.cpu.add(Some(&self.remote.node().name), report.cpu_waits, poll.received_ns);
-        self.pids.clear();
-        for (watch, text) in self.services.iter_mut().zip(&report.statuses) {
-            let status = ServiceStatus::parse(text);
-            self.pids.extend(status.processes.iter().map(|process| process.pid));
-            self.deaths.extend(watch.update(status, poll));
+        self.machine.add(report.machine, poll.since_previous());
+        for (watch, status) in self.services.iter_mut().zip(report.statuses) {
+            for death in watch.update(status, poll) {
+                self.deaths.push(Death { lacked_memory: self.machine.explains(&death), ..death });
+            }
         }
+        self.next = report.next;
         let written = Span { from_ns: self.read_ns, to_ns: poll.received_ns };
         for (name, change) in self.files.update(&report.files) {
             if let (Some(announcements), Change::Lines(text)) = (&mut self.announcements, &change) {
@@ -194,6 +220,9 @@ impl NodeFollower {
         let node = self.remote.node().name.to_string();
         let file = format!("nodes/{node}/{name}");
         let path = self.dir.join(&file);
+        if !self.logs.contains_key(&name) {
+            note_own_file(&self.dir, &file);
+        }
         let new = CollectedLog {
             node,
             file,
@@ -205,7 +234,7 @@ impl NodeFollower {
         let lines = || bytes.split_inclusive(|&byte| byte == b'\n');
         // Unredacted text never enters the run directory.
         let redacted = (!self.redactor.is_empty())
-            .then(|| lines().map(|line| self.redactor.bytes(line)).collect::<Vec<_>>().concat());
+            .then(|| lines().map(|line| self.redactor.log_line(line)).collect::<Vec<_>>().concat());
         let text = redacted.as_ref().unwrap_or(&bytes);
         let append = || -> anyhow::Result<()> {
             ensure!(log.bytes < COPY_BYTES_MAX, "it exceeds {} GiB", COPY_BYTES_MAX >> 30);

@@ -2,13 +2,13 @@
 
 use deposed_core::{Death, Process, Service, ServiceStatus, Span};
 
-/// The resolution of `/proc/uptime`, by which exits are dated.
+/// The time that the parent of a process may take to date its exit.
 const TICK_NS: i64 = 10_000_000;
 
 /// The times of a poll, on the follower's clock.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Poll {
-    /// The time at which the previous successful poll was sent.
+    /// The last time at which the previous status is known to have held.
     pub(super) previous_ns: i64,
     pub(super) sent_ns: i64,
     pub(super) received_ns: i64,
@@ -83,33 +83,51 @@ impl ServiceWatch {
 
 #[cfg(test)]
 mod tests {
-    use deposed_core::{ExitStatus, Node};
+    use deposed_core::{Exit, ExitStatus, Node};
 
     use super::*;
 
-    /// The exit statuses of the deaths in a series of outputs of the status script.
+    /// The exit statuses of the deaths in a series of statuses. Each is a list of words: a pid, a pid with
+    /// a `*` for a server, `exit` for an exit with code 1, and any other for the name of the boot.
     fn deaths(polls: &[&str]) -> Vec<Option<ExitStatus>> {
         let service = Service::new("s", &Node::new("n1", [127, 0, 0, 1].into()), "db", "");
         let mut watch = ServiceWatch::new("n1", service, false);
         let poll = Poll { previous_ns: 0, sent_ns: 1, received_ns: 2 };
-        let statuses = polls.iter().map(|text| ServiceStatus::parse(&text.replace(", ", "\n")));
+        let statuses = polls.iter().map(|words| status(words));
         statuses.flat_map(|status| watch.update(status, poll)).map(|death| death.status).collect()
+    }
+
+    fn status(words: &str) -> ServiceStatus {
+        let mut status = ServiceStatus::default();
+        for word in words.split_whitespace() {
+            match word.trim_end_matches('*').parse() {
+                Ok(pid) => {
+                    let process = Process { pid, start_ticks: 0 };
+                    status.processes.push(process);
+                    status.servers.extend(word.ends_with('*').then_some(process));
+                }
+                Err(_) if word == "exit" => {
+                    status.exits.push(Exit { status: ExitStatus::Code(1), age: None })
+                }
+                Err(_) => status.boot = word.into(),
+            }
+        }
+        status
     }
 
     #[test]
     fn each_death_is_reported_once_with_its_status_if_there_is_one() {
         let one = Some(ExitStatus::Code(1));
-        assert_eq!(deaths(&["5 1", "exit 1 -", "exit 1 -"]), [one]);
-        assert_eq!(deaths(&["5 1", "", "exit 1 -", "exit 1 -"]), [one], "the status came late");
-        assert_eq!(deaths(&["5 1", "6 2, exit 1 -, exit 1 -"]), [one, one], "between two polls");
-        assert_eq!(deaths(&["boot a, exit 1 -", "boot b, exit 1 -"]), [one, one]);
-        assert_eq!(deaths(&["5 1", "", ""]), [None]);
+        assert_eq!(deaths(&["5", "exit", "exit"]), [one]);
+        assert_eq!(deaths(&["5", "", "exit", "exit"]), [one], "the status came late");
+        assert_eq!(deaths(&["5", "6 exit exit"]), [one, one], "between two polls");
+        assert_eq!(deaths(&["first exit", "second exit"]), [one, one]);
+        assert_eq!(deaths(&["5", "", ""]), [None]);
     }
 
     #[test]
     fn under_a_supervisor_only_the_process_with_the_port_counts() {
-        let before = "5 1, 6 2, 7 3, listens s /proc/6/fd";
-        assert_eq!(deaths(&[before, "5 1, 6 2", "5 1, 6 2"]), []);
-        assert_eq!(deaths(&[before, "5 1, 8 4, listens t /proc/8/fd", "5 1, 8 4"]), [None]);
+        assert_eq!(deaths(&["5 6* 7", "5 6", "5 6"]), []);
+        assert_eq!(deaths(&["5 6* 7", "5 8*", "5 8"]), [None]);
     }
 }

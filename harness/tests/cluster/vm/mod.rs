@@ -19,7 +19,7 @@ const STATE: &str = "
     systemctl show -p ActiveState -p UnitFileState -p Restart -p DropInPaths etcd chrony
     echo stopped: $(pgrep --runstates T)
     nft list table inet site
-    iptables-save | grep DEPOSED
+    iptables-save | grep DEPOSED || true
     etcdctl --dial-timeout 30s --command-timeout 30s get precious";
 
 #[test]

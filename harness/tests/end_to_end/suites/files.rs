@@ -91,7 +91,7 @@ fn secrets_come_from_the_environment_and_are_not_stored() {
     sandbox.write_suite("cells = [{ set.reads = '${PASSWORD}' }]");
     Finished::of(sandbox.deposed("suite run s.toml").env("PASSWORD", "hunter22").output().unwrap())
         .exits(64)
-        .prints(&["${PASSWORD}"]);
+        .prints(&["not `[redacted]`"]);
     Finished::of(sandbox.command("grep".as_ref(), "-r hunter22 results").output().unwrap())
         .exits(1);
 }

@@ -1,5 +1,6 @@
 //! Suites: their files, their executors, and triage across nights.
 
+mod contention;
 mod files;
 mod local;
 mod nights;

@@ -68,6 +68,10 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     sandbox.run("prune --max-size 1K --yes").exits(0);
     assert_eq!(runs().len(), 4);
     fs::remove_file(pin).unwrap();
+    let note = evidence[1].path().join("NOTES.md");
+    fs::write(&note, "mine").unwrap();
+    sandbox.run("prune --older-than 1s --yes").exits(0).prints(&["NOTES.md"]);
+    fs::remove_file(note).unwrap();
     sandbox.run("prune --older-than 1s --yes").exits(0);
     assert_eq!(runs(), [evidence[0].clone(), evidence[2].clone()]);
     assert!(foreign.iter().all(|file| file.exists()));
@@ -175,4 +179,22 @@ fn a_finding_of_a_killed_night_is_posted_once_and_can_be_worked_on() {
     toy::write_store(&sandbox, ":", "");
     sandbox.run(&repeat).exits(0).prints(&["0 of 2"]);
     sandbox.run(&format!("{repeat} --store-path nowhere")).exits(125);
+}
+
+#[test]
+fn the_value_of_a_variable_is_a_secret_whatever_the_option_is_called() {
+    let sandbox = Sandbox::new();
+    let (url, messages) = webhook();
+    toy::write_store(&sandbox, ":", "");
+    let system = toy::SYSTEM.replace("DEFECT", "echo panic: bad {{ options.password }}");
+    sandbox.write("toy/system.toml", &system.replace("password", "licence"));
+    sandbox.write_suite("cells = [{ system = 'toy/', set.licence = '${LICENCE}' }]");
+    let mut suite = sandbox.deposed(&format!("suite run s.toml --webhook {url}"));
+    suite.envs([("LICENCE", "purplewalrus"), ("NO_PROXY", "127.0.0.1")]);
+    let printed = Finished::of(suite.output().unwrap()).exits(1).text;
+    let posted = messages.try_recv().unwrap();
+    assert!(posted.contains("panic: bad [redacted]"), "{posted}");
+    assert!(!(printed + &posted).contains("purplewalrus"), "{posted}");
+    let search = sandbox.command("grep".as_ref(), "-rl purplewalrus results").output();
+    Finished::of(search.unwrap()).exits(1);
 }

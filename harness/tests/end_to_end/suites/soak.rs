@@ -15,7 +15,7 @@ use crate::processes::process_tree;
 use crate::sandbox::Sandbox;
 use crate::waiting::until;
 
-const SUITE: &str = "
+pub(super) const SUITE: &str = "
 [[cells]]
 name = 'failover'
 system = 'store/system.toml'
@@ -29,7 +29,7 @@ expect.failover-max = '5s'
 ";
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Build {
+pub(super) enum Build {
     Correct,
     LosesWrites,
     FailsOverSlowly,
@@ -72,7 +72,7 @@ const NIGHTS: [(Build, &[Trouble]); 20] = {
     ]
 };
 
-fn install(sandbox: &Sandbox, build: Build) {
+pub(super) fn install(sandbox: &Sandbox, build: Build) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
     std::fs::create_dir_all(sandbox.dir.path().join("store")).unwrap();
     let read = |name: &str| std::fs::read_to_string(format!("{source}/{name}")).unwrap();

@@ -3,6 +3,8 @@
 //! Patched processes map it from a file, so a single update changes all their clocks. It is a seqlock:
 //! byte 0 is odd during an update, and a reader starts again if that byte has changed since before it
 //! read the kernel's clock. So no reading mixes an old time with a new setting.
+//!
+//! In the file, the page is followed by every setting that the wall clock has had.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io;
@@ -14,8 +16,14 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
+use crate::sys::process::wait_until;
+
+/// A limit on the wait for a tick of the kernel, of which there are at least 100 in a second.
+const TICK_TIMEOUT: Duration = Duration::from_millis(100);
 /// Size of the page, in bytes.
 const SIZE: usize = 4096;
+/// The position of a byte that is 1 once a process has been told a moved time of a file.
+const MOVED_FILE_TIME_AT: u64 = 8;
 /// The position of the settings, which are indexed by the id of their clock, and the size of each.
 const SETTINGS_AT: u64 = 64;
 const SETTING_SIZE: u64 = 32;
@@ -43,6 +51,11 @@ impl ClockKind {
             Self::Monotonic => &[CLOCK_MONOTONIC, CLOCK_MONOTONIC_RAW, CLOCK_MONOTONIC_COARSE],
             Self::Boot => &[libc::CLOCK_BOOTTIME],
         }
+    }
+
+    /// Returns whether a clock is of any kind, and so can be moved.
+    pub(super) fn has(id: libc::clockid_t) -> bool {
+        Self::ALL.iter().any(|kind| kind.ids().contains(&id))
     }
 
     /// Returns the word that reports use: `monotonic`.
@@ -109,6 +122,31 @@ impl Setting {
         let length = (u128::try_from(length_ns).unwrap_or(0) << 32).div_ceil(speed);
         length.min(1 << 62) as i64
     }
+
+    /// Returns the time by which this clock advances in `length_ns` of the kernel's, rounded down.
+    pub(super) fn own_length_ns(&self, length_ns: i64) -> i64 {
+        length_ns + ((i128::from(length_ns) * i128::from(self.rate)) >> 32) as i64
+    }
+
+    fn to_bytes(self) -> [[u8; 8]; 3] {
+        [self.offset_ns, self.base_ns, self.rate].map(i64::to_le_bytes)
+    }
+
+    fn from_bytes(words: [[u8; 8]; 3]) -> Self {
+        let [offset_ns, base_ns, rate] = words.map(i64::from_le_bytes);
+        Self { offset_ns, base_ns, rate }
+    }
+}
+
+/// The settings of the wall clock, the oldest first. Each was in force from its base on.
+pub(super) struct WallHistory(Vec<Setting>);
+
+impl WallHistory {
+    /// Returns the offset that the wall clock had at the kernel time `at_ns`, in nanoseconds.
+    pub(super) fn offset_at(&self, at_ns: i64) -> i64 {
+        let in_force = self.0.iter().rfind(|setting| setting.base_ns < at_ns);
+        in_force.map_or(0, |setting| setting.offset_at(at_ns))
+    }
 }
 
 /// An open cell. Several processes may use one at a time.
@@ -148,23 +186,66 @@ impl ClockCell {
     }
 
     fn write_settings(&self, change: impl Fn(ClockKind, Setting) -> Setting) -> io::Result<()> {
+        let mut wall = None;
         for kind in ClockKind::ALL {
             for &id in kind.ids() {
                 let (old, base_ns) = (self.read(id)?, kernel_ns(id));
                 let new =
                     change(kind, Setting { offset_ns: old.offset_at(base_ns), base_ns, ..old });
-                let words = [new.offset_ns, new.base_ns, new.rate].map(i64::to_le_bytes);
-                self.0.write_all_at(words.as_flattened(), position(id))?;
+                self.0.write_all_at(new.to_bytes().as_flattened(), position(id))?;
+                if id == libc::CLOCK_REALTIME && !(old.is_true() && new.is_true()) {
+                    wall = Some(Setting { offset_ns: new.offset_at(base_ns), base_ns, ..new });
+                }
             }
         }
+        wall.map_or(Ok(()), |wall| self.extend_history(wall))
+    }
+
+    fn extend_history(&self, wall: Setting) -> io::Result<()> {
+        self.0.write_all_at(wall.to_bytes().as_flattened(), self.0.metadata()?.len())?;
+        // Files are stamped with the coarse clock. Until its next tick, a file that is written after
+        // the change could not be told from one that was written before, so the readers wait for that.
+        wait_until(TICK_TIMEOUT, || kernel_ns(libc::CLOCK_REALTIME_COARSE) > wall.base_ns);
         Ok(())
+    }
+
+    pub(super) fn wall_history(&self) -> io::Result<WallHistory> {
+        let bytes = self.while_locked(|| {
+            let mut bytes = vec![0; (self.0.metadata()?.len() as usize).saturating_sub(SIZE)];
+            self.0.read_exact_at(&mut bytes, SIZE as u64).map(|()| bytes)
+        })?;
+        let (words, _) = bytes.as_chunks::<8>();
+        let (settings, _) = words.as_chunks::<3>();
+        Ok(WallHistory(settings.iter().copied().map(Setting::from_bytes).collect()))
+    }
+
+    pub(super) fn note_moved_file_time(&self) -> io::Result<()> {
+        self.0.write_all_at(&[1], MOVED_FILE_TIME_AT)
+    }
+
+    /// Returns whether a process has been told a time of a file that differs from the kernel's.
+    pub(super) fn has_moved_file_time(&self) -> io::Result<bool> {
+        let mut byte = [0];
+        self.0.read_exact_at(&mut byte, MOVED_FILE_TIME_AT).map(|()| byte[0] == 1)
+    }
+
+    /// Reads one of the [`ClockKind::ids`] as a patched process does, in nanoseconds.
+    pub(super) fn time_ns(&self, id: libc::clockid_t) -> io::Result<i64> {
+        self.while_locked(|| {
+            let kernel_now_ns = kernel_ns(id);
+            Ok(kernel_now_ns + self.read(id)?.offset_at(kernel_now_ns))
+        })
+    }
+
+    fn while_locked<T>(&self, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.0.lock_shared()?;
+        let result = read();
+        self.0.unlock().and(result)
     }
 
     /// Returns the setting of one of the [`ClockKind::ids`].
     pub(super) fn setting(&self, id: libc::clockid_t) -> io::Result<Setting> {
-        self.0.lock_shared()?;
-        let setting = self.read(id);
-        self.0.unlock().and(setting)
+        self.while_locked(|| self.read(id))
     }
 
     /// Returns the present offset of a kind of clock, in nanoseconds.
@@ -176,8 +257,7 @@ impl ClockCell {
     fn read(&self, id: libc::clockid_t) -> io::Result<Setting> {
         let mut words = [[0; 8]; 3];
         self.0.read_exact_at(words.as_flattened_mut(), position(id))?;
-        let [offset_ns, base_ns, rate] = words.map(i64::from_le_bytes);
-        Ok(Setting { offset_ns, base_ns, rate })
+        Ok(Setting::from_bytes(words))
     }
 }
 

@@ -6,7 +6,8 @@
 //!
 //! The new value is written below the thread's stack, and the argument points there until the call
 //! returns. When the clocks change, the tracer interrupts every call, and it is converted again.
-//! Timers that are already set, `setitimer`, `alarm` and io_uring are not converted.
+//! A call that tells what is left of its wait does so by the thread's clock, too. Timers that are already
+//! set, `alarm`, timeouts of sockets and io_uring are not converted.
 
 use std::fs;
 use std::io;
@@ -14,6 +15,7 @@ use std::io;
 use libc::{CLOCK_MONOTONIC, CLOCK_REALTIME, clockid_t};
 
 use super::cell::{ClockCell, ClockKind, Setting, kernel_ns};
+use super::time_field::{Layout, TimeField};
 use super::vdso::arch;
 use crate::sys::ptrace::{self, Tid};
 
@@ -22,7 +24,6 @@ const RESTART: u64 = libc::SYS_restart_syscall as u64;
 const INTERRUPTED: std::ops::RangeInclusive<i64> = -516..=-512;
 /// The distance of the converted value from the stack pointer, which clears the red zone of x86-64.
 const SCRATCH_BELOW_STACK: u64 = 128 + 32;
-const SECOND_NS: i64 = 1_000_000_000;
 /// The numbers of two calls that the libc crate lacks. They are the same on all architectures.
 const FUTEX_WAITV: i64 = 449;
 const FUTEX_WAIT: i64 = 455;
@@ -41,13 +42,14 @@ struct Timeout {
 enum Format {
     /// An `int`, which is negative for no limit.
     Milliseconds,
-    /// A pointer, which is null for no limit, to seconds and a fraction with this unit in nanoseconds.
-    Pointer { unit_ns: i64 },
-    /// A pointer to a `struct itimerspec`: a period, and the first expiry.
-    Timer,
+    /// A pointer, which is null for no limit.
+    Pointer(Layout),
+    /// A pointer to a period, which is followed by the first expiry.
+    Timer(Layout),
 }
 
-const TIMESPEC: Format = Format::Pointer { unit_ns: 1 };
+const TIMESPEC: Format = Format::Pointer(Layout::Timespec);
+const ITIMERSPEC: Format = Format::Timer(Layout::Timespec);
 
 impl Timeout {
     /// Describes the timeout of a call, if it takes one on a clock that faults can move.
@@ -85,10 +87,11 @@ impl Timeout {
                 absolute(4, TIMESPEC, CLOCK_REALTIME)
             }
             libc::SYS_clock_nanosleep => by_flag(TIMESPEC, arguments[0] as clockid_t),
-            libc::SYS_timerfd_settime => {
-                by_flag(Format::Timer, clock_of_timerfd(tid, arguments[0])?)
+            libc::SYS_timerfd_settime => by_flag(ITIMERSPEC, clock_of_timerfd(tid, arguments[0])?),
+            libc::SYS_timer_settime => by_flag(ITIMERSPEC, clock_of_timer(tid, arguments[0])?),
+            libc::SYS_setitimer if arguments[0] as i32 == libc::ITIMER_REAL => {
+                relative(1, Format::Timer(Layout::Timeval))
             }
-            libc::SYS_timer_settime => by_flag(Format::Timer, clock_of_timer(tid, arguments[0])?),
             libc::SYS_nanosleep => relative(0, TIMESPEC),
             libc::SYS_ppoll | libc::SYS_rt_sigtimedwait => relative(2, TIMESPEC),
             libc::SYS_epoll_pwait2 | libc::SYS_semtimedop => relative(3, TIMESPEC),
@@ -99,18 +102,18 @@ impl Timeout {
             #[cfg(target_arch = "x86_64")]
             libc::SYS_poll => relative(2, Format::Milliseconds),
             #[cfg(target_arch = "x86_64")]
-            libc::SYS_select => relative(4, Format::Pointer { unit_ns: 1000 }),
+            libc::SYS_select => relative(4, Format::Pointer(Layout::Timeval)),
             _ => return None,
         };
-        ClockKind::ALL.iter().any(|kind| kind.ids().contains(&timeout.clock)).then_some(timeout)
+        ClockKind::has(timeout.clock).then_some(timeout)
     }
 
     /// Reads the time in nanoseconds. Returns `None` if the call does not wait, or has no limit.
     fn read(self, tid: Tid, argument: u64) -> Option<i64> {
         let time_ns = match self.format {
             Format::Milliseconds => i64::from(argument as i32) * 1_000_000,
-            Format::Pointer { unit_ns } => read_time(tid, argument, unit_ns)?,
-            Format::Timer => read_time(tid, argument.checked_add(16)?, 1)?,
+            Format::Pointer(layout) => TimeField { tid, address: argument, layout }.read()?,
+            Format::Timer(layout) => TimeField { tid, address: argument, layout }.next().read()?,
         };
         (time_ns > 0).then_some(time_ns)
     }
@@ -124,16 +127,18 @@ impl Timeout {
         setting: Setting,
         scratch: u64,
     ) -> io::Result<u64> {
-        let split =
-            |time_ns: i64, unit_ns: i64| [time_ns / SECOND_NS, time_ns % SECOND_NS / unit_ns];
+        let rounded_up = |layout: Layout, time_ns: i64| {
+            TimeField { tid, address: scratch, layout }.words(time_ns + layout.unit_ns() - 1)
+        };
         let words = match self.format {
             Format::Milliseconds => {
                 return Ok((time_ns as u64).div_ceil(1_000_000).min(i32::MAX as u64));
             }
-            Format::Pointer { unit_ns } => split(time_ns + unit_ns - 1, unit_ns).to_vec(),
-            Format::Timer => {
-                let period_ns = setting.kernel_length_ns(read_time(tid, argument, 1).unwrap_or(0));
-                [split(period_ns, 1), split(time_ns, 1)].concat()
+            Format::Pointer(layout) => rounded_up(layout, time_ns),
+            Format::Timer(layout) => {
+                let period_ns = TimeField { tid, address: argument, layout }.read().unwrap_or(0);
+                let period = rounded_up(layout, setting.kernel_length_ns(period_ns));
+                [period, rounded_up(layout, time_ns)].concat()
             }
         };
         for (word, at) in words.into_iter().zip((scratch..).step_by(8)) {
@@ -143,15 +148,21 @@ impl Timeout {
     }
 }
 
-/// Reads seconds and a fraction. Returns `None` for a value that the kernel refuses or never reaches.
-fn read_time(tid: Tid, address: u64, unit_ns: i64) -> Option<i64> {
-    let bytes = if address == 0 { return None } else { ptrace::read_memory(tid, address, 16) };
-    let word = |index: usize| {
-        Some(i64::from_le_bytes(bytes.get(8 * index..8 * index + 8)?.try_into().ok()?))
+/// Returns the place where a call that has ended with `result` tells what is left of its relative wait.
+fn remainder(tid: Tid, number: u64, arguments: [u64; 6], result: i64) -> Option<TimeField> {
+    let is_interrupted = INTERRUPTED.contains(&result);
+    let is_relative = arguments[1] & libc::TIMER_ABSTIME as u64 == 0;
+    let (argument, layout) = match number as i64 {
+        libc::SYS_ppoll => (2, Layout::Timespec),
+        libc::SYS_pselect6 => (4, Layout::Timespec),
+        #[cfg(target_arch = "x86_64")]
+        libc::SYS_select => (4, Layout::Timeval),
+        libc::SYS_nanosleep if is_interrupted => (1, Layout::Timespec),
+        libc::SYS_clock_nanosleep if is_interrupted && is_relative => (3, Layout::Timespec),
+        _ => return None,
     };
-    let (seconds, fraction_ns) = (word(0)?, word(1)?.checked_mul(unit_ns)?);
-    let is_valid = (0..1 << 32).contains(&seconds) && (0..SECOND_NS).contains(&fraction_ns);
-    is_valid.then(|| seconds * SECOND_NS + fraction_ns)
+    let address = arguments[argument];
+    (address != 0).then_some(TimeField { tid, address, layout })
 }
 
 fn clock_of_timerfd(tid: Tid, descriptor: u64) -> Option<clockid_t> {
@@ -159,19 +170,28 @@ fn clock_of_timerfd(tid: Tid, descriptor: u64) -> Option<clockid_t> {
     info.lines().find_map(|line| line.strip_prefix("clockid:")?.trim().parse().ok())
 }
 
-fn clock_of_timer(tid: Tid, timer: u64) -> Option<clockid_t> {
+pub(super) fn clock_of_timer(tid: Tid, timer: u64) -> Option<clockid_t> {
     let timers = fs::read_to_string(format!("/proc/{tid}/timers")).ok()?;
     let heading = format!("ID: {}", timer as i32);
     let mut lines = timers.lines().skip_while(|line| *line != heading);
     lines.find_map(|line| line.strip_prefix("ClockID:")?.trim().parse().ok())
 }
 
+/// A time on one of the thread's clocks.
+#[derive(Clone, Copy)]
+struct Deadline {
+    clock: clockid_t,
+    time_ns: i64,
+}
+
 /// The system call that one thread is in, or was last in.
 pub(super) struct Waiter {
     /// The number of the call. It is [`RESTART`] if that is not known.
     number: u64,
-    /// The arguments of a wait, and its end on the thread's clock in nanoseconds.
-    deadline: Option<([u64; 6], i64)>,
+    /// The arguments that the thread gave to it, if it has entered it under the tracer.
+    arguments: Option<[u64; 6]>,
+    /// The end of its wait, if it is one.
+    deadline: Option<Deadline>,
     /// The position and the original value of the argument that was replaced.
     replaced: Option<(usize, u64)>,
     /// Whether the call was interrupted. The kernel restarts it, unless a signal handler runs.
@@ -182,7 +202,12 @@ impl Waiter {
     /// Begins with a thread that has been interrupted, perhaps in a call.
     pub(super) fn new(tid: Tid) -> io::Result<Self> {
         let number = arch::interrupted_call(&ptrace::registers(tid)?);
-        Ok(Self { number, deadline: None, replaced: None, is_interrupted: false })
+        Ok(Self { number, arguments: None, deadline: None, replaced: None, is_interrupted: false })
+    }
+
+    /// Returns the number and the arguments of the call.
+    pub(super) fn call(&self) -> Option<(u64, [u64; 6])> {
+        self.arguments.map(|arguments| (self.number, arguments))
     }
 
     /// Returns whether the thread is about to resume a wait.
@@ -201,9 +226,9 @@ impl Waiter {
         may_replace: bool,
     ) -> io::Result<()> {
         let is_restart = number == RESTART;
-        let resumed = self.deadline.take().filter(|(earlier, _)| {
-            self.is_interrupted && (is_restart || number == self.number && *earlier == arguments)
-        });
+        let is_same_call = is_restart || self.call() == Some((number, arguments));
+        let resumed = self.deadline.take().filter(|_| self.is_interrupted && is_same_call);
+        self.arguments = Some(arguments);
         self.is_interrupted = false;
         if !is_restart {
             self.number = number;
@@ -218,12 +243,12 @@ impl Waiter {
         let now_ns = kernel_now_ns + setting.offset_at(kernel_now_ns);
         let deadline_ns = match resumed {
             _ if timeout.is_absolute => time_ns,
-            Some((_, deadline_ns)) => deadline_ns,
+            Some(deadline) => deadline.time_ns,
             // The wait began before tracing did, so only the kernel knows what is left of it.
             None if is_restart && setting.is_true() => return Ok(()),
             None => now_ns + time_ns,
         };
-        self.deadline = Some((arguments, deadline_ns));
+        self.deadline = Some(Deadline { clock: timeout.clock, time_ns: deadline_ns });
         // A restart would use the deadline that the kernel has saved. The arguments are still in place.
         if is_restart {
             ptrace::change_syscall(tid, self.number)?;
@@ -248,14 +273,24 @@ impl Waiter {
     }
 
     /// Restores the argument of the call that the thread is leaving, since compilers count on that.
-    pub(super) fn leave(&mut self, tid: Tid, result: i64) -> io::Result<()> {
+    /// The kernel has counted down the replacement, so the original is counted down here.
+    pub(super) fn leave(&mut self, tid: Tid, result: i64, cell: &ClockCell) -> io::Result<()> {
         self.is_interrupted = INTERRUPTED.contains(&result);
         let Some((position, argument)) = self.replaced.take() else { return Ok(()) };
         let mut registers = ptrace::registers(tid)?;
         *arch::argument(&mut registers, position) = argument;
         // On AArch64, the first argument and the result share a register.
         arch::set_returned(&mut registers, result);
-        ptrace::set_registers(tid, &registers)
+        ptrace::set_registers(tid, &registers)?;
+        if let Some(deadline) = self.deadline
+            && let Some((number, arguments)) = self.call()
+            && let Some(remainder) = remainder(tid, number, arguments, result)
+        {
+            let has_timed_out = result == 0;
+            let left_ns = deadline.time_ns - cell.time_ns(deadline.clock)?;
+            remainder.write(if has_timed_out { 0 } else { left_ns.max(0) })?;
+        }
+        Ok(())
     }
 }
 

@@ -1,15 +1,19 @@
 //! Clock faults, for selected processes or for a whole machine.
 //!
-//! Processes get clocks of their own from a [`Timekeeper`], which does two things. It makes them read
-//! the time through code that adds the offsets in a shared page, the clock cell (`vdso/`). And it converts the
-//! deadlines that they give to the kernel back to the kernel's time (`deadlines.rs`). A [`Clock`]
-//! fault then only changes the cell.
+//! Processes get clocks of their own from a [`Timekeeper`], which does three things. It makes them read
+//! the time through code that adds the offsets in a shared page, the clock cell (`vdso/`). It converts the
+//! deadlines that they give to the kernel back to the kernel's time (`deadlines.rs`). And it converts the
+//! times that the kernel returns to them (`readings.rs`, `file_times.rs`). A [`Clock`] fault then only
+//! changes the cell.
 
 mod cell;
 mod change;
 mod deadlines;
+mod file_times;
 mod process;
+mod readings;
 pub(crate) mod system;
+mod time_field;
 mod timekeeper;
 mod tracer;
 mod vdso;
@@ -19,3 +23,5 @@ use cell::{ClockKind, Setting};
 pub use change::ClockChange;
 pub use process::Clock;
 pub use timekeeper::Timekeeper;
+
+pub use crate::sys::timekeeper::{CLIENTS_TIMEKEEPER, service_timekeeper};

@@ -78,20 +78,27 @@ impl Primitive for Clock {
         })
     }
 
-    /// The figure `kept_ns` is the offset that the monotonic clock keeps.
+    /// The figure `kept_ns` is the offset that the monotonic clock keeps. `needs_timekeeper` says whether the
+    /// processes would notice the end of their timekeeper.
     fn prove_undone(clocks: &KeptClocks) -> Result<Observation> {
-        let (mut holds, mut kept_ns) = (true, 0);
+        let mut holds = true;
+        let mut kept_ns = 0;
+        let mut has_moved_file_time = false;
         if clocks.exist() {
             let monotonic = clocks.setting(ClockKind::Monotonic)?;
             holds = clocks.setting(ClockKind::Wall)?.is_true() && monotonic.rate == 0;
             kept_ns = monotonic.offset_ns;
+            has_moved_file_time = clocks.have_moved_file_time()?;
         }
         let summary = match kept_ns {
             _ if !holds => "the clocks are still wrong".into(),
+            0 if has_moved_file_time => "the clocks are true, and files keep their times".into(),
             0 => "the clocks are true".into(),
             _ => format!("the monotonic clock stays at {} until a restart", seconds(kept_ns)),
         };
-        Ok(Observation { holds, summary, figures: json!({ "kept_ns": kept_ns }) })
+        let needs_timekeeper = kept_ns != 0 || has_moved_file_time;
+        let figures = json!({ "kept_ns": kept_ns, "needs_timekeeper": needs_timekeeper });
+        Ok(Observation { holds, summary, figures })
     }
 }
 

@@ -23,7 +23,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(20);
 
 /// Gives processes, and all that they start, clocks that a [`Clock`](super::Clock) fault can move.
 ///
-/// It outlasts such a fault if that leaves the monotonic clock wrong, and traces the processes all the
+/// It outlasts such a fault if that leaves the monotonic clock or the time of a file wrong, and traces the processes all the
 /// while. Its undo gives them the kernel's clocks again.
 ///
 /// It also takes on each process whose pid is written as a line to the FIFO `NAME.queue`, in the agent's
@@ -81,6 +81,11 @@ impl KeptClocks {
 
     pub(super) fn offset_ns(&self, kind: ClockKind) -> Result<i64> {
         self.open()?.offset_ns(kind).map_err(AgentError::at("read", &self.cell))
+    }
+
+    /// Returns whether the time of a file would change without a write if these clocks were taken away.
+    pub(super) fn have_moved_file_time(&self) -> Result<bool> {
+        self.open()?.has_moved_file_time().map_err(AgentError::at("read", &self.cell))
     }
 
     /// Lists the processes that read these clocks.

@@ -1,5 +1,5 @@
 //! The timekeeper's tracer. It patches every program that the store starts before its first
-//! instruction, and stops every thread at its system calls to convert their deadlines.
+//! instruction, and stops every thread at its system calls to convert the times in them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,6 +13,8 @@ use nix::unistd::{Pid, mkfifo};
 
 use super::cell::{ClockCell, Setting};
 use super::deadlines::Waiter;
+use super::file_times::FileTimes;
+use super::readings::Returned;
 use super::vdso::{self, Stopped};
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
@@ -35,6 +37,7 @@ pub(super) struct Tracer {
     threads: BTreeMap<Tid, Option<Waiter>>,
     /// The threads that wait for their clock to run again, each with the signal that it is owed.
     held: Vec<(Tid, i32)>,
+    file_times: FileTimes,
     state: State,
 }
 
@@ -63,6 +66,7 @@ impl Tracer {
             signals,
             threads: BTreeMap::new(),
             held: Vec::new(),
+            file_times: FileTimes::default(),
             state: State::Disturbed,
         })
     }
@@ -186,7 +190,16 @@ impl Tracer {
                 SyscallStop::Entry { number, arguments } => {
                     waiter.enter(tid, number, arguments, &self.cell, !is_detaching)
                 }
-                SyscallStop::Exit { result } => waiter.leave(tid, result),
+                SyscallStop::Exit { result } => {
+                    waiter.leave(tid, result, &self.cell).and_then(|()| match waiter.call() {
+                        Some((number, arguments)) if result >= 0 => {
+                            let returned = Returned { tid, number, arguments, result };
+                            self.file_times.convert(returned, &self.cell)?;
+                            returned.convert(&self.cell)
+                        }
+                        _ => Ok(()),
+                    })
+                }
                 SyscallStop::None => Ok(()),
             };
             is_restarting = waiter.is_restarting();

@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use wildmatch::WildMatch;
 
+use crate::deployment::Steps;
 use crate::sys::files::{read_json, write_json};
-use crate::sys::tool::{Tool, run_script};
+use crate::sys::tool::copy as copy_tree;
 use crate::trace::subject;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
@@ -88,11 +89,11 @@ pub struct Damage {
     /// The random seed that selects the file and offset.
     pub seed: u64,
     /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
-    pub stop: String,
-    /// A script that starts the store without waiting for it.
-    pub start: String,
-    /// A script that succeeds if the store is running.
-    pub runs: String,
+    pub stop: Steps,
+    /// The steps that start the store without waiting for it.
+    pub start: Steps,
+    /// The steps that succeed if the store is running.
+    pub runs: Steps,
 }
 
 /// The undo record of a [`Damage`].
@@ -100,9 +101,9 @@ pub struct Damage {
 pub struct DamageUndo {
     data: PathBuf,
     backup: PathBuf,
-    stop: String,
-    start: String,
-    runs: String,
+    stop: Steps,
+    start: Steps,
+    runs: Steps,
 }
 
 /// A modification, recorded in the backup directory before it is made.
@@ -269,7 +270,7 @@ impl DamageUndo {
     }
 
     fn runs(&self) -> bool {
-        run_script(&self.runs).is_ok()
+        self.runs.run().is_ok()
     }
 
     fn change(&self) -> Option<Change> {
@@ -339,9 +340,10 @@ impl DamageUndo {
             }
         }
         let copy = self.backup.join("copy");
-        let [from, to] = [&self.data, &copy].map(|path| path.to_string_lossy());
-        let script = r#"cp -a --sparse=always "$0" "$1" && sync -f "$1""#;
-        if Tool::new("/bin/sh").args(["-c", script, &from, &to]).succeeds() {
+        if copy_tree(&self.data, &copy)
+            .and_then(|()| crate::sys::files::sync_file_system(&copy))
+            .is_ok()
+        {
             return fs::rename(copy, self.old_data());
         }
         let _ = fs::remove_dir_all(copy);
@@ -436,11 +438,11 @@ impl DamageUndo {
     /// Applies the remedy that suits the state of the store, which it may leave stopped.
     fn remedy(&self) -> Result<Remedy> {
         if !self.runs() {
-            run_script(&self.stop)?;
+            self.stop.run()?;
             self.restore().map_err(self.failed("restore"))?;
             Ok(Remedy::Restored)
         } else if self.untouched_change().is_some() {
-            run_script(&self.stop)?;
+            self.stop.run()?;
             self.revert().map_err(self.failed("revert the damage to"))
         } else if self.is_damage_anywhere() {
             Ok(Remedy::SetAside)
@@ -476,7 +478,7 @@ impl Primitive for Damage {
     }
 
     fn apply(&self, undo: &DamageUndo) -> Result<()> {
-        run_script(&undo.stop)?;
+        undo.stop.run()?;
         undo.damage(self).map_err(undo.failed("damage"))
     }
 
@@ -509,7 +511,7 @@ impl Primitive for Damage {
             let _ = fs::remove_file(undo.change_file());
             fs::remove_dir_all(&undo.backup).map_err(undo.failed("delete the backup of"))?;
         }
-        run_script(&undo.start)
+        undo.start.run()
     }
 
     fn prove_undone(undo: &DamageUndo) -> Result<Observation> {
@@ -564,7 +566,7 @@ mod tests {
             let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
             fs::create_dir(&data).unwrap();
             fs::write(data.join("log"), "12345678").unwrap();
-            let [stop, start, runs] = ["true"; 3].map(String::from);
+            let [stop, start, runs] = [(); 3].map(|()| Steps::default());
             let choice = FileChoice::default();
             let damage =
                 Damage { data: data.clone(), corruption, choice, seed: 1, stop, start, runs };

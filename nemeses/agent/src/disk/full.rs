@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::filesystem::FileSystem;
+use crate::deployment::Steps;
 use crate::sys::files;
-use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
 /// The disk counts as full when a write of this many bytes fails.
@@ -32,14 +32,14 @@ pub struct DiskFull {
     /// The store's other data directories. A file outside these and `data` prevents the fault.
     pub owned: Vec<PathBuf>,
     /// An idempotent shell script that starts the store, in case the full disk made it exit.
-    pub start: Option<String>,
+    pub start: Option<Steps>,
 }
 
 /// The undo record of a [`DiskFull`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskFullUndo {
     file_system: FileSystem,
-    start: Option<String>,
+    start: Option<Steps>,
 }
 
 impl DiskFullUndo {
@@ -125,7 +125,7 @@ impl Primitive for DiskFull {
 
     fn undo(undo: &DiskFullUndo) -> Result<()> {
         files::remove(&undo.filler())?;
-        undo.start.as_deref().map_or(Ok(()), run_script)
+        undo.start.as_ref().map_or(Ok(()), Steps::run)
     }
 
     fn prove_undone(undo: &DiskFullUndo) -> Result<Observation> {

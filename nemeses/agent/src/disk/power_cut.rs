@@ -18,10 +18,10 @@ use serde_json::json;
 
 use super::filesystem::FileSystem;
 use super::unsynced::{Inventory, summarize};
+use crate::deployment::Steps;
 use crate::sys::files;
 use crate::sys::process::wait_until;
 use crate::sys::process_tree;
-use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
 /// Length of the file that is written and not synced.
@@ -45,9 +45,9 @@ pub struct PowerCut {
     /// The store's other data directories. A file outside these and `data` prevents the fault.
     pub owned: Vec<PathBuf>,
     /// An idempotent shell script that kills any processes forked since `processes` was listed.
-    pub stop: String,
+    pub stop: Steps,
     /// An idempotent shell script that starts the store without waiting for it.
-    pub start: Option<String>,
+    pub start: Option<Steps>,
     /// The seed that chooses a part of the unsynced data to survive. Without one, none does.
     pub partial: Option<u64>,
 }
@@ -66,8 +66,8 @@ struct Outcome {
 pub struct PowerCutUndo {
     file_system: FileSystem,
     processes: Vec<Process>,
-    stop: String,
-    start: Option<String>,
+    stop: Steps,
+    start: Option<Steps>,
     /// Tells the canary files from those of another cut, which may be armed before this is undone.
     canaries: String,
     /// The file that holds the [`Outcome`], once the power has been cut.
@@ -99,7 +99,7 @@ impl PowerCutUndo {
                 result => return result.map_err(self.failed("unmount")),
             }
             if !alive {
-                run_script(&self.stop)?;
+                self.stop.run()?;
             }
         }
     }
@@ -271,7 +271,7 @@ impl Primitive for PowerCut {
         files::remove(&undo.outcome)?;
         // The store is still stopped if the injection failed halfway.
         undo.processes.iter().try_for_each(|process| process.signal(Signal::SIGCONT))?;
-        undo.start.as_deref().map_or(Ok(()), run_script)
+        undo.start.as_ref().map_or(Ok(()), Steps::run)
     }
 
     fn prove_undone(undo: &PowerCutUndo) -> Result<Observation> {

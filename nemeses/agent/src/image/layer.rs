@@ -1,6 +1,6 @@
 //! Applying a layer: a tar archive of the changes to an image's file system.
 //!
-//! A layer is not trusted. The process makes the target its root directory before it reads the first
+//! A layer is not trusted. A thread makes the target its root directory before it reads the first
 //! entry, so the kernel confines every path and link, whatever the code below gets wrong.
 
 use std::collections::BTreeSet;
@@ -14,6 +14,7 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::bufread::MultiGzDecoder;
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
 use tar::{Archive, Entry, EntryType};
 
@@ -26,8 +27,15 @@ const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE_WHITEOUT: &str = ".wh..wh..opq";
 const GZIP_MAGIC: u8 = 0x1f;
 
-/// Applies a layer, plain or compressed with gzip, to `root`. The process stays confined to it.
-pub(super) fn apply(root: &Path, mut layer: impl BufRead) -> Result<()> {
+/// Applies a layer, plain or compressed with gzip, to `root`.
+pub(super) fn apply(root: &Path, layer: impl BufRead + Send) -> Result<()> {
+    let applied = std::thread::scope(|scope| scope.spawn(|| confine_and_apply(root, layer)).join());
+    applied.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// The calling thread, and no other, stays confined to `root`.
+fn confine_and_apply(root: &Path, mut layer: impl BufRead) -> Result<()> {
+    unshare(CloneFlags::CLONE_FS).map_err(AgentError::at("enter", root))?;
     umask(Mode::from_bits_truncate(0o022));
     fs::create_dir_all(root)
         .and_then(|()| std::os::unix::fs::chroot(root))

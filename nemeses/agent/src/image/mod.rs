@@ -8,6 +8,7 @@
 mod account;
 mod container;
 mod layer;
+mod prepare;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use std::process::ExitCode;
 
 use container::Entered;
 pub use container::{Container, ContainerService, Mount};
+pub use prepare::{PrepareImage, UnpackLayer};
 
 use crate::sys::rooted;
 use crate::{AgentError, Result};
@@ -24,9 +26,7 @@ const FAILED: u8 = 125;
 
 /// Runs the subcommand `image` on the image in `dir`. The arguments are one of:
 ///
-/// - `unpack`: applies the layer on standard input.
 /// - `owner`: prints the `UID:GID` of the calling service.
-/// - `has PROGRAM`: exits with 1 unless the image has this program.
 /// - `entrypoint [ARGUMENT...]`: runs the entry point, by default with the image's `CMD`.
 /// - `run [--user USER] PROGRAM [ARGUMENT...]`: runs a program in the image's `WORKDIR`.
 /// - `program PROGRAM [ARGUMENT...]`: runs a program in the calling service's data directory.
@@ -50,16 +50,13 @@ pub(crate) fn volumes(dir: &Path) -> Vec<PathBuf> {
 
 fn run(dir: &Path, args: &[&str]) -> Result<ExitCode> {
     let root = dir.join("root");
-    let container = || Container::read(&dir.join("container.json"));
-    let enter = |user| Entered::new(container()?, &root, user);
+    let enter = |user| Entered::new(Container::read(&dir.join("container.json"))?, &root, user);
     match args {
-        ["unpack"] => layer::apply(&root, std::io::stdin().lock()).map(|()| ExitCode::SUCCESS),
         ["owner"] => {
             let account = enter(None)?.account;
             let printed = writeln!(std::io::stdout(), "{}:{}", account.uid, account.gid);
             printed.map(|()| ExitCode::SUCCESS).map_err(|error| AgentError::new("print", error))
         }
-        ["has", program] => Ok(u8::from(container()?.find(&root, program).is_none()).into()),
         ["entrypoint", args @ ..] => enter(None)?.entrypoint(args),
         ["run", "--user", user, program, args @ ..] => enter(Some(user))?.run(program, args),
         ["run", program, args @ ..] => enter(None)?.run(program, args),

@@ -12,17 +12,22 @@ use crate::{Observation, Result};
 const JUMPS_MAX: u32 = 8;
 
 /// An address family. Each has its own tools and its own copy of a chain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Family {
     V4,
     V6,
 }
 
 impl Family {
-    const ALL: [Self; 2] = [Self::V4, Self::V6];
+    pub(super) const ALL: [Self; 2] = [Self::V4, Self::V6];
 
     pub(super) fn contains(self, address: &IpAddr) -> bool {
         address.is_ipv6() == (self == Self::V6)
+    }
+
+    /// Lists the rules of a chain with their counters. Fails if it does not exist.
+    pub(super) fn list(self, table: &str, chain: &str) -> Result<String> {
+        Tool::new(self.tool()).args(["-w", "5", "-t", table, "-vS", chain]).run()
     }
 
     const fn tool(self) -> &'static str {
@@ -40,19 +45,30 @@ pub struct Chain {
     name: String,
     /// The built-in chains that jump to this one.
     hooks: Vec<String>,
+    /// The families in which it may exist. Each costs a program at every step.
+    families: Vec<Family>,
 }
 
 impl Chain {
     pub(super) fn new(table: &str, name: &str, hooks: &[&str]) -> Self {
         let hooks = hooks.iter().map(|&hook| hook.into()).collect();
-        Self { table: table.into(), name: name.into(), hooks }
+        Self { table: table.into(), name: name.into(), hooks, families: Family::ALL.into() }
+    }
+
+    /// Limits the chain to the families of some addresses.
+    pub(super) fn for_addresses<'a>(
+        mut self,
+        addresses: impl Iterator<Item = &'a IpAddr> + Clone,
+    ) -> Self {
+        self.families.retain(|family| addresses.clone().any(|address| family.contains(address)));
+        self
     }
 
     /// Creates the chain in each family for which there are `rules`, such as `-s 10.0.0.2 -j DROP`.
     /// Rules that an earlier fault left in it are replaced.
     pub(super) fn install(&self, rules: impl Fn(Family) -> Vec<String>) -> Result<()> {
         let mut started = Vec::new();
-        for family in Family::ALL {
+        for &family in &self.families {
             let rules = rules(family);
             if rules.is_empty() {
                 continue;
@@ -69,7 +85,9 @@ impl Chain {
     /// Removes the chain and the jumps into it. [`Self::observe`] tells whether that worked.
     pub(super) fn remove(&self) {
         let removal = format!("{}-F {name}\n-X {name}\n", self.jumps("-D"), name = self.name);
-        let started = Family::ALL.map(|family| (family, self.transact(family, &removal)));
+        let started = Vec::from_iter(
+            self.families.iter().map(|&family| (family, self.transact(family, &removal))),
+        );
         for (family, running) in started {
             if running.and_then(Running::end).is_err() && self.exists(family) {
                 self.remove_step_by_step(family);
@@ -79,7 +97,7 @@ impl Chain {
 
     /// Observes whether the chain's existence is as `expected`.
     pub(super) fn observe(&self, expected: bool) -> Observation {
-        let present = Family::ALL.into_iter().any(|family| self.exists(family));
+        let present = self.families.iter().any(|&family| self.exists(family));
         let summary =
             format!("the firewall rules are {}", if present { "present" } else { "absent" });
         Observation { holds: present == expected, summary, figures: json!({}) }

@@ -13,6 +13,26 @@ use serde::{Deserialize, Serialize};
 use super::chain::{Chain, Family};
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
+/// The built-in chains from which the rules are entered.
+const HOOKS: [&str; 2] = ["INPUT", "FORWARD"];
+
+/// Removes the chains of cuts that are in no journal, as after a reboot that restored saved rules.
+pub(crate) fn remove_stray_rules() -> Result<()> {
+    for name in ["DEPOSED", "DEPOSED-REJECT"] {
+        let chain = Chain::new("filter", name, &HOOKS);
+        if !chain.observe(false).holds {
+            chain.remove();
+            if !chain.observe(false).holds {
+                return Err(AgentError::new(
+                    format!("remove the chain {name}"),
+                    "iptables refuses",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// SSH traffic of the controller that must pass although its source is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -153,7 +173,7 @@ impl Cut {
                 format!("the chain {:?} does not belong to deposed", self.chain),
             ));
         }
-        Ok(Chain::new(table, &self.chain, &["INPUT", "FORWARD"]))
+        Ok(Chain::new(table, &self.chain, &HOOKS).for_addresses(self.sources.iter()))
     }
 
     /// Returns the rules of one family, of which the first that matches decides: the exemptions,

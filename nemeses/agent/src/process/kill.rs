@@ -6,42 +6,42 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::deployment::Steps;
 use crate::sys::process::{signal_all, wait_until};
-use crate::sys::tool::run_script;
 use crate::{Observation, Primitive, Process, Result, StateDir};
 
-/// The time that killed processes get to exit, so that the stop script need not list them repeatedly.
+/// The time that killed processes get to exit, so that `stop` need not list them repeatedly.
 const EXIT_TIME: Duration = Duration::from_millis(20);
 
-/// Kills all processes of a service. The scripts are idempotent and run in `/bin/sh`.
+/// Kills all processes of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kill {
     /// The known processes.
     pub processes: Vec<Process>,
-    /// A script that keeps the service manager from restarting the service until `start` runs.
-    pub suppress_restart: Option<String>,
-    /// A script that kills any processes forked since `processes` was listed.
-    pub stop: String,
-    /// A script that starts the service.
-    pub start: String,
+    /// The steps that keep the service manager from restarting the service until `start` runs.
+    pub suppress_restart: Option<Steps>,
+    /// The steps that kill any processes forked since `processes` was listed.
+    pub stop: Steps,
+    /// The steps that start the service.
+    pub start: Steps,
 }
 
 impl Primitive for Kill {
-    /// The start script.
-    type Undo = String;
+    /// The steps that start the service.
+    type Undo = Steps;
 
-    fn plan(&self, _: &StateDir) -> Result<String> {
+    fn plan(&self, _: &StateDir) -> Result<Steps> {
         Ok(self.start.clone())
     }
 
-    fn apply(&self, _: &String) -> Result<()> {
-        self.suppress_restart.as_deref().map_or(Ok(()), run_script)?;
+    fn apply(&self, _: &Steps) -> Result<()> {
+        self.suppress_restart.as_ref().map_or(Ok(()), Steps::run)?;
         signal_all(&self.processes, Signal::SIGKILL)?;
         wait_until(EXIT_TIME, || self.processes.iter().all(|process| !process.is_alive()));
-        run_script(&self.stop)
+        self.stop.run()
     }
 
-    fn prove(&self, _: &String) -> Result<Observation> {
+    fn prove(&self, _: &Steps) -> Result<Observation> {
         let pids = Vec::from_iter(self.processes.iter().map(|process| process.pid));
         let dead = self.processes.iter().filter(|process| !process.is_alive()).count();
         Ok(Observation {
@@ -51,12 +51,12 @@ impl Primitive for Kill {
         })
     }
 
-    fn undo(start: &String) -> Result<()> {
-        run_script(start)
+    fn undo(start: &Steps) -> Result<()> {
+        start.run()
     }
 
     /// A kill leaves nothing behind. The controller checks whether the service becomes ready.
-    fn prove_undone(_: &String) -> Result<Observation> {
+    fn prove_undone(_: &Steps) -> Result<Observation> {
         Ok(Observation { holds: true, summary: "started".into(), figures: json!({}) })
     }
 }

@@ -6,8 +6,8 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::deployment::{ServiceId, processes_of};
 use crate::sys::process::{signal_all, status_field, wait_until};
-use crate::sys::tool::Tool;
 use crate::{Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
 /// The time that threads get to stop. A thread in a system call stops only when it returns.
@@ -19,8 +19,8 @@ const ATTEMPTS: usize = 5;
 pub struct Stop {
     /// The known processes, parents first.
     pub processes: Vec<Process>,
-    /// A script that prints `PID START_TICKS` for each current process, to catch later forks.
-    pub list: Option<String>,
+    /// The services, whose processes are listed again to catch later forks.
+    pub services: Vec<ServiceId>,
 }
 
 /// The undo record of a [`Stop`].
@@ -34,10 +34,8 @@ pub struct Stopped {
 impl Stopped {
     /// Returns the current processes. If listing fails, the known ones can still be resumed.
     fn processes(&self) -> Vec<Process> {
-        let run = |script: &String| Tool::new("/bin/sh").args(["-c", script]).run().ok();
-        let listed = self.targets.list.as_ref().and_then(run).unwrap_or_default();
+        let listed = processes_of(&self.targets.services).unwrap_or_default().into_iter();
         let mut all = self.targets.processes.clone();
-        let listed = Process::parse_list(&listed).into_iter();
         all.extend(listed.filter(|process| !self.targets.processes.contains(process)));
         all.retain(|process| !self.excluded.contains(process));
         all

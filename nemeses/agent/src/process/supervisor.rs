@@ -6,8 +6,8 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::deployment::Steps;
 use crate::sys::process::wait_until;
-use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
 /// The signal that the supervisor receives.
@@ -29,10 +29,10 @@ pub struct Supervisor {
     pub children: Vec<Process>,
     /// The signal to send.
     pub action: SupervisorAction,
-    /// An idempotent script that kills the whole service.
-    pub stop: String,
-    /// An idempotent script that starts the service.
-    pub start: String,
+    /// The steps that kill the whole service.
+    pub stop: Steps,
+    /// The steps that start the service.
+    pub start: Steps,
 }
 
 impl Primitive for Supervisor {
@@ -74,9 +74,9 @@ impl Primitive for Supervisor {
         undo.process.signal_alone(Signal::SIGCONT)?;
         if !undo.process.is_alive() {
             // Like a service manager, restart the orphaned children together with the supervisor.
-            run_script(&undo.stop)?;
+            undo.stop.run()?;
         }
-        run_script(&undo.start)
+        undo.start.run()
     }
 
     fn prove_undone(undo: &Self) -> Result<Observation> {

@@ -2,6 +2,9 @@
 //! start time.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
@@ -92,7 +95,7 @@ impl Process {
         (!matches!(fields[0].as_str(), "Z" | "X")).then_some(Self { pid, start_ticks })
     }
 
-    /// Parses the lines `PID START_TICKS` that a service's scripts print. Other lines are skipped.
+    /// Parses the lines `PID START_TICKS` of the file in which a service's main process registers.
     pub(crate) fn parse_list(text: &str) -> Vec<Self> {
         let parse = |line: &str| {
             let mut words = line.split(' ');
@@ -133,6 +136,13 @@ impl Process {
         if self.is_alive() { recipient.send(signal) } else { Ok(()) }
     }
 
+    /// Sends any signal to a live process alone, and returns whether that worked.
+    #[expect(unsafe_code, reason = "the wrapper of kill(2) knows no real-time signals")]
+    pub(crate) fn send_number(self, signal: i32) -> bool {
+        // SAFETY: kill takes two numbers and touches no memory.
+        self.is_alive() && unsafe { libc::kill(self.pid.cast_signed(), signal) } == 0
+    }
+
     pub(crate) fn is_stopped(self) -> bool {
         self.status() == ProcessStatus::Stopped
     }
@@ -155,4 +165,78 @@ impl Process {
         }
         ProcessStatus::Stopped
     }
+}
+
+/// The scheduling state of a thread, from its `status` file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ThreadStatus {
+    /// Whether a signal or a tracer has stopped it.
+    pub is_stopped: bool,
+    /// Whether it is in a tracer's stop, which SIGCONT does not end.
+    pub is_held: bool,
+    /// Whether it has a tracer.
+    pub is_traced: bool,
+    /// Its context switches. The count grows whenever it runs, however briefly.
+    pub switches: u64,
+}
+
+impl ThreadStatus {
+    /// Reads the thread with this directory in `/proc`. Returns `None` once it has exited.
+    pub(crate) fn read(directory: &Path) -> Option<Self> {
+        let text = fs::read(directory.join("status")).ok()?;
+        let text = String::from_utf8_lossy(&text);
+        let field = |name: &str| {
+            text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next())
+        };
+        let number = |name| field(name).and_then(|value| value.parse().ok()).unwrap_or(0);
+        let state = field("State:").filter(|state| !matches!(*state, "Z" | "X"))?;
+        Some(Self {
+            is_stopped: matches!(state, "T" | "t"),
+            is_held: state == "t",
+            is_traced: number("TracerPid:") != 0,
+            switches: number("voluntary_ctxt_switches:") + number("nonvoluntary_ctxt_switches:"),
+        })
+    }
+}
+
+/// Returns a status as a shell would: the exit code, or 128 plus the number of a fatal signal.
+pub(crate) fn shell_status(status: std::process::ExitStatus) -> u8 {
+    status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)) as u8
+}
+
+/// Gives every signal its default action in this process.
+#[expect(unsafe_code, reason = "signal(2) has no safe wrapper")]
+pub(crate) fn reset_signals() {
+    for signal in 1..=libc::SIGRTMAX() {
+        // SAFETY: the default action runs no code of this process. The call fails for a signal that
+        // cannot be handled.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+}
+
+/// Returns whether `directory` is the root directory of a process.
+pub(crate) fn has_root(pid: u32, directory: &Path) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    identity(directory)
+        .is_some_and(|expected| identity(format!("/proc/{pid}/root").as_ref()) == Some(expected))
+}
+
+/// Finds a process that has `target` open, which is a socket, a file or anything below a directory.
+pub(crate) fn user_of(target: &Path) -> Option<u32> {
+    let uses = |pid: &u32| {
+        let mut links = super::files::entries(format!("/proc/{pid}/fd").as_ref());
+        links.push(format!("/proc/{pid}/cwd").into());
+        links.iter().any(|link| fs::read_link(link).is_ok_and(|open| open.starts_with(target)))
+    };
+    let entries = fs::read_dir("/proc").ok()?.flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(uses)
+}
+
+/// Names a process for the user: `etcd (pid 71, unit etcd.service)`.
+pub(crate) fn describe(pid: u32) -> String {
+    let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+    let cgroups = read("cgroup");
+    let unit = cgroups.split(['/', '\n']).rfind(|part| part.ends_with(".service"));
+    let unit = unit.map(|unit| format!(", unit {unit}")).unwrap_or_default();
+    format!("{} (pid {pid}{unit})", read("comm").trim())
 }

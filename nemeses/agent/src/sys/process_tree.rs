@@ -7,32 +7,40 @@ use std::fs;
 use crate::Process;
 
 /// The relevant fields of `/proc/PID/stat`.
-struct Stat {
-    process: Process,
+pub(crate) struct Stat {
+    pub(crate) process: Process,
     parent: u32,
-    session: u32,
+    pub(crate) session: u32,
+    /// Whether its first thread has exited.
+    is_zombie: bool,
 }
 
 fn parse_stat(text: &str) -> Option<Stat> {
     // The command name may itself contain parentheses.
     let pid = text.split(' ').next()?.parse().ok()?;
     let words: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
-    if matches!(*words.first()?, "Z" | "X" | "x") {
+    let number = |index: usize| words.get(index)?.parse::<u64>().ok();
+    let is_zombie = matches!(*words.first()?, "Z" | "X" | "x");
+    if is_zombie && number(17)? <= 1 {
         return None;
     }
-    let number = |index: usize| words.get(index)?.parse::<u64>().ok();
     let process = Process { pid, start_ticks: number(19)? };
-    Some(Stat { process, parent: number(1)? as u32, session: number(3)? as u32 })
+    Some(Stat { process, parent: number(1)? as u32, session: number(3)? as u32, is_zombie })
 }
 
 /// Reads all live processes of this pid namespace.
 fn all() -> Vec<Stat> {
+    all_with_resources().into_iter().filter(|stat| !stat.is_zombie).collect()
+}
+
+/// Also reads the zombies that still have other threads, and so hold their files and ports.
+pub(crate) fn all_with_resources() -> Vec<Stat> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let pids = entries.flatten().filter_map(|entry| {
         entry.file_name().to_str().filter(|name| name.starts_with(|c: char| c.is_ascii_digit()))?;
-        fs::read_to_string(entry.path().join("stat")).ok()
+        fs::read(entry.path().join("stat")).ok()
     });
-    pids.filter_map(|text| parse_stat(&text)).collect()
+    pids.filter_map(|bytes| parse_stat(&String::from_utf8_lossy(&bytes))).collect()
 }
 
 /// Returns the session of a live process.
@@ -54,15 +62,26 @@ pub(crate) fn with_descendants(roots: &[Process]) -> Vec<Process> {
 /// Returns the processes that were started with an environment variable.
 pub(crate) fn with_variable(name: &str) -> Vec<Process> {
     let prefix = format!("{name}=");
+    with_environment(|entry| entry.starts_with(prefix.as_bytes()))
+}
+
+/// Returns the processes that were started with one value of an environment variable.
+pub(crate) fn with_setting(name: &str, value: &str) -> Vec<Process> {
+    let setting = format!("{name}={value}");
+    with_environment(|entry| entry == setting.as_bytes())
+}
+
+fn with_environment(is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Process> {
     let mut processes = all_processes();
     processes.retain(|process| {
         let environment = fs::read(format!("/proc/{}/environ", process.pid)).unwrap_or_default();
-        environment.split(|&byte| byte == 0).any(|entry| entry.starts_with(prefix.as_bytes()))
+        environment.split(|&byte| byte == 0).any(&is_wanted)
     });
     processes
 }
 
-fn select(all: &[Stat], is_root: impl Fn(&Stat) -> bool) -> Vec<Process> {
+/// Selects the processes that are roots or descend from one.
+pub(crate) fn select(all: &[Stat], is_root: impl Fn(&Stat) -> bool) -> Vec<Process> {
     let parents: BTreeMap<u32, &Stat> = all.iter().map(|stat| (stat.process.pid, stat)).collect();
     let belongs = |stat: &&Stat| {
         let mut stat = *stat;

@@ -274,6 +274,16 @@ pub(crate) fn read_memory(tid: Tid, address: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
+/// Writes to a thread's memory, where the thread itself could.
+pub(crate) fn write_memory(tid: Tid, address: u64, bytes: &[u8]) -> io::Result<()> {
+    let local = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
+    let remote = libc::iovec { iov_base: address as *mut libc::c_void, iov_len: bytes.len() };
+    // SAFETY: the kernel only reads `bytes`. `remote` is never dereferenced in this process.
+    let written =
+        unsafe { libc::process_vm_writev(tid, &raw const local, 1, &raw const remote, 1, 0) };
+    check(written as libc::c_long)
+}
+
 /// Makes the system call that a stopped thread is entering do nothing and return `result`, which is
 /// a negated `errno` for an error. That holds even if the tracer then dies.
 #[cfg(target_arch = "x86_64")]

@@ -1,6 +1,8 @@
 //! Running external programs on the node.
 
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::{AgentError, Result};
@@ -13,7 +15,6 @@ pub(crate) struct Tool {
     name: String,
     command: Command,
     input: String,
-    quiet: bool,
 }
 
 /// A program that runs.
@@ -26,7 +27,7 @@ impl Tool {
     pub(crate) fn new(name: &str) -> Self {
         let mut command = Command::new(name);
         command.env("PATH", PATH).env("LC_ALL", "C").current_dir("/");
-        Self { name: name.to_owned(), command, input: String::new(), quiet: false }
+        Self { name: name.to_owned(), command, input: String::new() }
     }
 
     pub(crate) fn args(mut self, args: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
@@ -41,16 +42,15 @@ impl Tool {
         self
     }
 
-    /// Discards the output, so that a daemon inheriting it does not block the caller.
-    pub(crate) fn quiet(mut self) -> Self {
-        self.quiet = true;
+    pub(crate) fn env(mut self, name: &str, value: &Path) -> Self {
+        self.command.env(name, value);
         self
     }
 
     pub(crate) fn start(mut self) -> Result<Running> {
         let failed = |error: std::io::Error| AgentError::new(format!("run {}", self.name), error);
-        let output = || if self.quiet { Stdio::null() } else { Stdio::piped() };
-        let command = self.command.stdin(Stdio::piped()).stdout(output()).stderr(output());
+        let command =
+            self.command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(failed)?;
         if let Some(mut stdin) = child.stdin.take() {
             // If the program exits early, its stderr explains why.
@@ -69,11 +69,20 @@ impl Tool {
     }
 }
 
-/// Runs one of the store's shell scripts. Daemons that it starts keep running.
-pub(crate) fn run_script(script: &str) -> Result<()> {
-    // The store must not inherit the watchdog's OOM protection.
-    let script = format!("echo 0 >/proc/self/oom_score_adj 2>/dev/null\n{script}");
-    Tool::new("/bin/sh").args(["-c", &script]).quiet().run().map(drop)
+/// Finds a program as a shell would.
+pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
+    let path = format!("{}:{PATH}", std::env::var("PATH").unwrap_or_default());
+    let is_executable = |file: &PathBuf| {
+        file.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o111 != 0)
+    };
+    path.split(':').map(|directory| Path::new(directory).join(name)).find(is_executable)
+}
+
+/// Copies a file, a link or a directory with its owners, modes, times and holes. A file at `to` is replaced.
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
+    let mut cp = Tool::new("cp").args(["-aT", "--sparse=always", "--remove-destination", "--"]);
+    cp.command.args([from, to]);
+    cp.run().map(drop)
 }
 
 impl Running {

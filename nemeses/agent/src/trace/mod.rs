@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use service::{Restarts, TracedService};
 
+use crate::deployment::Steps;
 use crate::sys::process::wait_until;
-use crate::sys::tool::run_script;
 use crate::sys::{files, permission};
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
@@ -64,10 +64,10 @@ pub enum Action {
         /// If set, only writes in the data directory count, and the one at the trigger is torn: a
         /// part of it is written, which this seed chooses.
         tear: Option<u64>,
-        /// A script that keeps the service manager from restarting the services until `start` runs.
-        suppress_restart: Option<String>,
-        /// An idempotent script that starts the services.
-        start: String,
+        /// The steps that keep the service manager from restarting the services until `start` runs.
+        suppress_restart: Option<Steps>,
+        /// The steps that start the services.
+        start: Steps,
     },
     /// Fails one call on a file in the data directory, and lets the services run on untraced. The
     /// undo then restarts them, since a store may rightly refuse to go on after an I/O error.
@@ -78,20 +78,20 @@ pub enum Action {
         failures: Vec<CallFailure>,
         /// The seed that chooses the length of a short write.
         seed: u64,
-        /// An idempotent script that kills the services.
-        stop: String,
-        /// An idempotent script that starts the services.
-        start: String,
+        /// The steps that kill the services.
+        stop: Steps,
+        /// The steps that start the services.
+        start: Steps,
     },
     /// Fails every call of some kinds on the data directory with `EIO`. If any did fail, the undo
     /// restarts the services.
     FailAll {
         /// The kinds of calls.
         kinds: Vec<IoKind>,
-        /// An idempotent script that kills the services.
-        stop: String,
-        /// An idempotent script that starts the services.
-        start: String,
+        /// The steps that kill the services.
+        stop: Steps,
+        /// The steps that start the services.
+        start: Steps,
     },
     /// Holds back every sync in the data directory.
     DelaySyncs {
@@ -274,7 +274,7 @@ impl Primitive for Trace {
 
     fn apply(&self, _: &TraceUndo) -> Result<()> {
         match &self.action {
-            Action::Kill { suppress_restart: Some(script), .. } => run_script(script),
+            Action::Kill { suppress_restart: Some(steps), .. } => steps.run(),
             _ => Ok(()),
         }
     }
@@ -307,14 +307,14 @@ impl Primitive for Trace {
             Action::Fail { stop, start, .. } | Action::FailAll { stop, start, .. }
                 if report.hit.is_some() || report.affected > 0 =>
             {
-                return run_script(stop).and_then(|()| run_script(start));
+                return stop.run().and_then(|()| start.run());
             }
             _ => return Ok(()),
         };
         // A service that is still dying would pass for running, and not be started.
         wait_until(EXIT_TIMEOUT, || !report.threads.iter().any(|thread| thread.is_alive()));
         // Otherwise the service is running, or down for a reason that this fault must not hide.
-        if report.hit.is_some() || suppress_restart.is_some() { run_script(start) } else { Ok(()) }
+        if report.hit.is_some() || suppress_restart.is_some() { start.run() } else { Ok(()) }
     }
 
     /// The kernel detaches from all threads when their tracer exits.

@@ -327,7 +327,7 @@ mod tests {
             data: Some("/node/data".into()),
             logs: vec!["/node/log/image/db/log/*.txt".into()],
             mounts: mounts.map(|(s, t)| Mount { source: s.into(), target: t.into() }).into(),
-            restarts: Restarts::Polled(String::new()),
+            restarts: Restarts::Gated("/run".into()),
         };
         let decoder = Decoder::new(&service, None);
         for (path, reported) in [("/db/wal/1", "wal/1"), ("/db", "."), ("/etc/db", "/etc/db")] {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::deployment::{ServiceId, processes_of};
 use crate::image::Mount;
-use crate::sys::tool::Tool;
 use crate::{AgentError, Process, Result};
 
 /// A service to trace.
@@ -32,9 +32,8 @@ pub enum Restarts {
     /// The service waits for the tracer. In this directory, its main process opens the file `gate`,
     /// writes `PID START_TICKS` to the file `main`, and locks `gate` before it runs its command.
     Gated(PathBuf),
-    /// This script, which prints `PID START_TICKS` for each process, is polled. The first moments
-    /// of the service are missed.
-    Polled(String),
+    /// The processes of this service are polled. Its first moments are missed.
+    Polled(ServiceId),
 }
 
 impl Restarts {
@@ -56,11 +55,17 @@ impl Restarts {
 
     /// Returns live processes from which all others of the service descend, or none after a pause.
     pub(super) fn poll(&self) -> Vec<Process> {
-        let (list, pause_ms) = match self {
-            Self::Gated(directory) => (fs::read_to_string(directory.join("main")).ok(), 3),
-            Self::Polled(script) => (Tool::new("/bin/sh").args(["-c", script]).run().ok(), 50),
+        let (mut processes, pause_ms) = match self {
+            Self::Gated(directory) => (
+                Process::parse_list(
+                    &fs::read_to_string(directory.join("main")).unwrap_or_default(),
+                ),
+                3,
+            ),
+            Self::Polled(service) => {
+                (processes_of(std::slice::from_ref(service)).unwrap_or_default(), 50)
+            }
         };
-        let mut processes = Process::parse_list(&list.unwrap_or_default());
         processes.retain(|process| process.is_alive());
         if processes.is_empty() {
             std::thread::sleep(Duration::from_millis(pause_ms));

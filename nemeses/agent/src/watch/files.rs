@@ -1,14 +1,17 @@
 //! Finding log files and reading parts of them.
 
 use std::collections::BTreeMap;
-use std::ffi::{CStr, CString};
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 
 use serde::{Deserialize, Serialize};
 
-/// The bytes that the reads of one round share. Escaped, they still fit into one line of a reply.
+use crate::session::Session;
+use crate::sys::files::glob;
+use crate::{Bytes, Request, Result};
+
+/// The bytes that the reads of one round share. Other replies wait behind them.
 const ROUND_BYTES: u64 = 512 << 10;
 /// The bytes that a read may return however little of that is left.
 const READ_BYTES_MIN: u64 = 2 << 10;
@@ -59,20 +62,11 @@ pub struct FileReport {
     pub chunks: Vec<Option<Bytes>>,
 }
 
-/// Any bytes. They are serialized as Latin-1 text, in which a log stays nearly its own size.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(into = "String", from = "String")]
-pub struct Bytes(pub Vec<u8>);
+impl Request for FileQuery {
+    type Reply = FileReport;
 
-impl From<Bytes> for String {
-    fn from(bytes: Bytes) -> Self {
-        bytes.0.into_iter().map(char::from).collect()
-    }
-}
-
-impl From<String> for Bytes {
-    fn from(text: String) -> Self {
-        Self(text.chars().map(|c| c as u8).collect())
+    fn execute(self, _: &Session, _: Vec<u8>) -> Result<FileReport> {
+        Ok(self.answer())
     }
 }
 
@@ -103,32 +97,4 @@ impl FileQuery {
 fn stamp(path: &str) -> Option<Stamp> {
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
     Some(Stamp { inode: file.ino(), size: file.len(), modified: (file.mtime(), file.mtime_nsec()) })
-}
-
-/// Expands a pattern as the shell does, which the service's control script uses for the same ones.
-#[expect(unsafe_code, reason = "glob(3) has no wrapper")]
-fn glob(pattern: &str) -> Vec<String> {
-    let Ok(pattern) = CString::new(pattern) else { return Vec::new() };
-    // SAFETY: a zeroed `glob_t` is an empty list. `glob` leaves `gl_pathc` valid strings in it, which
-    // are copied before `globfree`.
-    unsafe {
-        let mut found: libc::glob_t = std::mem::zeroed();
-        libc::glob(pattern.as_ptr(), 0, None, &raw mut found);
-        let paths = (0..found.gl_pathc).map(|index| CStr::from_ptr(*found.gl_pathv.add(index)));
-        let paths = paths.map(|path| path.to_string_lossy().into_owned()).collect();
-        libc::globfree(&raw mut found);
-        paths
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_bytes_survive_json() {
-        let bytes = Vec::from_iter(0..=255);
-        let json = serde_json::to_string(&Bytes(bytes.clone())).unwrap();
-        assert_eq!(serde_json::from_str::<Bytes>(&json).unwrap().0, bytes);
-    }
 }

@@ -1,63 +1,114 @@
-//! Reading the state of a node's services and their logs, for the controller's follower.
+//! Watching a node's services, their logs and its machine, for the controller's follower.
 //!
-//! The follower asks several times a second for the whole run, so an answer normally starts no
-//! process. A watcher changes nothing, and has a connection of its own: it needs neither the journal
-//! nor the lease, and never waits behind a fault.
+//! The follower reads the state with a [`Query`]. It then sends the [`AwaitChange`] of that report, and so
+//! is told when there is something new to read.
 
 mod cpu;
 mod files;
-mod status;
+mod machine;
 
-use std::io::{self, BufRead, Write};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 pub use cpu::{CpuWaits, ThreadTimes, cpu_waits};
-pub use files::{Bytes, FileQuery, FileRead, FileReport, Stamp};
+pub use files::{FileQuery, FileRead, FileReport, Stamp};
+pub use machine::MachineReading;
 use serde::{Deserialize, Serialize};
-pub use status::StatusQuery;
 
-use self::status::StatusCache;
-use crate::Result;
+use crate::deployment::{Service, ServiceId, ServiceStatus};
+use crate::session::Session;
+use crate::{Process, Request, Result};
 
-/// One round of questions, sent as a line of JSON. The reply is a line with a `Result` of [`Report`].
+/// The longest wait for a change. It bounds the time between two samples of the machine, and the delay in
+/// noticing a new process, or one that has begun to listen.
+pub const QUIET_MAX: Duration = Duration::from_secs(2);
+/// The time between two looks for a change, each of which costs a few system calls.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Reads the state of services, and the next parts of their logs.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Query {
     /// The services.
-    pub services: Vec<StatusQuery>,
+    pub services: Vec<ServiceId>,
     /// The log files.
     pub files: FileQuery,
-    /// The processes whose waits for a processor are wanted.
-    pub pids: Vec<u32>,
 }
 
 /// The answer to a [`Query`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Report {
-    /// The output of each service's status script.
-    pub statuses: Vec<String>,
+    /// The status of each service.
+    pub statuses: Vec<ServiceStatus>,
     /// The log files, read after the statuses so that a process's last words arrive with its death.
     pub files: FileReport,
-    /// The waits of the threads of those processes.
+    /// The waits of the services' threads.
     pub cpu_waits: CpuWaits,
+    /// The machine, also read after the statuses, so that it has counted the kill of a process that is gone.
+    pub machine: MachineReading,
+    /// The request that waits until this report is out of date. There is none for a systemd unit, whose
+    /// journal only a query reads.
+    pub next: Option<AwaitChange>,
 }
 
-/// Answers queries until end-of-file.
-///
-/// # Errors
-/// If the connection breaks, or a line is not a [`Query`].
-pub fn serve(queries: impl BufRead, mut replies: impl Write) -> io::Result<()> {
-    let mut cache = StatusCache::default();
-    for line in queries.lines() {
-        let Query { services, files, pids } = serde_json::from_str(&line?)?;
-        let statuses: Result<_> = services.iter().map(|service| cache.status(service)).collect();
-        let report = statuses.map(|statuses| Report {
-            statuses,
-            files: files.answer(),
-            cpu_waits: cpu_waits(&pids),
-        });
-        let mut line = serde_json::to_vec(&report)?;
-        line.push(b'\n');
-        replies.write_all(&line)?;
-        replies.flush()?;
+impl Request for Query {
+    type Reply = Report;
+
+    fn execute(self, _: &Session, _: Vec<u8>) -> Result<Report> {
+        let services = Vec::from_iter(self.services.iter().map(Service::load));
+        let event_files = services.iter().flatten().flat_map(Service::event_files);
+        let event_files = FileQuery {
+            paths: event_files.map(|path| path.to_string_lossy().into()).collect(),
+            ..FileQuery::default()
+        };
+        // Stamps come before the contents that they stand for, so that no change can be missed.
+        let mut stamps = event_files.answer().stamps;
+        let mut statuses = Vec::new();
+        for service in &services {
+            statuses.push(service.as_ref().map(Service::status).transpose()?.unwrap_or_default());
+        }
+        let files = self.files.answer();
+        stamps.extend(files.stamps.clone());
+
+        let processes = Vec::from_iter(statuses.iter().flat_map(|status| status.processes.clone()));
+        let data =
+            Vec::from_iter(services.iter().flatten().filter_map(|service| service.data().cloned()));
+        let cpu_waits = cpu_waits(&Vec::from_iter(processes.iter().map(|process| process.pid)));
+        let machine = MachineReading::take(&processes, &data);
+        let mut watched = FileQuery { reads: Vec::new(), ..self.files };
+        watched.paths.extend(event_files.paths);
+        let has_unit = services.iter().flatten().any(Service::is_attached);
+        let next = (!has_unit).then_some(AwaitChange { files: watched, stamps, processes });
+        Ok(Report { statuses, files, cpu_waits, machine, next })
     }
-    Ok(())
+}
+
+/// Waits until a service has started or ended, one of its processes has exited, or a log has changed, but
+/// for two seconds at most.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AwaitChange {
+    files: FileQuery,
+    stamps: BTreeMap<String, Stamp>,
+    processes: Vec<Process>,
+}
+
+impl Request for AwaitChange {
+    /// The time from its arrival for which nothing had changed, or `None` if something had by then.
+    type Reply = Option<Duration>;
+
+    fn execute(self, _: &Session, _: Vec<u8>) -> Result<Option<Duration>> {
+        let start = Instant::now();
+        let mut quiet = None;
+        loop {
+            let elapsed = start.elapsed();
+            let are_alive = self.processes.iter().all(|process| process.is_alive());
+            if !are_alive || self.files.answer().stamps != self.stamps {
+                return Ok(quiet);
+            }
+            quiet = Some(elapsed);
+            if elapsed >= QUIET_MAX {
+                return Ok(quiet);
+            }
+            std::thread::sleep(LOOK_INTERVAL);
+        }
+    }
 }

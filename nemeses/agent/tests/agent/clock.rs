@@ -50,6 +50,13 @@ impl Store {
         store
     }
 
+    /// Starts `calls.c` in the given mode, and has it answer once.
+    fn calls(mode: &str) -> Self {
+        let mut store = Self::new(&format!("cc -O2 $programs/calls.c; exec ./a.out {mode}"));
+        store.ask();
+        store
+    }
+
     fn process(&self) -> Process {
         Process::of(self.child.id()).unwrap()
     }
@@ -84,7 +91,7 @@ impl Store {
     }
 
     fn pause(&self, node: &mut Node) {
-        let stop = Stop { processes: vec![self.process()], list: None };
+        let stop = Stop { processes: vec![self.process()], services: Vec::new() };
         node.try_apply_as("pause", Spec::Stop(stop)).unwrap();
     }
 
@@ -284,6 +291,52 @@ fn a_wait_on_the_wall_clock_ends_when_that_clock_says_so() {
     for seconds in [-86_400, 86_400] {
         change_clocks(&mut node, jump(seconds));
         assert!(store.ask()[0] >= 0);
+        node.undo();
+    }
+}
+
+#[test]
+fn system_calls_that_read_the_wall_clock_agree_with_it() {
+    let (mut node, mut store) = (Node::new(), Store::calls("readings"));
+    store.keep_time(&mut node);
+    change_clocks(&mut node, jump(600));
+    let (before, readings, after) = (now_ns(), store.ask(), now_ns());
+    for reading in readings {
+        assert!((before - 1000..=after).contains(&(reading - 600 * SECOND)), "{reading}");
+    }
+}
+
+#[test]
+fn a_file_keeps_the_time_that_the_clock_showed_when_it_was_written() {
+    let (mut node, mut store) = (Node::new(), Store::calls("files"));
+    store.keep_time(&mut node);
+    let mut known = store.ask().split_off(2);
+    let mut write_file = |store: &mut Store, offset_ns: i64| {
+        let before = kernel_ns(ClockId::CLOCK_REALTIME_COARSE);
+        let times = store.ask();
+        let [now, given, ref earlier @ .., new] = times[..] else { panic!("{times:?}") };
+        assert_eq!(given, now, "a time that the program has set is not moved again");
+        assert_eq!(earlier, known, "no time changes without a write");
+        assert!((before + offset_ns..=now).contains(&new), "{times:?}");
+        known.push(new);
+    };
+    for seconds in [600, -600] {
+        change_clocks(&mut node, jump(seconds));
+        write_file(&mut store, seconds * SECOND);
+        assert_eq!(node.undo().figures["needs_timekeeper"], true);
+        write_file(&mut store, 0);
+    }
+}
+
+#[test]
+fn what_is_left_of_a_wait_counts_down_by_the_own_clock() {
+    let (mut node, mut store) = (Node::new(), Store::calls("remainders"));
+    store.keep_time(&mut node);
+    for rate_ppm in [-5e5, 100.0, 5e5] {
+        change_clocks(&mut node, ClockChange::Drift { rate_ppm });
+        let times = store.ask();
+        let possible = 100 * SECOND - times[0]..100 * SECOND;
+        assert!(times[1..].iter().all(|left| possible.contains(left)), "{rate_ppm}: {times:?}");
         node.undo();
     }
 }

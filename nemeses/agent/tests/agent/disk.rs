@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::node::{Node, until};
+use crate::node::{Node, steps, until};
 use deposed_agent::disk::{Corruption, Damage, DiskFull, PowerCut};
-use deposed_agent::{Process, Request, Spec};
+use deposed_agent::{FaultRequest, Process, Spec};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -87,8 +87,8 @@ impl Machine {
             processes: vec![store],
             owned: vec![],
             data: self.path().join("data"),
-            stop: String::new(),
-            start: Some(format!("echo started >>{}/log", self.path().display())),
+            stop: Default::default(),
+            start: Some(steps(format!("echo started >>{}/log", self.path().display()))),
         }
     }
 }
@@ -136,15 +136,15 @@ fn a_partial_power_cut_keeps_a_prefix_of_each_file() {
 #[test]
 fn power_cut_kills_a_process_that_was_forked_after_the_listing() {
     let machine = Machine::new();
-    let stop = format!("kill -KILL $(cat {}/pid) || true", machine.path().display());
+    let stop = steps(format!("kill -KILL $(cat {}/pid) || true", machine.path().display()));
     let spec = Spec::PowerCut(PowerCut { stop, ..machine.power_cut(machine.store()) });
     let mut node = machine.agent();
-    node.try_request(&Request::Apply { name: "test-1".into(), spec }).unwrap();
+    node.try_request(&FaultRequest::Apply { name: "test-1".into(), spec }).unwrap();
     machine.sh(&format!(
         "rm pid; cd data; setsid -f sh -c '{RECORD_PID}; exec sleep 1000' >/dev/null 2>&1 </dev/null
          cd ..; until [ -s pid ]; do sleep 0.01; done"
     ));
-    node.try_request(&Request::Fire { name: "test-1".into() }).unwrap();
+    node.try_request(&FaultRequest::Fire { name: "test-1".into() }).unwrap();
     let seen = node.prove();
     assert!(seen.holds, "{seen:?}");
 }
@@ -155,11 +155,12 @@ fn power_cut_waits_to_be_fired_and_for_other_mount_namespaces() {
     let machine = Machine::new();
     let store = machine.store();
     let mut node = machine.agent();
-    node.try_request(&Request::Apply { name: "test-1".into(), spec: machine.cut(store) }).unwrap();
+    node.try_request(&FaultRequest::Apply { name: "test-1".into(), spec: machine.cut(store) })
+        .unwrap();
     assert!(store.is_alive() && !node.prove().holds);
     machine.sh("setsid -f unshare --mount sh -c 'echo >held; sleep 1' >/dev/null 2>&1 </dev/null
         until [ -e held ]; do sleep 0.01; done");
-    node.try_request(&Request::Fire { name: "test-1".into() }).unwrap();
+    node.try_request(&FaultRequest::Fire { name: "test-1".into() }).unwrap();
     let seen = node.prove();
     assert!(seen.holds, "{seen:?}");
     assert_eq!(machine.sh("cat data/synced"), "acknowledged");
@@ -208,7 +209,7 @@ fn full_disk_stays_full_until_undone() {
     let mut node = machine.agent();
     let write = "dd if=/dev/zero of=data/new bs=64k count=4 conv=fsync 2>&1; rm -f data/new";
     let data = machine.path().join("data");
-    let start = Some(format!("echo started >>{}/log", machine.path().display()));
+    let start = Some(steps(format!("echo started >>{}/log", machine.path().display())));
     let seen = node.apply(Spec::DiskFull(DiskFull { data, owned: vec![], start }));
     assert!(seen.summary.contains("MiB taken, no room"), "{}", seen.summary);
     assert!(machine.sh(write).contains("No space left"));
@@ -223,7 +224,7 @@ fn full_disk_stays_full_until_undone() {
 
 /// Returns a corruption of a store that runs only while `file` is absent or intact.
 fn damage(machine: &Machine, corruption: Corruption, seed: u64) -> Spec {
-    let there = |script: &str| format!("cd {}; {script}", machine.path().display());
+    let there = |script: &str| steps(format!("cd {}; {script}", machine.path().display()));
     Spec::Damage(Damage {
         data: machine.path().join("data/store"),
         corruption,

@@ -1,14 +1,16 @@
 //! Unpacking and entering images. Whatever a hostile layer aims at lies in a temporary directory.
 
 use std::fs;
-use std::io::{Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use deposed_agent::image::{Container, ContainerService, Mount};
+use deposed_agent::image::{Container, ContainerService, Mount, UnpackLayer};
+use deposed_agent::protocol::Rejection;
 use tar::{EntryType, Header};
 use tempfile::TempDir;
+
+use crate::connection::Connection;
 
 /// A layer's entry: its type, its path, and its contents or the target of its link.
 type Entry<'a> = (EntryType, &'a str, &'a str);
@@ -39,7 +41,7 @@ impl Image {
         command
     }
 
-    fn unpack(&self, entries: &[Entry<'_>]) -> Output {
+    fn unpack(&self, entries: &[Entry<'_>]) -> Result<bool, Rejection> {
         let mut layer = tar::Builder::new(Vec::new());
         for &(kind, path, text) in entries {
             // The library's setters refuse the paths that are of interest here.
@@ -54,10 +56,18 @@ impl Image {
             header.set_cksum();
             layer.append(&header, contents.as_bytes()).unwrap();
         }
-        let mut file = tempfile::tempfile().unwrap();
-        file.write_all(&layer.into_inner().unwrap()).unwrap();
-        file.rewind().unwrap();
-        self.agent(&["unpack"]).stdin(file).output().unwrap()
+        let file = self.path("layer");
+        fs::write(&file, layer.into_inner().unwrap()).unwrap();
+        fs::create_dir_all(self.path("image")).unwrap();
+        let sha256 = succeeds(Command::new("sha256sum").arg(&file).output().unwrap())[..64].into();
+        let mut serve = Command::new(env!("CARGO_BIN_EXE_deposed-agent"));
+        serve.arg("--home").args([self.path("run"), self.path("lib")]).arg("serve");
+        let mut agent = Connection::to(&mut serve);
+        let unpacked = agent.try_ask(&UnpackLayer { dir: self.path("image"), file, sha256 });
+        // The agent itself is not confined to the image.
+        agent.sh(&format!("test -e {}", self.path("outside").display()));
+        agent.kill();
+        unpacked
     }
 
     /// Lists the files below a directory, each with its type.
@@ -109,24 +119,28 @@ fn succeeds(output: Output) -> String {
 #[test]
 fn whiteouts_remove_only_what_lower_layers_have() {
     let image = Image::new();
-    succeeds(image.unpack(&[
-        (FILE, "a/gone", ""),
-        (FILE, "a/kept", "old"),
-        (FILE, "opaque/old", ""),
-        (FILE, "opaque/sub/old", ""),
-        (FILE, "replaced/old", ""),
-        (SYMLINK, "link", "/a"),
-    ]));
-    succeeds(image.unpack(&[
-        (DIRECTORY, "./", ""),
-        (FILE, "./link/.wh.gone", ""),
-        (HARD_LINK, "a/same", "/a/kept"),
-        (FILE, "opaque/sub/new", ""),
-        (FILE, "opaque/.wh..wh..opq", ""),
-        (FILE, "replaced", "file"),
-        (FILE, ".wh.replaced", ""),
-        (FILE, ".wh.never-there", ""),
-    ]));
+    image
+        .unpack(&[
+            (FILE, "a/gone", ""),
+            (FILE, "a/kept", "old"),
+            (FILE, "opaque/old", ""),
+            (FILE, "opaque/sub/old", ""),
+            (FILE, "replaced/old", ""),
+            (SYMLINK, "link", "/a"),
+        ])
+        .unwrap();
+    image
+        .unpack(&[
+            (DIRECTORY, "./", ""),
+            (FILE, "./link/.wh.gone", ""),
+            (HARD_LINK, "a/same", "/a/kept"),
+            (FILE, "opaque/sub/new", ""),
+            (FILE, "opaque/.wh..wh..opq", ""),
+            (FILE, "replaced", "file"),
+            (FILE, ".wh.replaced", ""),
+            (FILE, ".wh.never-there", ""),
+        ])
+        .unwrap();
     let expected = "a/kept:f a/same:f a:d link:l opaque/sub/new:f opaque/sub:d opaque:d replaced:f";
     assert_eq!(image.list("image/root").join(" "), expected);
     let kept = image.path("image/root/a/kept").metadata().unwrap();
@@ -166,7 +180,7 @@ fn no_entry_of_a_layer_reaches_outside() {
     for (is_accepted, entries) in cases {
         // Once in a single layer, and once with a layer for each entry.
         for size in [entries.len(), 1] {
-            let accepted = entries.chunks(size).all(|layer| image.unpack(layer).status.success());
+            let accepted = entries.chunks(size).all(|layer| image.unpack(layer) == Ok(true));
             image.assert_contained(&format!("{entries:?}"));
             assert_eq!(accepted, is_accepted, "{entries:?}");
             fs::remove_dir_all(image.path("image")).unwrap();
@@ -178,15 +192,15 @@ fn no_entry_of_a_layer_reaches_outside() {
 fn devices_and_fifos_are_left_out() {
     let image = Image::new();
     let kinds = [(EntryType::Block, "disk"), (EntryType::Char, "mem"), (EntryType::Fifo, "pipe")];
-    succeeds(image.unpack(&kinds.map(|(kind, name)| (kind, name, ""))));
-    succeeds(image.unpack(&[(FILE, "disk", "x")]));
+    image.unpack(&kinds.map(|(kind, name)| (kind, name, ""))).unwrap();
+    image.unpack(&[(FILE, "disk", "x")]).unwrap();
     assert_eq!(image.list("image/root"), ["disk:f"]);
 }
 
 #[test]
 fn the_configuration_of_the_image_applies() {
     let image = Image::new();
-    succeeds(image.unpack(&[(FILE, "etc/passwd", "db:x:70:71::/home/db:\n")]));
+    image.unpack(&[(FILE, "etc/passwd", "db:x:70:71::/home/db:\n")]).unwrap();
     let report = "read stored </var/lib/db/file; while read name id _; do case $name in [UG]id:) \
                   ids=$ids$id,;; esac; done </proc/self/status; echo $0 $ids $PWD $HOME $A $B $LANG \
                   $TERM $stored";
@@ -210,18 +224,19 @@ fn the_configuration_of_the_image_applies() {
     assert_eq!(succeeds(run("db", &["owner"])), "70:71\n");
     // This machine has `ls`, but the image does not.
     assert_eq!(run("", &["run", "ls"]).status.code(), Some(127));
-    assert_eq!(["sh", "ls"].map(|name| run("", &["has", name]).status.code()), [Some(0), Some(1)]);
 }
 
 #[test]
 fn links_cannot_move_a_mount_out_of_the_image_and_no_mount_is_left() {
     let image = Image::new();
     let outside = image.path("outside").display().to_string();
-    succeeds(image.unpack(&[
-        (SYMLINK, "var", &outside),
-        (SYMLINK, "dev", "../../outside/dev"),
-        (SYMLINK, "etc/hosts", &format!("{outside}/victim")),
-    ]));
+    image
+        .unpack(&[
+            (SYMLINK, "var", &outside),
+            (SYMLINK, "dev", "../../outside/dev"),
+            (SYMLINK, "etc/hosts", &format!("{outside}/victim")),
+        ])
+        .unwrap();
     image.configure(Container::default());
     let script = "read text </var/lib/db/file; echo $text";
     assert_eq!(succeeds(image.agent(&["run", "sh", "-c", script]).output().unwrap()), "stored\n");

@@ -1,23 +1,21 @@
 //! The agent's journal, lease and watchdog: faults are undone whichever process dies.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::io::Write;
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use deposed_agent::{Journal, Process, ProcessStatus, Reply, Request, Spec, StateDir, Stop};
+use deposed_agent::{
+    EndSession, FaultReply, FaultRequest, Journal, Process, ProcessStatus, Spec, StateDir, Stop,
+};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
+
+use crate::connection::Connection;
+use crate::node::{steps, until};
 
 /// Private state directories for one test.
 struct Node {
     dir: TempDir,
-}
-
-/// A connection to an agent.
-struct Connection {
-    agent: Child,
-    requests: ChildStdin,
-    replies: BufReader<ChildStdout>,
 }
 
 impl Node {
@@ -36,11 +34,7 @@ impl Node {
     }
 
     fn connect(&self) -> Connection {
-        let mut serve = self.program("serve");
-        let mut agent = serve.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let requests = agent.stdin.take().unwrap();
-        let replies = BufReader::new(agent.stdout.take().unwrap());
-        Connection { agent, requests, replies }
+        Connection::to(&mut self.program("serve"))
     }
 
     fn records(&self) -> usize {
@@ -49,30 +43,16 @@ impl Node {
 }
 
 impl Connection {
-    fn ask(&mut self, request: &Request) -> Reply {
-        writeln!(self.requests, "{}", serde_json::to_string(request).unwrap()).unwrap();
-        let mut line = String::new();
-        self.replies.read_line(&mut line).unwrap();
-        serde_json::from_str(&line).unwrap()
-    }
-
-    fn renew(&mut self, ttl: Duration) {
-        let ttl_ms = ttl.as_millis() as u64;
-        assert_eq!(self.ask(&Request::Renew { ttl_ms }), Reply::Done);
-    }
-
     fn stop(&mut self, target: &Target) {
-        let spec = Spec::Stop(Stop { processes: vec![target.process], list: None });
-        assert_eq!(self.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
-        match self.ask(&Request::Prove { name: "pause-1".into() }) {
-            Reply::Observed(observation) => assert!(observation.holds, "{observation:?}"),
+        let spec = Spec::Stop(Stop { processes: vec![target.process], services: vec![] });
+        assert_eq!(
+            self.ask(&FaultRequest::Apply { name: "pause-1".into(), spec }),
+            FaultReply::Done
+        );
+        match self.ask(&FaultRequest::Prove { name: "pause-1".into() }) {
+            FaultReply::Observed(observation) => assert!(observation.holds, "{observation:?}"),
             other => panic!("{other:?}"),
         }
-    }
-
-    fn kill(mut self) {
-        self.agent.kill().unwrap();
-        self.agent.wait().unwrap();
     }
 }
 
@@ -97,16 +77,6 @@ impl Drop for Target {
     }
 }
 
-#[track_caller]
-fn until(what: &str, mut is: impl FnMut() -> bool) -> Duration {
-    let start = Instant::now();
-    while !is() {
-        assert!(start.elapsed() < Duration::from_secs(60), "never came true: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    start.elapsed()
-}
-
 fn stopped(target: &Target) -> bool {
     target.process.status() == ProcessStatus::Stopped
 }
@@ -120,8 +90,8 @@ fn fault_is_applied_verified_and_undone() {
     assert!(stopped(&target));
     assert_eq!(node.records(), 1);
     for _ in 0..2 {
-        match connection.ask(&Request::Undo { name: "pause-1".into() }) {
-            Reply::Observed(observation) => assert!(observation.holds, "{observation:?}"),
+        match connection.ask(&FaultRequest::Undo { name: "pause-1".into() }) {
+            FaultReply::Observed(observation) => assert!(observation.holds, "{observation:?}"),
             other => panic!("{other:?}"),
         }
         assert_eq!((stopped(&target), node.records()), (false, 0));
@@ -137,13 +107,17 @@ fn a_slow_injection_does_not_use_up_the_lease() {
     let kill = deposed_agent::Kill {
         processes: vec![],
         suppress_restart: None,
-        stop: "sleep 3".into(),
-        start: String::new(),
+        stop: steps("sleep 3"),
+        start: steps("true"),
     };
-    for (name, spec) in
-        [("slow", Spec::Kill(kill)), ("next", Spec::Stop(Stop { processes: vec![], list: None }))]
-    {
-        assert_eq!(connection.ask(&Request::Apply { name: name.into(), spec }), Reply::Done);
+    for (name, spec) in [
+        ("slow", Spec::Kill(kill)),
+        ("next", Spec::Stop(Stop { processes: vec![], services: vec![] })),
+    ] {
+        assert_eq!(
+            connection.ask(&FaultRequest::Apply { name: name.into(), spec }),
+            FaultReply::Done
+        );
     }
     assert_eq!(node.records(), 2);
     connection.renew(Duration::ZERO);
@@ -152,9 +126,9 @@ fn a_slow_injection_does_not_use_up_the_lease() {
 #[test]
 fn nothing_is_applied_without_a_lease() {
     let (node, target) = (Node::new(), Target::new());
-    let spec = Spec::Stop(Stop { processes: vec![target.process], list: None });
-    match node.connect().ask(&Request::Apply { name: "pause-1".into(), spec }) {
-        Reply::Failed(failure) => assert!(failure.reason.contains("lease"), "{failure}"),
+    let spec = Spec::Stop(Stop { processes: vec![target.process], services: vec![] });
+    match node.connect().ask(&FaultRequest::Apply { name: "pause-1".into(), spec }) {
+        FaultReply::Failed(failure) => assert!(failure.reason.contains("lease"), "{failure}"),
         other => panic!("{other:?}"),
     }
     assert!(!stopped(&target));
@@ -163,7 +137,7 @@ fn nothing_is_applied_without_a_lease() {
 #[test]
 fn watchdog_heals_only_after_the_lease_expires() {
     let ttl = Duration::from_secs(3);
-    let ends: [fn(Connection); 3] = [std::mem::forget, Connection::kill, drop];
+    let ends: [fn(Connection); 3] = [std::mem::forget, |mut connection| connection.kill(), drop];
     let mut running = Vec::new();
     for end in ends {
         let (node, target) = (Node::new(), Target::new());
@@ -215,8 +189,12 @@ fn heal_undoes_only_journaled_changes() {
     until("it is stopped", || stopped(&other));
     let mut connection = node.connect();
     connection.renew(Duration::from_secs(60));
-    let spec = Spec::Stop(Stop { processes: vec![target.process, other.process], list: None });
-    assert_eq!(connection.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
+    let spec =
+        Spec::Stop(Stop { processes: vec![target.process, other.process], services: vec![] });
+    assert_eq!(
+        connection.ask(&FaultRequest::Apply { name: "pause-1".into(), spec }),
+        FaultReply::Done
+    );
     connection.kill();
     for _ in 0..2 {
         assert!(node.program("heal").status().unwrap().success());
@@ -229,14 +207,14 @@ fn heal_undoes_only_journaled_changes() {
 fn invalid_requests_get_an_error() {
     let node = Node::new();
     let mut connection = node.connect();
-    writeln!(connection.requests, "what?").unwrap();
-    let mut line = String::new();
-    connection.replies.read_line(&mut line).unwrap();
-    assert!(line.contains("read a request"), "{line}");
     connection.renew(Duration::from_secs(60));
-    let spec = Spec::Stop(Stop { processes: vec![], list: None });
-    let reply = connection.ask(&Request::Apply { name: "../pause".into(), spec });
-    assert!(matches!(reply, Reply::Failed(_)), "{reply:?}");
+    let spec = Spec::Stop(Stop { processes: vec![], services: vec![] });
+    let reply = connection.ask(&FaultRequest::Apply { name: "../pause".into(), spec });
+    assert!(matches!(reply, FaultReply::Failed(_)), "{reply:?}");
+    connection.renew(Duration::ZERO);
+    // After a line that is no request, the start of the next one is unknown.
+    writeln!(connection.requests, "what?").unwrap();
+    assert!(!connection.agent.wait().unwrap().success());
 }
 
 #[test]
@@ -248,11 +226,12 @@ fn new_agent_discards_stale_requests() {
     // Simulate a frozen node, on which a request stays buffered.
     let agent = Process::of(before.agent.id()).unwrap();
     agent.signal(Signal::SIGSTOP).unwrap();
-    let spec = Spec::Stop(Stop { processes: vec![exempt.process], list: None });
-    let late = Request::Apply { name: "pause-2".into(), spec };
-    writeln!(before.requests, "{}", serde_json::to_string(&late).unwrap()).unwrap();
+    let spec = Spec::Stop(Stop { processes: vec![exempt.process], services: vec![] });
+    let late = FaultRequest::Apply { name: "pause-2".into(), spec };
+    before.send(&late);
 
     let mut connection = node.connect();
+    connection.ask(&EndSession { process: agent });
     connection.renew(Duration::from_secs(60));
     let _ = agent.signal(Signal::SIGCONT);
     before.agent.wait().unwrap();

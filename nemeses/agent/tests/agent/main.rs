@@ -2,13 +2,16 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod claim;
 mod clock;
+mod connection;
 mod cut;
 mod degrade;
 mod disk;
 mod image;
 mod lifecycle;
 mod node;
+mod ownership;
 mod system_clock;
 mod trace;
 #[cfg(target_arch = "x86_64")]

@@ -1,19 +1,22 @@
 //! Test helpers: an agent with private state directories, and network namespaces.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use deposed_agent::{AgentError, Journal, Lease, Observation, Reply, Request, Spec, StateDir};
+use deposed_agent::deployment::Steps;
+use deposed_agent::{
+    AgentError, FaultReply, FaultRequest, Journal, Lease, Observation, Spec, StateDir,
+};
 use tempfile::TempDir;
+
+use crate::connection::Connection;
 
 /// A connection to an agent that has a lease.
 pub(crate) struct Node {
     dir: TempDir,
-    agent: Child,
-    requests: ChildStdin,
-    replies: BufReader<ChildStdout>,
+    pub(crate) connection: Connection,
 }
 
 impl Node {
@@ -36,26 +39,19 @@ impl Node {
 
     /// Connects to an agent on a command's stdin and stdout, without taking a lease.
     pub(crate) fn behind(dir: TempDir, command: &mut Command) -> Self {
-        let mut agent = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let requests = agent.stdin.take().unwrap();
-        let replies = BufReader::new(agent.stdout.take().unwrap());
-        Self { dir, agent, requests, replies }
+        Self { dir, connection: Connection::to(command) }
     }
 
     pub(crate) fn state(&self) -> StateDir {
         StateDir::new(self.dir.path().join("run"), self.dir.path().join("lib"))
     }
 
-    pub(crate) fn ask(&mut self, request: &Request) -> Reply {
-        writeln!(self.requests, "{}", serde_json::to_string(request).unwrap()).unwrap();
-        let mut line = String::new();
-        self.replies.read_line(&mut line).unwrap();
-        serde_json::from_str(&line).unwrap()
+    pub(crate) fn ask(&mut self, request: &FaultRequest) -> FaultReply {
+        self.connection.ask(request)
     }
 
     pub(crate) fn renew(&mut self, ttl: Duration) {
-        let ttl_ms = ttl.as_millis() as u64;
-        assert_eq!(self.ask(&Request::Renew { ttl_ms }), Reply::Done);
+        self.connection.renew(ttl);
     }
 
     pub(crate) fn try_apply(&mut self, spec: Spec) -> Result<(), AgentError> {
@@ -63,15 +59,16 @@ impl Node {
     }
 
     pub(crate) fn try_apply_as(&mut self, name: &str, spec: Spec) -> Result<(), AgentError> {
-        let fire = matches!(spec, Spec::PowerCut(_)).then(|| Request::Fire { name: name.into() });
-        self.try_request(&Request::Apply { name: name.into(), spec })?;
+        let fire =
+            matches!(spec, Spec::PowerCut(_)).then(|| FaultRequest::Fire { name: name.into() });
+        self.try_request(&FaultRequest::Apply { name: name.into(), spec })?;
         fire.map_or(Ok(()), |fire| self.try_request(&fire))
     }
 
-    pub(crate) fn try_request(&mut self, request: &Request) -> Result<(), AgentError> {
+    pub(crate) fn try_request(&mut self, request: &FaultRequest) -> Result<(), AgentError> {
         match self.ask(request) {
-            Reply::Done => Ok(()),
-            Reply::Failed(failure) => Err(failure),
+            FaultReply::Done => Ok(()),
+            FaultReply::Failed(failure) => Err(failure),
             other => panic!("{other:?}"),
         }
     }
@@ -85,13 +82,13 @@ impl Node {
     }
 
     pub(crate) fn prove(&mut self) -> Observation {
-        self.seen(&Request::Prove { name: "test-1".into() })
+        self.seen(&FaultRequest::Prove { name: "test-1".into() })
     }
 
     pub(crate) fn try_prove(&mut self) -> Result<Observation, AgentError> {
-        match self.ask(&Request::Prove { name: "test-1".into() }) {
-            Reply::Observed(observation) => Ok(observation),
-            Reply::Failed(failure) => Err(failure),
+        match self.ask(&FaultRequest::Prove { name: "test-1".into() }) {
+            FaultReply::Observed(observation) => Ok(observation),
+            FaultReply::Failed(failure) => Err(failure),
             other => panic!("{other:?}"),
         }
     }
@@ -102,22 +99,21 @@ impl Node {
     }
 
     pub(crate) fn undo_as(&mut self, name: &str) -> Observation {
-        let observation = self.seen(&Request::Undo { name: name.into() });
+        let observation = self.seen(&FaultRequest::Undo { name: name.into() });
         assert!(observation.holds, "{observation:?}");
         observation
     }
 
-    fn seen(&mut self, request: &Request) -> Observation {
+    fn seen(&mut self, request: &FaultRequest) -> Observation {
         match self.ask(request) {
-            Reply::Observed(observation) => observation,
+            FaultReply::Observed(observation) => observation,
             other => panic!("{other:?}"),
         }
     }
 
     /// Kills the agent, which healing must survive.
     pub(crate) fn kill_agent(&mut self) {
-        self.agent.kill().unwrap();
-        self.agent.wait().unwrap();
+        self.connection.kill();
     }
 
     /// Lets the lease run out now.
@@ -133,15 +129,15 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        if self.agent.try_wait().is_ok_and(|status| status.is_none()) {
+        if self.connection.agent.try_wait().is_ok_and(|status| status.is_none()) {
             // Only the agent is in the namespaces of its faults.
             let records = Journal::lock(&self.state()).and_then(|journal| journal.records());
             for record in records.unwrap_or_default().into_iter().rev() {
-                self.ask(&Request::Undo { name: record.name });
+                self.ask(&FaultRequest::Undo { name: record.name });
             }
-            let _ = self.agent.kill();
+            let _ = self.connection.agent.kill();
         }
-        let _ = self.agent.wait();
+        let _ = self.connection.agent.wait();
         // Wait for the watchdog to exit, or it would recreate the temporary directory.
         let _ = Lease::new(&self.state()).end();
         let place = File::open(self.state().volatile().join("watchdog"));
@@ -191,6 +187,11 @@ impl Drop for Namespace {
         let _ = self.holder.kill();
         let _ = self.holder.wait();
     }
+}
+
+/// Makes steps of a script.
+pub(crate) fn steps(script: impl Into<String>) -> Steps {
+    Steps::script(script.into(), Duration::from_secs(60))
 }
 
 /// Polls a condition, with a timeout that allows for a busy machine.

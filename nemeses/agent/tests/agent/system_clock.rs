@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::node::until;
 use crate::virtual_machine::VirtualMachine;
 use deposed_agent::clock::ClockChange;
-use deposed_agent::{Observation, Reply, Request, Spec, SystemClock};
+use deposed_agent::{FaultReply, FaultRequest, Observation, Spec, SystemClock};
 
 /// Returns the host's boot id.
 fn here() -> String {
@@ -53,8 +53,10 @@ fn system_clock_is_changed_and_always_restored() {
     };
 
     assert_eq!(
-        machine.node.ask(&Request::Check { spec: moved(ClockChange::Drift { rate_ppm: 1.0 }) }),
-        Reply::Done
+        machine
+            .node
+            .ask(&FaultRequest::Check { spec: moved(ClockChange::Drift { rate_ppm: 1.0 }) }),
+        FaultReply::Done
     );
     let seen = machine.node.apply(moved(ClockChange::Jump { offset_ms: -600_000 }));
     assert!(seen.summary.ends_with(", 1 time-sync processes paused"), "{}", seen.summary);

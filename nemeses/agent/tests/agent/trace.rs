@@ -14,7 +14,7 @@ use deposed_agent::{Observation, Process, ProcessStatus, Spec, Stop};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use crate::node::{Namespace, Node, until};
+use crate::node::{Namespace, Node, steps, until};
 
 /// Traces `processes`, which keep their files in `dir/data` and their log in `dir/log`.
 fn trace(dir: &Path, processes: Vec<Process>, action: Action) -> Spec {
@@ -35,7 +35,7 @@ fn trigger(when: When, nth: u32, call: Call, pattern: &str) -> Trigger {
 
 /// A kill whose undo creates the file `started`.
 fn kill(dir: &Path, trigger: Trigger) -> Action {
-    let start = format!("touch {}/started", dir.display());
+    let start = steps(format!("touch {}/started", dir.display()));
     Action::Kill { trigger, tear: None, suppress_restart: None, start }
 }
 
@@ -134,7 +134,7 @@ fn only_the_selected_io_fails_and_only_until_the_undo() {
     for (failing, ..) in calls {
         let mut saver = Saver::start();
         assert_eq!(saver.ask('a').unwrap(), "10 0");
-        let note = |word| format!("echo {word} >>{}/undo", saver.dir.path().display());
+        let note = |word| steps(format!("echo {word} >>{}/undo", saver.dir.path().display()));
         let (stop, start) = (note("stopped"), note("started"));
         let mut node = saver.traced(Action::FailAll { kinds: vec![failing], stop, start });
         for (kind, request, success) in [calls, calls].concat() {
@@ -202,7 +202,7 @@ fn a_kill_strikes_exactly_at_the_nth_call() {
 fn a_torn_write_leaves_a_part_of_its_data() {
     let mut saver = Saver::start();
     let trigger = trigger(When::Before, 2, Call::Write, "*");
-    let (tear, start) = (Some(1), "true".into());
+    let (tear, start) = (Some(1), steps("true"));
     let mut node = saver.traced(Action::Kill { trigger, tear, suppress_restart: None, start });
     assert_eq!(saver.ask('a').unwrap(), "10 0");
     assert_eq!(saver.ask('a'), None);
@@ -218,7 +218,7 @@ fn one_call_fails_and_the_next_works() {
     for (failure, errno) in [(Eio, libc::EIO), (Enospc, libc::ENOSPC), (Short, 0)] {
         let mut saver = Saver::start();
         let [stop, start] = ["stop", "start"]
-            .map(|word| format!("echo {word} >>{}/undone", saver.dir.path().display()));
+            .map(|word| steps(format!("echo {word} >>{}/undone", saver.dir.path().display())));
         let (trigger, failures) = (trigger(When::After, 1, Call::Write, "*"), vec![failure]);
         let mut node = saver.traced(Action::Fail { trigger, failures, seed: 1, stop, start });
         let answer = saver.ask('a').unwrap();
@@ -281,7 +281,8 @@ fn a_pause_of_a_process_whose_only_thread_is_held_is_undone() {
     saver.send('a');
     until("the thread is held", || report(hold.prove()).hit.is_some());
     assert_eq!(saver.process().status(), ProcessStatus::Stopped);
-    let (mut pause, stop) = (Node::new(), Stop { processes: vec![saver.process()], list: None });
+    let (mut pause, stop) =
+        (Node::new(), Stop { processes: vec![saver.process()], services: vec![] });
     // One pause ends before the hold, and one after it.
     pause.apply(Spec::Stop(stop.clone()));
     pause.undo();

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use deposed_core::Service;
 use deposed_core::scenario::{Place, Role, Roles, Scenario};
 use deposed_core::{
     ClusterView, Effect, EventSender, Evidence, FaultError, FaultSpec, Node, Stop, System,
-    SystemError, quote,
+    SystemError,
 };
+use deposed_core::{ServiceAction, Steps};
 use deposed_history::FaultAction;
 use futures_util::future::join;
 use rand::seq::IndexedRandom;
@@ -21,7 +23,6 @@ use super::injection::choose;
 use super::pool::PlannedInjection;
 use super::{Executor, injections, replicas, stream};
 use crate::Result;
-use crate::evidence::sh;
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use crate::schedule::fault::Fault;
@@ -87,7 +88,7 @@ pub(super) fn errors(
         }
         let replicas = nodes.iter().filter(|node| system.is_replica(node));
         let mut services = replicas.flat_map(|node| system.services(node));
-        if let Some(service) = services.find(|service| service.first_start_marker().is_none()) {
+        if let Some(service) = services.find(|service| !service.can_repeat_first_start()) {
             errors.push(match service.unit {
                 Some(unit) => format!("`{spec}`: {unit} had its first start before the run"),
                 None => format!(
@@ -181,8 +182,9 @@ fn add_outcome(healing: &mut Evidence, victim: &str, result: &Result<(), SystemE
 async fn mark_first_start(run: &Coordinator, node: &str, is_first: bool) -> Result<()> {
     let remote = &**run.cx.remote(node)?;
     let services = run.cx.system.services(remote.node());
-    let markers = services.iter().filter_map(|service| service.first_start_marker());
-    let verb = if is_first { "install -D /dev/null" } else { "rm -f" };
-    let commands = Vec::from_iter(markers.map(|marker| format!("{verb} {}", quote(&marker))));
-    sh(remote, commands.join(" && ")).await.map(drop)
+    let steps = Steps::for_each(
+        services.iter().map(Service::id),
+        &ServiceAction::RepeatFirstStart(is_first),
+    );
+    Ok(remote.ask(steps).await?)
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use deposed_agent::watch::FileQuery;
 use deposed_core::recovery::{QUIET_TIME, STABLE_READS, is_noisy};
-use deposed_core::{Command, EventSender, FaultContext, Remote, StateDetail, quote, sample_states};
+use deposed_core::{EventSender, FaultContext, Remote, StateDetail, sample_states};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -140,16 +141,15 @@ pub(super) async fn until_quiet(
 async fn log_bytes(cx: &FaultContext, remotes: &[&dyn Remote]) -> u64 {
     let mut asking = Vec::new();
     for remote in remotes {
-        let mut files = Vec::new();
+        let mut files = FileQuery::default();
         for service in cx.system.services(remote.node()) {
-            files.push(quote(&service.log_file()));
-            files.extend(service.logs);
+            files.paths.push(service.log_file());
+            files.patterns.extend(service.logs);
         }
-        let script = format!("stat -Lc %s {} 2>/dev/null; true", files.join(" "));
-        asking.push(remote.run(Command::new(script).idempotent()));
+        asking.push(remote.ask(files));
     }
-    let replies = Vec::from_iter(join_all(asking).await.into_iter().flatten());
-    replies.iter().flat_map(|reply| reply.lines()).filter_map(|it| it.parse::<u64>().ok()).sum()
+    let reports = join_all(asking).await.into_iter().flatten();
+    reports.flat_map(|report| report.stamps.into_values()).map(|stamp| stamp.size).sum()
 }
 
 #[cfg(test)]

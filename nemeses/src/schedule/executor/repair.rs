@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::clock::service_timekeeper;
 use deposed_agent::{Observation, Process};
+use deposed_core::Steps;
 use deposed_core::scenario::Repair;
-use deposed_core::timekeeper::service_timekeeper;
 use deposed_core::{Choice, Command, Effect, EventSender, Evidence, Service, Stop, run_step};
 use deposed_history::FaultAction;
 use deposed_history::disturbance::Processes;
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use crate::Result;
 use crate::evidence::observed;
 use crate::kind::{FaultArgs, NemesisKind};
-use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt, start_all_script};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt, start_all_steps};
 use crate::schedule::coordinator::Coordinator;
 use crate::schedule::driver::{Driver, not_applied};
 
@@ -100,8 +101,8 @@ impl NodeFault for Restart {
     type State = ();
     const SCOPE: FaultScope = FaultScope::Node;
 
-    fn undo_script(&self, _: &str, services: &[Service], _: &Value) -> Option<String> {
-        Some(start_all_script(services))
+    fn undo_steps(&self, _: &str, services: &[Service], _: &Value) -> Option<Steps> {
+        Some(start_all_steps(services))
     }
 
     async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use deposed_agent::files::{ChangeFile, FileChange};
 use deposed_core::scenario::{
     Condition, Experiment, ExperimentEvent, ExperimentPart, Load, Place, Role, Scenario, Step,
     StepRecord, StepResult,
 };
 use deposed_core::{
-    ClusterView, Command, EventSender, LoadControl, StateDetail, Stop, TargetBias, quote,
-    sample_states,
+    ClusterView, EventSender, LoadControl, StateDetail, Stop, TargetBias, sample_states,
 };
 use deposed_history::OpType;
 use futures_util::future::{join_all, select_all};
@@ -259,8 +259,9 @@ impl<'a> Sequencer<'a> {
         for remote in self.assignment.free_remotes(&[]) {
             let services = self.run.cx.system.services(remote.node());
             for data in services.into_iter().filter_map(|service| service.data) {
-                let sync = Command::new(format!("sync -f {}", quote(&data))).idempotent();
-                if let Err(error) = remote.run(sync).await {
+                let sync =
+                    ChangeFile { path: data.clone().into(), change: FileChange::SyncFileSystem };
+                if let Err(error) = remote.ask(sync).await {
                     tracing::warn!(%error, data, "cannot sync");
                 }
             }

@@ -3,44 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_agent::power_switch::{Answer, Request};
-use deposed_core::{Effect, FaultError, LineChannel, Remote};
+use deposed_agent::power_switch::{ExchangeWithSwitch, PowerOff};
+use deposed_core::{Effect, FaultError, Remote};
 use deposed_history::FaultAction;
 use futures_util::future::try_join_all;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::{Context, Outage, OwnOutages, RESTART_DELAY};
-use crate::agents::{PATH, install};
 use crate::schedule::driver::{conclude, not_applied};
 use crate::schedule::fault::Fault;
 use crate::{Result, machine};
 
-/// The time after which a node's switch, which replies every second, counts as gone.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY: Duration = Duration::from_millis(300);
 
-/// The connection to the switch on one node, which is opened when it is needed.
-pub(super) struct SwitchConnection {
-    remote: Arc<dyn Remote>,
-    channel: Option<Box<dyn LineChannel>>,
-}
-
-impl SwitchConnection {
-    /// Answers the last request, if there was one, and waits a moment for the next.
-    async fn exchange(&mut self, answer: &Answer) -> Result<Option<Request>> {
-        let channel = match self.channel.take() {
-            Some(channel) => channel,
-            None => self.remote.open_channel(&format!("exec {PATH} serve-power-switch")).await?,
-        };
-        let reply = channel.ask(&serde_json::to_string(answer)?, REPLY_TIMEOUT).await?;
-        self.channel = Some(channel);
-        Ok(serde_json::from_str(&reply)?)
-    }
-}
-
 impl OwnOutages {
-    pub(super) async fn install_switches(&self) -> Result<Vec<SwitchConnection>> {
+    pub(super) async fn install_switches(&self) -> Result<Vec<Arc<dyn Remote>>> {
         let cx = &self.run.cx;
         let refuse = |reason: &dyn std::fmt::Display| {
             FaultError::Unsupported(format!("the store uses `power_switch`: {reason}"))
@@ -56,28 +34,24 @@ impl OwnOutages {
             .prepare(cx)
             .await
             .map_err(|error| refuse(&error))?;
-        let connect = |remote: &Arc<dyn Remote>| {
-            let mut switch = SwitchConnection { remote: remote.clone(), channel: None };
-            async move {
-                install(&*switch.remote).await?;
-                switch.exchange(&Ok(())).await.map(|_| switch)
-            }
-        };
-        try_join_all(cx.cluster.remotes().iter().map(connect)).await
+        let remotes = cx.cluster.remotes();
+        try_join_all(remotes.iter().map(|remote| remote.ask(ExchangeWithSwitch { answer: None })))
+            .await?;
+        Ok(remotes.to_vec())
     }
 
     /// Carries out the requests of one node, for ever.
     pub(super) async fn serve_switch(
         self: &Arc<Self>,
-        mut switch: SwitchConnection,
+        node: Arc<dyn Remote>,
         context: &Context<'_>,
     ) {
-        let mut answer = Err("the request came before the store was started".to_owned());
+        let mut answer = None;
         loop {
-            match switch.exchange(&answer).await {
+            match node.ask(ExchangeWithSwitch { answer: answer.take() }).await {
                 Ok(Some(request)) => {
-                    let fenced = self.fence(&*switch.remote, &request, context).await;
-                    answer = fenced.map_err(|error| error.to_string());
+                    let fenced = self.fence(&*node, &request, context).await;
+                    answer = Some(fenced.map_err(|error| error.to_string()));
                 }
                 Ok(None) => {}
                 // The node may be off.
@@ -90,7 +64,7 @@ impl OwnOutages {
     async fn fence(
         self: &Arc<Self>,
         requester: &dyn Remote,
-        Request { pid, node }: &Request,
+        PowerOff { pid, node }: &PowerOff,
         context: &Context<'_>,
     ) -> Result<()> {
         let _switching = self.switching.lock().await;

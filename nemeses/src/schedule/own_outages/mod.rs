@@ -20,11 +20,11 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use self::fence::SwitchConnection;
 use super::coordinator::Coordinator;
 use super::driver::Driver;
 use super::fault::Fault;
 use crate::Result;
+use deposed_core::Remote;
 
 /// The least time for which a node stays down, as with systemd's `RestartSec`.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ pub struct OwnOutages {
     run: Arc<Coordinator>,
     exits: AnnouncedExits,
     /// The connections to the nodes' switches, until [`Self::serve`] takes them.
-    switches: Mutex<Vec<SwitchConnection>>,
+    switches: Mutex<Vec<Arc<dyn Remote>>>,
     /// Held while a request is carried out. Of two nodes that fence each other, one therefore survives.
     switching: Mutex<()>,
     begun: AtomicU32,

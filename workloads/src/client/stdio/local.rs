@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::timekeeper::CLIENT_MARKER;
+use deposed_agent::session::CLIENT_MARKER;
 use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;

@@ -1,4 +1,4 @@
-//! Clients that run on their nodes over SSH, so that they share their partitions and clocks.
+//! Clients that run on their nodes, so that they share their partitions and clocks.
 //!
 //! A built-in client runs there as a copy of this executable; see [`super::serve_client`].
 
@@ -6,21 +6,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::timekeeper::{CLIENT_MARKER, CLIENTS_TIMEKEEPER, join_timekeeper_script};
+use deposed_agent::command::{
+    AskClient, ClientAnswer, ClientSignal, CloseClient, SignalClient, StartClient,
+};
+use deposed_agent::files::ReadFile;
 use deposed_core::{
-    Client, ClientError, ClientFactory, Cluster, Command, Endpoint, LineChannel, Node, Probe,
-    Remote, RemoteError, SystemError, quote,
+    Client, ClientError, ClientFactory, Cluster, Endpoint, Node, Probe, Remote, RemoteError,
+    SystemError,
 };
 use futures_util::future::try_join_all;
 
 use super::probe::ProgramProbe;
-use super::process_tree::{new_marker, signal_script};
+use super::process_tree::new_marker;
 use super::protocol::{NoReply, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The path of this executable's copy on a node.
 const EXECUTABLE: &str = "/var/lib/deposed-agent/client";
 const HELPER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time in which the copy must show that it runs.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The length of the end of a client's log that an error shows.
+const LOG_TAIL_BYTES: u64 = 2000;
 
 /// The client factory for `--clients on-nodes`.
 pub struct OnNodes {
@@ -59,17 +66,15 @@ struct NodeEndpoint {
     remote: Arc<dyn Remote>,
 }
 
-/// Returns the shell command that starts a client on its node, and the quoted path of its log.
-fn command_and_log(spec: &ClientSpec) -> (String, String) {
+/// Returns the command that starts a client on its node, and the path of its log.
+fn command_and_log(spec: &ClientSpec) -> (Vec<String>, String) {
     match &spec.source {
         ClientSource::BuiltIn { kind, addr } => {
-            let (kind, addr) = (quote(kind.name), quote(&addr.to_string()));
-            let timeout_ms = spec.built_in_timeout().as_millis();
-            (format!("{EXECUTABLE} client {kind} {addr} {timeout_ms}"), "/dev/null".into())
+            let timeout_ms = spec.built_in_timeout().as_millis().to_string();
+            let command = [EXECUTABLE, "client", kind.name, &addr.to_string(), &timeout_ms];
+            (command.map(Into::into).into(), "/dev/null".into())
         }
-        ClientSource::Program { on_node, log, .. } => {
-            (on_node.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "), quote(log))
-        }
+        ClientSource::Program { on_node, log, .. } => (on_node.clone(), log.clone()),
     }
 }
 
@@ -81,12 +86,11 @@ async fn prepare(spec: &ClientSpec, cluster: &Cluster) -> Result<Arc<dyn Remote>
         }
         ClientSource::Program { .. } => {}
         ClientSource::BuiltIn { .. } => {
-            let bytes = tokio::fs::read("/proc/self/exe").await;
-            let bytes = bytes.map_err(|error| format!("read this executable: {error}"))?;
-            let upload = remote.upload(&bytes, EXECUTABLE, 0o755).await;
+            let program = std::fs::File::open("/proc/self/exe");
+            let mut program = program.map_err(|error| format!("read this executable: {error}"))?;
+            let upload = remote.upload_from(&mut program, EXECUTABLE, 0o755).await;
             upload.map_err(|error| format!("upload the client: {error}"))?;
-            let version = Command::new(format!("{EXECUTABLE} --version")).idempotent();
-            remote.run(version).await.map_err(|error| {
+            try_executable(remote).await.map_err(|error| {
                 format!(
                     "this build of deposed does not run on the node: {error}; use `--clients \
                      on-controller`, or build deposed on a machine like the node"
@@ -95,6 +99,18 @@ async fn prepare(spec: &ClientSpec, cluster: &Cluster) -> Result<Arc<dyn Remote>
         }
     }
     Ok(remote.clone())
+}
+
+/// Fails unless the copy of this executable prints its version.
+async fn try_executable(remote: &Arc<dyn Remote>) -> Result<(), String> {
+    let command = vec![EXECUTABLE.into(), "--version".into()];
+    let started =
+        NodeProgram::start(remote, command, "/run/deposed/client-version.log".into()).await;
+    let mut program = started.map_err(|error| error.to_string())?;
+    match program.exchange("", VERSION_TIMEOUT).await {
+        Ok(_) => Ok(()),
+        Err(_) => Err(program.stderr().await),
+    }
 }
 
 #[async_trait]
@@ -112,30 +128,43 @@ impl Endpoint for NodeEndpoint {
         let failed =
             |why| ClientError::Definite(format!("start a client on {}: {why}", spec.node.name));
         let (command, log) = command_and_log(spec);
-        let marker = new_marker();
-        let join = join_timekeeper_script(CLIENTS_TIMEKEEPER);
-        let script = format!("{join}\nexec env {CLIENT_MARKER}={marker} {command} 2>>{log}");
-        let channel = remote.open_channel(&script).await.map_err(|e| failed(e.to_string()))?;
-        let program = NodeProgram { channel: Some(channel), remote: remote.clone(), marker, log };
-        handshake(Box::new(program), &command, spec, process).await
+        let shown = command.join(" ");
+        let program = NodeProgram::start(remote, command, log).await.map_err(failed)?;
+        handshake(Box::new(program), &shown, spec, process).await
     }
 }
 
 struct NodeProgram {
-    channel: Option<Box<dyn LineChannel>>,
     remote: Arc<dyn Remote>,
     marker: String,
-    /// The file that collects standard error, quoted for the shell.
+    /// The file that collects standard error.
     log: String,
 }
 
 impl NodeProgram {
-    fn signal(&self, signal: &'static str) -> impl Future<Output = ()> + use<> {
-        let command = Command::new(signal_script(&self.marker, signal)).idempotent();
+    async fn start(
+        remote: &Arc<dyn Remote>,
+        command: Vec<String>,
+        log: String,
+    ) -> Result<Self, RemoteError> {
+        // If the start is cancelled, dropping this kills whatever it has started.
+        let program = Self { remote: remote.clone(), marker: new_marker(), log };
+        remote
+            .ask(StartClient {
+                marker: program.marker.clone(),
+                command,
+                log: program.log.clone().into(),
+            })
+            .await?;
+        Ok(program)
+    }
+
+    fn signal(&self, signal: ClientSignal) -> impl Future<Output = ()> + use<> {
+        let request = SignalClient { marker: self.marker.clone(), signal };
         let remote = self.remote.clone();
         async move {
-            if let Err(error) = remote.run(command).await {
-                tracing::info!("cannot send SIG{signal} to a client program: {error}");
+            if let Err(error) = remote.ask(request).await {
+                tracing::info!(?signal, %error, "cannot signal a client program");
             }
         }
     }
@@ -144,27 +173,43 @@ impl NodeProgram {
 #[async_trait]
 impl Program for NodeProgram {
     async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, NoReply> {
-        let closed = || NoReply::Silent("the program was closed".into());
-        let channel = self.channel.as_ref().ok_or_else(closed)?;
-        channel.ask(line, timeout).await.map_err(|error| match error {
-            RemoteError::Deadline { .. } | RemoteError::Connect { .. } => {
-                NoReply::Silent(error.to_string())
+        let request = AskClient { marker: self.marker.clone(), line: line.into(), within: timeout };
+        match self.remote.ask(request).await {
+            Ok(ClientAnswer::Line(line)) => Ok(line),
+            Ok(ClientAnswer::Silent) => {
+                Err(NoReply::Silent(format!("no reply within {timeout:?}")))
             }
-            _ => NoReply::Ended(error.to_string()),
-        })
+            Ok(ClientAnswer::Ended) => Err(NoReply::Ended("the program has ended".into())),
+            Err(error @ (RemoteError::Deadline { .. } | RemoteError::Connect { .. })) => {
+                Err(NoReply::Silent(error.to_string()))
+            }
+            Err(error) => Err(NoReply::Ended(error.to_string())),
+        }
     }
 
     async fn set_suspended(&mut self, suspended: bool) {
-        self.signal(if suspended { "STOP" } else { "CONT" }).await;
+        self.signal(if suspended { ClientSignal::Stop } else { ClientSignal::Continue }).await;
     }
 
     async fn stderr(&mut self) -> String {
-        let tail = Command::new(format!("tail -n 20 {}", self.log)).deadline(HELPER_TIMEOUT);
-        self.remote.run(tail).await.unwrap_or_default()
+        let read = self.remote.ask(ReadFile {
+            path: self.log.clone().into(),
+            offset: None,
+            length: LOG_TAIL_BYTES,
+        });
+        let tail = tokio::time::timeout(HELPER_TIMEOUT, read)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default();
+        // The first line may lack its beginning, and with it a part by which a secret is recognized.
+        let is_cut = tail.0.len() as u64 == LOG_TAIL_BYTES;
+        Vec::from_iter(String::from_utf8_lossy(&tail.0).lines().skip(is_cut.into())).join("\n")
     }
 
     async fn close(&mut self) {
-        self.channel = None;
+        let close = self.remote.ask(CloseClient { marker: self.marker.clone() });
+        let _ = tokio::time::timeout(HELPER_TIMEOUT, close).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
@@ -172,7 +217,7 @@ impl Program for NodeProgram {
 impl Drop for NodeProgram {
     fn drop(&mut self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(self.signal("KILL"));
+            runtime.spawn(self.signal(ClientSignal::Kill));
         }
     }
 }

@@ -7,7 +7,7 @@
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use deposed_core::timekeeper::CLIENT_MARKER;
+use deposed_agent::session::CLIENT_MARKER;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
@@ -38,18 +38,4 @@ pub(super) fn signal_marked(marker: &str, leader: Option<u32>, signal: Signal) {
             let _ = (killpg(pid, signal), kill(pid, signal));
         }
     }
-}
-
-/// Builds a shell script that does the same on a node.
-pub(super) fn signal_script(marker: &str, signal: &str) -> String {
-    format!(
-        "for pass in 1 2; do
-           files=$(grep -lsxzF {CLIENT_MARKER}={marker} /proc/[0-9]*/environ)
-           [ -n \"$files\" ] || break
-           for file in $files; do
-             pid=${{file#/proc/}}; pid=${{pid%/*}}
-             kill -s {signal} -- -$pid $pid 2>/dev/null
-           done
-         done; true"
-    )
 }

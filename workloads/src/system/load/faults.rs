@@ -125,8 +125,7 @@ pub(super) fn render(
         let script = add_case("recover/run", r.command("recover.run", &section.run));
         recovery.scripts.insert(r.node.name.to_string(), script);
     }
-    let services = quote(&state.path("services"));
-    let helper = format!("deposed_service() {{ sh {services}/\"$1.sh\" \"$2\"; }}");
+    let helper = format!("deposed_service() {{ {} \"$1\" \"$2\"; }}", state.service_command());
     (!cases.is_empty())
         .then(|| (path, format!("{helper}\ncd \"${{0%/*}}\"\ncase $1 in\n{cases}esac\n")))
 }

@@ -124,7 +124,6 @@ pub fn load_source(
         other_images: options.other_images.clone(),
         upgrade: options.upgrade.clone(),
         image_programs: image::programs(&file),
-        agent: options.agent,
         records: client::kind(&file, &options.client_kinds).and_then(|kind| kind.records),
     })
 }

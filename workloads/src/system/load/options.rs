@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use deposed_core::{ClientKind, StoreBuild, UpgradePlan};
 
-use crate::system::AgentProgram;
 use crate::system::node_config::NodeConfig;
 use crate::system::schema::{ScalarValue, SystemFile};
 
@@ -28,8 +27,6 @@ pub struct SystemOptions {
     pub other_images: BTreeMap<String, StoreBuild>,
     /// A second build, to which nodes can be switched.
     pub upgrade: Option<UpgradePlan>,
-    /// The node agent, which is needed to deploy an image.
-    pub agent: AgentProgram,
     /// Clients for `client.kind`, in addition to the built-in ones.
     pub client_kinds: Vec<ClientKind>,
     /// The template variable `run_id`, which keeps the keys of runs on an attached store apart.
@@ -54,7 +51,6 @@ impl Default for SystemOptions {
             store: None,
             other_images: BTreeMap::new(),
             upgrade: None,
-            agent: AgentProgram::default(),
             client_kinds: Vec::new(),
             run_id: std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().to_string(),
         }

@@ -3,9 +3,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::SystemTime;
 
-use super::BUILDS_DIR;
+use deposed_agent::store_build::BUILDS_DIR;
 
 /// One build or image in the cache. It is fetched again when it is needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +55,29 @@ impl CachedBuild {
         fs::remove_file(&self.stamp)?;
         fs::remove_dir_all(doomed)
     }
+}
+
+/// Makes `place`, which is below [`BUILDS_DIR`], an entry with a copy of `source`, unless it exists.
+pub(super) fn add_copy(source: &Path, place: &Path) -> io::Result<()> {
+    fs::create_dir_all(BUILDS_DIR)?;
+    let lock = File::open(BUILDS_DIR)?;
+    lock.lock()?;
+    if place.exists() {
+        touch(place, BUILD_STAMP);
+        return Ok(());
+    }
+    let unfinished = stamp_of(place, "part");
+    let _ = fs::remove_dir_all(&unfinished);
+    // As on a node, the files belong to root, and any user can read them.
+    let mut copy = Command::new("cp");
+    copy.args(["-RT", "--preserve=mode", "--reflink=auto", "--"]).args([source, &unfinished]);
+    if !copy.output()?.status.success()
+        || !Command::new("chmod").args(["-R", "a+rX,ug-s"]).arg(&unfinished).status()?.success()
+    {
+        return fs::remove_dir_all(&unfinished);
+    }
+    fs::rename(unfinished, place)?;
+    fs::write(stamp_of(place, BUILD_STAMP), format!("a copy of {}\n", source.display()))
 }
 
 /// Returns the user's own part of the cache, if they have a home.

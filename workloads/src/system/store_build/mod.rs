@@ -6,23 +6,12 @@ pub(super) mod image;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
-use deposed_core::{
-    Command, NodeState, Remote, StoreBuild, SystemError, SystemSource, quote, run_step,
-};
+use deposed_agent::store_build::{BUILDS_DIR, FindBuild, InstallBuild, checksum};
+use deposed_core::{Remote, StoreBuild, SystemError, SystemSource};
 
 use super::schema::{BuildsSection, SystemFile, is_identifier};
 use super::source::LoadError;
-
-/// The location of builds on nodes. It is also the controller's cache if it is writable there,
-/// so that lab nodes, which see the host's `/opt`, need no copy.
-const BUILDS_DIR: &str = "/opt/deposed/stores";
-const UNPACK_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// Prints the checksum of the directory `$1`.
-const CHECKSUM: &str = "cd \"$1\" && { find . -type f -exec sha256sum {} +; \
-    find . -type l -printf '%p %l\\n'; } | LC_ALL=C sort | sha256sum | cut -c 1-64";
 
 /// Fetches a packaged version of the store from conda-forge or Debian, unless it is cached.
 /// `version` may be a prefix such as `3.5`. Blocks, and needs the host's network.
@@ -75,39 +64,35 @@ pub fn local_store(source: &SystemSource, dir: &Path) -> Result<StoreBuild, Load
     inspect(&dir, &program, |sha256| format!("{BUILDS_DIR}/{sha256:.16}"))
 }
 
-/// Copies a build to a node, unless an identical one is there already.
-pub(super) async fn deploy(
-    build: &StoreBuild,
-    state: &NodeState,
-    remote: &dyn Remote,
-) -> Result<(), SystemError> {
-    let on_node = |script: &str| {
-        Command::new(format!("set -- {}\n{script}", quote(&build.node_dir)))
-            .deadline(UNPACK_TIMEOUT)
-    };
-    if remote.exec(on_node(CHECKSUM)).await?.text() == build.sha256 {
+/// Copies a build to a node, unless an identical one is there already. It stays there for later runs.
+pub(super) async fn deploy(build: &StoreBuild, remote: &dyn Remote) -> Result<(), SystemError> {
+    let wanted = || FindBuild { dir: build.node_dir.clone().into(), sha256: build.sha256.clone() };
+    if remote.ask(wanted()).await? {
         return Ok(());
     }
     let failed = |reason: &str| {
         SystemError::refused(remote, format!("copy {}: {reason}", build.dir.display()))
     };
-    let archive = tokio::process::Command::new("tar")
+    let tar = tokio::process::Command::new("tar")
         .args(["-cf", "-", "."])
         .current_dir(&build.dir)
         .output();
-    let archive = archive.await.map_err(|error| failed(&error.to_string()))?;
-    if !archive.status.success() {
-        return Err(failed(&String::from_utf8_lossy(&archive.stderr)));
+    let packed = tar.await.map_err(|error| failed(&error.to_string()))?;
+    if !packed.status.success() {
+        return Err(failed(&String::from_utf8_lossy(&packed.stderr)));
     }
-    state.create_directory(remote, &build.node_dir).await?;
-    remote.upload(&archive.stdout, &format!("{}/.deposed.tar", build.node_dir), 0o600).await?;
-    let unpack = format!(
-        "cd \"$1\" && tar -xof .deposed.tar && rm .deposed.tar && chmod -R a+rX . && sync -f . && {CHECKSUM}"
-    );
-    if run_step(remote, "unpack the store", on_node(&unpack)).await? != build.sha256 {
-        return Err(failed("its contents differ from the checksum in the plan"));
-    }
-    Ok(())
+    // Nodes may share a machine.
+    let archive = format!("{}-{}.tar", build.node_dir, remote.node().addr);
+    remote.upload(&packed.stdout, &archive, 0o600).await?;
+    Ok(remote.ask(InstallBuild { build: wanted(), archive: archive.into() }).await?)
+}
+
+/// Puts a build where the nodes of labs on this machine find it, since they see its `/opt`. So all labs
+/// share one copy. This must precede the lab's start. If it fails, each node gets a copy of its own.
+pub fn share_with_labs(build: &StoreBuild) {
+    let place =
+        if build.image.is_some() { image::layers_dir(build) } else { build.node_dir.clone() };
+    let _ = cache::add_copy(&build.dir, place.as_ref());
 }
 
 fn builds_section(source: &SystemSource) -> Result<BuildsSection, LoadError> {
@@ -136,7 +121,7 @@ fn inspect(
     let Some(path) = found.lines().filter(inside).min_by_key(|path| (path.len(), *path)) else {
         return Err(LoadError::Unavailable(format!("{origin} contains no executable `{program}`")));
     };
-    let sha256 = shell(CHECKSUM, &[&origin]).map_err(unreadable)?;
+    let sha256 = checksum(dir).map_err(|error| unreadable(error.to_string()))?;
     let node_dir = node_dir(&sha256);
     let node_bin = format!("{node_dir}{}", &path[1..path.rfind('/').unwrap_or(1)]);
     Ok(StoreBuild {

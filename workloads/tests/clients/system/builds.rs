@@ -24,13 +24,13 @@ async fn a_local_build_is_copied_verified_and_preferred() {
     let (system, _) = f.start(&body).await;
     assert_eq!(system.version(f.remote()).await.unwrap().as_deref(), Some("mine"));
     f.teardown().await;
-    assert!(!Path::new(&build.node_dir).exists());
+    assert!(Path::new(&build.node_dir).exists(), "the next run needs no copy");
 
     let error = f.load(&unused).unwrap().setup(&f.cluster).await.unwrap_err();
     assert!(error.to_string().contains("uses the build from"), "{error}");
     f.teardown().await;
 
-    f.sh("echo >>build/bin/uname").await;
+    f.sh(&format!("echo | tee -a build/bin/uname {}/bin/uname", build.node_dir)).await;
     let error = system.setup(&f.cluster).await.unwrap_err();
     assert!(error.to_string().contains("checksum"), "{error}");
 }
@@ -71,7 +71,7 @@ async fn a_node_runs_the_build_that_it_has_selected() {
             service.terminate(f.remote(), deposed_core::Termination::GRACE_PERIOD).await.unwrap();
         assert_eq!(ended.to_string(), "ended with exit code 3 on SIGTERM");
         // The file returns after a wipe, too.
-        f.sh(&format!("rm data/*; {}", service.start_script())).await;
+        f.sh(&format!("rm data/*; {}", service.shell_command("start"))).await;
         system.ready(f.remote()).await.unwrap();
         assert!(uses(selected).await && !uses(other).await);
         assert_eq!(f.sh("cat data/running").await, build.to_string());

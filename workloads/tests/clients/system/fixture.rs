@@ -97,6 +97,14 @@ impl Drop for Fixture {
         let result = std::thread::scope(|scope| scope.spawn(teardown).join());
         // The record of the log directory outlives teardown.
         let _ = std::fs::remove_dir_all(format!("/var/lib/deposed-state/{}", self.nodes[0].name));
+        // So does the copy of a build.
+        let upgrade = self.options.upgrade.iter().flat_map(|upgrade| &upgrade.build);
+        for build in self.options.store.iter().chain(upgrade) {
+            if build.dir.starts_with(self.dir.path()) {
+                let _ = std::fs::remove_dir_all(&build.node_dir);
+                let _ = std::fs::remove_file(format!("{}.deployed", build.node_dir));
+            }
+        }
         assert!(result.is_ok() || std::thread::panicking());
     }
 }

@@ -152,7 +152,7 @@ fn secrets_are_recognized_and_stay_out_of_fault_scripts() {
         )
         .unwrap();
     assert_eq!(system.info().secrets, [1, 2, 3, 4, 5, 6].map(|n| format!("secret-{n}")));
-    let start = system.services(&f.nodes[0])[0].start_script();
+    let start = system.services(&f.nodes[0])[0].shell_command("start");
     assert!(!format!("{start} {:?}", system.custom_faults()).contains("secret-"));
 }
 

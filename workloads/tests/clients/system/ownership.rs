@@ -34,7 +34,7 @@ async fn a_later_run_does_not_inherit_a_directory_that_was_handed_over() {
     f.options.allow_data_loss = true;
     let (system, service) = f.start(&with_data("@/theirs")).await;
     system.preflight(&f.cluster, f.remote()).await.unwrap();
-    f.sh(&service.stop_script()).await;
+    f.sh(&service.shell_command("stop")).await;
     let restored = std::fs::File::create(f.dir.path().join("theirs/restored")).unwrap();
     f.assert_refused(&with_data("@/other"), "is in use by").await;
     drop(restored);

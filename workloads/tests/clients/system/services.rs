@@ -16,16 +16,21 @@ async fn track(mounts: &str, children: &str) -> Option<String> {
     let (_, service) = f
         .start(&(running(&format!("{children}; exec sleep 600")) + "bootstrap = 'exec sleep 600'"))
         .await;
-    let start = quote(&format!("{mounts}; {}", service.start_script()));
+    let start = quote(&format!("{mounts}; {}", service.shell_command("start")));
     let cgroup = format!("cut -d ' ' -f 3 {}/main", service.run_directory().unwrap());
     // The restart cannot remove a cgroup that the new mount table hides.
     let old = f.sh(&cgroup).await;
-    f.sh(&format!("{}; rmdir {old}; unshare -m sh -c {start}", service.stop_script())).await;
+    f.sh(&format!("{}; rmdir {old}; unshare -m sh -c {start}", service.shell_command("stop")))
+        .await;
     f.await_output("wc -l <data/pids", "2").await;
-    f.await_output(&format!("{} | wc -l", service.list_script()), "3").await;
+    f.await_output(&format!("{} | wc -l", service.shell_command("list")), "3").await;
     let (main, new) = (f.processes(&service).await[0], f.sh(&cgroup).await);
     let children = f.sh(&format!("kill -9 {}; sort data/pids", main.pid)).await;
-    f.await_output(&format!("{} | cut -d ' ' -f 1 | sort", service.list_script()), &children).await;
+    f.await_output(
+        &format!("{} | cut -d ' ' -f 1 | sort", service.shell_command("list")),
+        &children,
+    )
+    .await;
     f.teardown().await;
     for pid in children.lines() {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
@@ -107,11 +112,11 @@ async fn concurrent_starts_yield_one_process_with_default_signals() {
                 + "bootstrap = 'exec sleep 600'"),
         )
         .await;
-    let (stop, start) = (service.stop_script(), service.start_script());
+    let (stop, start) = (service.shell_command("stop"), service.shell_command("start"));
     f.sh(&format!("{stop}; trap '' HUP TERM; for i in 1 2 3 4; do {start} & done; wait")).await;
     // Signals 1 to 28; the C library reserves some higher ones.
     f.await_output("grep -o '.......$' log0/*", "0000000").await;
-    f.await_output(&format!("{} | wc -l", service.list_script()), "1").await;
+    f.await_output(&format!("{} | wc -l", service.shell_command("list")), "1").await;
 }
 
 #[tokio::test]
@@ -126,7 +131,7 @@ async fn a_process_that_reuses_the_pid_is_not_a_member() {
     let record = format!("/run/deposed/services/{}/*/*/main", system.name());
     f.sh(&format!(
         "{}; sed -i 's/^[0-9]* [0-9]*/{} 1/' {record}",
-        service.stop_script(),
+        service.shell_command("stop"),
         other.id().unwrap()
     ))
     .await;
@@ -185,7 +190,7 @@ async fn bootstrap_restart_and_rejoin_are_distinct() {
         .await;
     let last_line = "tail -n 1 log0/db.log";
     f.await_output(last_line, "bootstrap nobody conf state").await;
-    f.sh(&format!("{}; {}", service.stop_script(), service.start_script())).await;
+    f.sh(&format!("{}; {}", service.shell_command("stop"), service.shell_command("start"))).await;
     f.await_output(last_line, "restart conf state").await;
 
     let fault = system.custom_faults()[0].scripts[&*f.nodes[0].name].clone();

@@ -22,7 +22,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 }
 
 /// Names a disk that filled up without a fault.
-pub(crate) fn full_disk(run: Run<'_>, faults: &[Injection]) -> Option<String> {
+pub(super) fn full_disk(run: Run<'_>, faults: &[Injection]) -> Option<String> {
     // A store may delete the file that it could not finish, so that its disk has room again.
     let had_no_space = |crash: &&Crash| {
         let is_cause = |fault: &Injection| fault.disturbance_on(&crash.node).disk == Disk::Failing;

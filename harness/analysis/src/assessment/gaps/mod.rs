@@ -8,18 +8,25 @@ mod ending;
 mod faults;
 mod leadership;
 mod load;
+mod predecessor;
 mod recovery;
 mod stalls;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_history::Injection;
 
 use crate::{Assessment, Gap, GapCause, Impact, Run};
-pub(crate) use disks::full_disk;
+
+/// Returns whether something other than the store or a fault may have caused any anomaly of a run.
+pub(crate) fn voids_findings(run: Run<'_>, faults: &[Injection]) -> bool {
+    disks::full_disk(run, faults).is_some() || predecessor::may_explain_anomaly(run)
+}
 
 /// Returns the gaps of a run, likely causes before their consequences.
 pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
     let sources = [
         disks::gaps,
+        predecessor::gaps,
         ending::gaps,
         stalls::gaps,
         unexplained_deaths,

@@ -123,3 +123,7 @@ pub(in crate::clock) fn interrupted_call(registers: &Registers) -> u64 {
 pub(in crate::clock) fn stack_pointer(registers: &Registers) -> u64 {
     registers.sp
 }
+
+pub(in crate::clock) fn program_counter(registers: &Registers) -> u64 {
+    registers.pc
+}

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
 use super::arch;
+use crate::sys::ptrace::{self, Tid};
 
 /// The maximum number of bytes to copy. Linux 6 has two pages.
 const SIZE_MAX: u64 = 1 << 16;
@@ -38,16 +39,21 @@ const DT_SYMTAB: u64 = 6;
 /// Size of a symbol table entry.
 const SYMBOL: u64 = 24;
 
+fn addresses(pid: u32) -> io::Result<Option<Range<u64>>> {
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
+    Ok(maps.lines().find_map(|line| parse_range(line.strip_suffix("[vdso]")?.split(' ').next()?)))
+}
+
+/// Returns whether a stopped thread is running code of the vDSO.
+pub(in crate::clock) fn is_running_in(tid: Tid) -> io::Result<bool> {
+    let instruction = arch::program_counter(&ptrace::registers(tid)?);
+    Ok(addresses(tid.cast_unsigned())?.is_some_and(|range| range.contains(&instruction)))
+}
+
 impl Image {
     /// Copies a process's vDSO. Returns `None` for kernel threads and exiting processes.
     pub(super) fn of(pid: u32) -> io::Result<Option<Self>> {
-        let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
-        let Some(range) = maps.lines().find_map(|line| {
-            let range = line.strip_suffix("[vdso]")?.split(' ').next()?;
-            parse_range(range)
-        }) else {
-            return Ok(None);
-        };
+        let Some(range) = addresses(pid)? else { return Ok(None) };
         let mut bytes = vec![0; (range.end - range.start).min(SIZE_MAX) as usize];
         File::open(format!("/proc/{pid}/mem"))?.read_exact_at(&mut bytes, range.start)?;
         Ok(Some(Self { base: range.start, bytes }))

@@ -6,7 +6,7 @@
 //! `clock_gettime` and adds the offset in the shared clock cell. It makes no system
 //! call, which would be slow under a tracer. This covers C libraries, Go and language VMs.
 //!
-//! A program that reads the time with a direct system call is not affected. Patching can make a
+//! The tracer converts the results of direct system calls. Patching can make a
 //! blocking call return `EINTR`, as SIGSTOP does.
 
 pub(super) mod arch;
@@ -15,5 +15,6 @@ mod image;
 mod patch;
 mod tracee;
 
+pub(super) use image::is_running_in;
 pub(super) use patch::{is_patched, last_offset_ns, patch, restore};
 pub(super) use tracee::Stopped;

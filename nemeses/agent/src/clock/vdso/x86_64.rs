@@ -149,3 +149,7 @@ pub(in crate::clock) fn interrupted_call(registers: &Registers) -> u64 {
 pub(in crate::clock) fn stack_pointer(registers: &Registers) -> u64 {
     registers.rsp
 }
+
+pub(in crate::clock) fn program_counter(registers: &Registers) -> u64 {
+    registers.rip
+}

@@ -81,7 +81,8 @@ impl Primitive for Degrade {
         let first_queue = queues::find_free(self.peers.len() as u16)?;
         Ok(DegradeUndo {
             // An earlier hook than that of a cut, whose rules a packet would skip after this queue.
-            rules: Chain::new("mangle", "DEPOSED-QUEUE", &["PREROUTING"]),
+            rules: Chain::new("mangle", "DEPOSED-QUEUE", &["PREROUTING"])
+                .for_addresses(self.peers.iter().flatten()),
             first_queue,
             counts: state.volatile().join(format!("queue-{first_queue}.counts")),
         })

@@ -8,8 +8,7 @@ mod manifest;
 mod pull;
 mod reference;
 
-pub use deploy::AgentProgram;
-pub(in crate::system) use deploy::deploy;
+pub(in crate::system) use deploy::{deploy, layers_dir};
 pub use manifest::ImageConfig;
 pub use pull::pull_image;
 pub use reference::ImageReference;

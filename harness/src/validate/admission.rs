@@ -1,0 +1,135 @@
+//! Lets as many trials run on one machine as its processors can carry for this store.
+//!
+//! What a trial needs is known only from watching it: one store idles between heartbeats, and another keeps
+//! two cores busy. So a validation starts more workers than it may need. One for each core begins at once.
+//! Any other joins when the machine has had half of an average trial to spare, and a worker steps back
+//! after a trial during which the machine had next to nothing to spare.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// The time for which the same trials must have run before their needs count. It outlasts a setup.
+const WINDOW: Duration = Duration::from_secs(15);
+/// The share of the processors' time that is idle, below which a machine is saturated.
+const SATURATED_BELOW: f64 = 0.03;
+
+/// The time that all processors of the machine have spent, in ticks.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct CpuTimes {
+    busy: u64,
+    idle: u64,
+}
+
+impl CpuTimes {
+    pub(super) fn now() -> Self {
+        let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+        let words = text.lines().next().unwrap_or_default().split_whitespace();
+        match Vec::from_iter(words.filter_map(|word| word.parse::<u64>().ok()))[..] {
+            [user, nice, system, idle, iowait, irq, softirq, steal, ..] => {
+                Self { busy: user + nice + system + irq + softirq + steal, idle: idle + iowait }
+            }
+            _ => Self::default(),
+        }
+    }
+
+    /// Returns the idle share of the time since an earlier reading.
+    fn idle_since(self, earlier: Self) -> f64 {
+        let idle = self.idle.saturating_sub(earlier.idle) as f64;
+        let busy = self.busy.saturating_sub(earlier.busy) as f64;
+        if busy == 0.0 { 1.0 } else { idle / (idle + busy) }
+    }
+}
+
+/// One worker's view of whether the machine has room for its next trial.
+pub(super) struct Admission {
+    cores: usize,
+    state: State,
+}
+
+enum State {
+    /// The worker has not asked yet.
+    New,
+    /// It has been running a trial since this reading.
+    Admitted(CpuTimes),
+    /// It is watching the trials with these numbers.
+    Waiting { running: BTreeSet<usize>, since: Instant, times: CpuTimes },
+}
+
+impl Admission {
+    pub(super) const fn new(cores: usize) -> Self {
+        Self { cores, state: State::New }
+    }
+
+    /// Decides whether the worker may start a trial beside those with the numbers in `running`.
+    pub(super) fn admits(
+        &mut self,
+        running: BTreeSet<usize>,
+        now: Instant,
+        times: CpuTimes,
+    ) -> bool {
+        let has_room = match &self.state {
+            _ if running.is_empty() => true,
+            State::New => running.len() < self.cores,
+            State::Admitted(start) => times.idle_since(*start) >= SATURATED_BELOW,
+            State::Waiting { running: watched, since, times: start } if *watched == running => {
+                if now < *since + WINDOW {
+                    return false;
+                }
+                let idle = times.idle_since(*start);
+                let of_one_trial = (1.0 - idle) / running.len() as f64;
+                idle >= of_one_trial / 2.0
+            }
+            State::Waiting { .. } => false,
+        };
+        self.state = if has_room {
+            State::Admitted(times)
+        } else {
+            State::Waiting { running, since: now, times }
+        };
+        has_room
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Simulates six workers on two cores for an hour, and returns the mean number of running trials. Each
+    /// trial takes about 100 s, and would use `need` cores.
+    fn mean_jobs(need: f64) -> f64 {
+        let mut workers = Vec::from_iter((0..6).map(|_| (Admission::new(2), None::<(usize, u64)>)));
+        let mut times = CpuTimes::default();
+        let start = Instant::now();
+        let mut trials = 0;
+        let mut total = 0;
+        for second in 0..3600 {
+            for index in 0..workers.len() {
+                workers[index].1.take_if(|(_, end)| *end <= second);
+                let running =
+                    BTreeSet::from_iter(workers.iter().filter_map(|(_, trial)| Some((*trial)?.0)));
+                let (admission, trial) = &mut workers[index];
+                if trial.is_none()
+                    && admission.admits(running, start + Duration::from_secs(second), times)
+                {
+                    trials += 1;
+                    *trial = Some((trials, second + 80 + trials as u64 * 7 % 40));
+                }
+            }
+            let jobs = workers.iter().filter(|(_, trial)| trial.is_some()).count();
+            let busy = ((jobs as f64 * need * 100.0) as u64).min(200);
+            times = CpuTimes { busy: times.busy + busy, idle: times.idle + 200 - busy };
+            total += jobs;
+        }
+        total as f64 / 3600.0
+    }
+
+    #[test]
+    fn the_number_of_jobs_follows_what_a_trial_needs() {
+        for (need, least, most) in
+            [(0.1, 5.7, 6.0), (0.6, 2.8, 3.1), (0.95, 1.9, 2.1), (3.0, 1.0, 1.1)]
+        {
+            let jobs = mean_jobs(need);
+            assert!((least..=most).contains(&jobs), "{jobs} jobs of {need} cores");
+        }
+    }
+}

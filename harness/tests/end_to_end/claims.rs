@@ -1,0 +1,118 @@
+//! Hosts that several people share. `suites/contention.rs` has them all contend at once.
+
+use std::process::Command;
+
+use crate::lab::DetachedLab;
+use crate::processes::{process_tree, signal, signal_all};
+use crate::sandbox::{Finished, Sandbox, until_writes};
+use crate::toy;
+
+/// Makes a command that of another person.
+pub(crate) fn by(person: &str, mut command: Command) -> Command {
+    command.env("SUDO_USER", person);
+    command
+}
+
+fn finish(mut command: Command) -> Finished {
+    Finished::of(command.output().unwrap())
+}
+
+#[test]
+fn a_live_run_excludes_others_and_has_no_verdict_once_it_is_overruled() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "claimed", 1);
+    let first = by("ann", lab.deposed("run etcd --time 10m --rate 100 --faults none"));
+    let first = sandbox.start_recording(first);
+    lab.run("heal").exits(3).prints(&["n1 is claimed by", "of ann@", "until about", "--force"]);
+    lab.run("run etcd --time 3s --faults none").exits(3).prints(&["n1 is claimed by", "has died"]);
+    lab.run("heal --dry-run").exits(0).prints(&["of ann@", "would stop and remove etcd"]);
+    lab.on("n1", "pgrep -x etcd").exits(0);
+    lab.run("heal --force").exits(0).prints(&["removed etcd"]);
+    Finished::of(first.wait_with_output().unwrap())
+        .exits(3)
+        .prints(&["n1 has been claimed by `deposed heal`"]);
+    lab.run(&format!("run etcd {}", until_writes(100))).exits(0);
+}
+
+#[test]
+fn a_run_that_wakes_up_after_its_claim_leaves_its_successor_alone() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "stalled", 1);
+    let stalled = lab.deposed("run etcd --workload register --time 10m --rate 200 --faults kill");
+    let stalled = sandbox.start_recording(by("ann", stalled));
+    let stalled_run = sandbox.latest();
+    let processes = process_tree(stalled.id());
+    signal_all(&processes, "STOP");
+    lab.run("heal").exits(0).prints(&["waiting for", "removed etcd"]);
+    let successor = format!("run etcd --workload register --keep always {}", until_writes(20));
+    lab.run(&successor).exits(0);
+    let state = "pgrep -x etcd; etcdctl --endpoints 10.73.0.1:2379 get '' --prefix -w json";
+    let before = lab.on("n1", state).exits(0).text;
+
+    signal_all(&processes, "CONT");
+    Finished::of(stalled.wait_with_output().unwrap()).exits(3).prints(&["has been claimed by"]);
+    assert_eq!(lab.on("n1", state).exits(0).text, before);
+    sandbox.run(&format!("check {}", stalled_run.display())).exits(3).prints(&["says nothing"]);
+}
+
+#[test]
+fn a_store_is_not_blamed_if_a_former_holder_woke_up_meanwhile() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "woken", 1);
+    let former = sandbox.start_recording(lab.deposed("run etcd --time 10m --faults none"));
+    let processes = process_tree(former.id());
+    signal_all(&processes, "STOP");
+    lab.run("heal --force").exits(0);
+
+    std::fs::remove_file(sandbox.results().join("latest")).unwrap();
+    toy::write_store(&sandbox, ":", toy::FORGETS_WRITES);
+    let successor = sandbox.start_recording(lab.deposed("run toy --time 10m --faults none"));
+    signal_all(&processes, "CONT");
+    Finished::of(former.wait_with_output().unwrap()).exits(3);
+    signal(&successor, "INT");
+    Finished::of(successor.wait_with_output().unwrap())
+        .prints(&["earlier run on these nodes woke up"]);
+    assert_eq!(sandbox.json("results.json")["verdict"], "unknown");
+}
+
+#[test]
+fn a_kept_store_is_safe_from_colleagues_until_its_time_is_up() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "kept", 1);
+    toy::write_store(&sandbox, ":", "");
+    let run = |person: &str, flags: &str| {
+        finish(by(person, lab.deposed(&format!("run toy {flags} {}", until_writes(10)))))
+    };
+    run("ann", "--keep always").exits(0);
+    run("bob", "").exits(3).prints(&["by ann@", "who keeps toy there until"]);
+    finish(by("bob", lab.deposed("heal"))).exits(3).prints(&["who keeps toy there"]);
+    lab.on("n1", "pgrep -f 'sleep 60[0]'").exits(0);
+    run("ann", "--keep always --keep-for 1ms").exits(0);
+    finish(by("bob", lab.deposed("heal"))).exits(0).prints(&["removed toy"]);
+}
+
+#[test]
+fn a_host_that_hangs_is_power_cycled_once_if_that_is_allowed() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "hung", 2);
+    let inventory = std::fs::read_to_string(format!("/run/deposed/labs/{}/cluster.toml", lab.name));
+    // The second host never answers, whatever the power commands do.
+    let inventory = inventory.unwrap().replace("\"10.73.0.2\"", "'10.73.0.2'\nport = 1");
+    let settings = Vec::from_iter(inventory.lines().filter(|line| !line.starts_with("lab_socket")));
+    let heal = |name: &str, is_allowed: bool, flags: &str| {
+        let note = |word: &str| format!("echo {word} $DEPOSED_NODE >>{name}.log");
+        let power = format!(
+            "power = {{ off = '{}', on = '{}; false', cycle_if_hung = {is_allowed} }}",
+            note("off"),
+            note("on")
+        );
+        sandbox.write(&format!("{name}.toml"), &format!("{power}\n{}", settings.join("\n")));
+        lab.run(&format!("heal --force --cluster {name}.toml {flags}"))
+            .exits(3)
+            .prints(&["n2  NOT healed"]);
+        std::fs::read_to_string(sandbox.dir.path().join(format!("{name}.log"))).unwrap()
+    };
+    assert_eq!(heal("allowed", true, ""), "off n2\non n2\n");
+    assert_eq!(heal("attached", true, "--no-power-cycle"), "on n2\n");
+    assert_eq!(heal("forbidden", false, ""), "on n2\n");
+}

@@ -1,0 +1,363 @@
+//! The claim on a node: a lease with a fencing token, which keeps two commands from using it at once.
+//!
+//! A lease alone is not enough (Kleppmann, "How to do distributed locking", 2016). Say that A stalls
+//! for a minute, its claim ends, and B sets up a store. When A wakes, it would tear B's store down.
+//! So every claim has a token, which is greater than all before it. A has 7 and B gets 8, and from then
+//! on the agent refuses each request that comes with 7. It also ends the [sessions](crate::session)
+//! that are still carrying out such requests.
+//!
+//! A claim belongs to a whole command, such as a night. Each of the command's runs gets a token of its
+//! own, so a run that hangs is fenced off from the next one as well.
+//!
+//! Clients reach the store without an agent, so one that was stopped in the middle of an operation may complete
+//! it after waking. The agent therefore tells B that A is back, and B does not blame the store.
+//!
+//! A store that is kept after its run claims the node too, against everybody but the person who kept it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+
+use crate::lease::uptime;
+use crate::protocol::Rejection;
+use crate::session::Session;
+use crate::sys::files;
+use crate::{AgentError, Request, Result, StateDir};
+
+/// The time for which a claim lasts after its last renewal.
+pub const CLAIM_TIME: Duration = Duration::from_secs(45);
+
+/// A command that claims nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claimant {
+    /// A random name, which the command shares with its child processes.
+    pub id: String,
+    /// The person, as `USER@MACHINE`.
+    pub who: String,
+    /// What the command does, such as `the suite nightly`.
+    pub purpose: String,
+    /// The time at which it expects to be done, if it knows.
+    pub until: Option<SystemTime>,
+    /// Whether nobody is watching. Such a command never removes a store that was kept.
+    pub is_unattended: bool,
+}
+
+/// `the suite nightly of ann@ci`.
+impl fmt::Display for Claimant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {}", self.purpose, self.who)
+    }
+}
+
+/// The claim of a command that is running, or has ended less than [`CLAIM_TIME`] ago without notice.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LiveClaim {
+    /// The command.
+    pub claimant: Claimant,
+    /// The time until the claim ends, unless it is renewed.
+    pub left: Duration,
+    /// The node's uptime at that end. It changes with every renewal.
+    pub expiry: Duration,
+}
+
+/// A store that was left on the node on purpose.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptStore {
+    /// The person who kept it, as in [`Claimant::who`].
+    pub who: String,
+    /// The time from which it is an ordinary leftover.
+    pub until: SystemTime,
+}
+
+/// Everything that claims a node at one moment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claims {
+    /// The command that holds the node.
+    pub live: Option<LiveClaim>,
+    /// The stores that are kept, by the name of their system.
+    pub kept: BTreeMap<String, KeptStore>,
+}
+
+impl Claims {
+    /// Returns those of the claims that keep `claimant` from the node.
+    #[must_use]
+    pub fn against(mut self, claimant: &Claimant) -> Self {
+        self.live.take_if(|live| live.claimant.id == claimant.id);
+        self.kept.retain(|_, kept| kept.who != claimant.who);
+        self
+    }
+
+    /// Returns whether there is no claim.
+    pub fn is_empty(&self) -> bool {
+        self.live.is_none() && self.kept.is_empty()
+    }
+}
+
+/// The node's latest claim, which stays on record after its end.
+#[derive(Serialize, Deserialize)]
+struct Latest {
+    token: u64,
+    claimant: Claimant,
+    run: String,
+    /// The node's uptime at which the claim ends, or `None` once it has been released. Clock faults do
+    /// not affect the uptime.
+    expiry: Option<Duration>,
+    /// Whether a request with an older token has been refused since this one was given out.
+    #[serde(default)]
+    has_met_predecessor: bool,
+}
+
+impl Latest {
+    fn volatile_file(state: &StateDir) -> PathBuf {
+        state.volatile().join("claim.json")
+    }
+
+    fn persistent_file(state: &StateDir) -> PathBuf {
+        state.persistent().join("claim.json")
+    }
+
+    /// Reads the claim. The lock must be held.
+    fn load(state: &StateDir) -> Result<Option<Self>> {
+        if let Some(latest) = files::read_json(&Self::volatile_file(state)) {
+            return Ok(Some(latest));
+        }
+        let Some(mut latest) = files::read_json::<Self>(&Self::persistent_file(state)) else {
+            return Ok(None);
+        };
+        // The node has rebooted. Its holder could not renew meanwhile, and gets the time to do so.
+        if latest.expiry.is_some() {
+            latest.expiry = Some(uptime()? + CLAIM_TIME);
+        }
+        files::save(&Self::volatile_file(state), &latest)?;
+        Ok(Some(latest))
+    }
+
+    /// Writes the claim so that it survives a reboot.
+    fn store(&self, state: &StateDir) -> Result<()> {
+        let path = Self::persistent_file(state);
+        match files::write_json(&path, self) {
+            // It takes a claim to remove the leftovers that fill the disk.
+            Err(error) if error.kind() == ErrorKind::StorageFull => {}
+            written => written.map_err(AgentError::at("write", &path))?,
+        }
+        files::save(&Self::volatile_file(state), self)
+    }
+
+    fn live(&self) -> Result<Option<LiveClaim>> {
+        let Some(expiry) = self.expiry else { return Ok(None) };
+        let left = expiry.saturating_sub(uptime()?);
+        Ok((!left.is_zero()).then(|| LiveClaim { claimant: self.claimant.clone(), left, expiry }))
+    }
+}
+
+fn lock(state: &StateDir) -> Result<files::Lock> {
+    files::lock(&state.volatile().join("claim.lock"))
+}
+
+fn kept_file(state: &StateDir) -> PathBuf {
+    state.persistent().join("kept.json")
+}
+
+fn kept_stores(state: &StateDir) -> BTreeMap<String, KeptStore> {
+    let mut kept: BTreeMap<String, KeptStore> =
+        files::read_json(&kept_file(state)).unwrap_or_default();
+    kept.retain(|_, store| store.until > SystemTime::now());
+    kept
+}
+
+fn claims(state: &StateDir, latest: Option<&Latest>) -> Result<Claims> {
+    let live = latest.map(Latest::live).transpose()?.flatten();
+    Ok(Claims { live, kept: kept_stores(state) })
+}
+
+/// Decides whether a request may be carried out. One with a token must have the latest. One without
+/// may read, and may change a node that nothing claims.
+pub(crate) fn admit(
+    state: &StateDir,
+    token: Option<u64>,
+    is_change: bool,
+) -> std::result::Result<(), Rejection> {
+    if token.is_none() && !is_change {
+        return Ok(());
+    }
+    let _lock = lock(state).map_err(Rejection::Failed)?;
+    let latest = Latest::load(state).map_err(Rejection::Failed)?;
+    if token.is_some() {
+        return match latest {
+            Some(latest) if Some(latest.token) == token => Ok(()),
+            Some(latest) => {
+                let latest = Latest { has_met_predecessor: true, ..latest };
+                // The refusal matters more than the record of it.
+                let _ = latest.store(state);
+                Err(Rejection::Fenced(latest.claimant.to_string()))
+            }
+            None => Err(Rejection::Fenced("whoever removed the record of its claim".into())),
+        };
+    }
+    let Claims { live, kept } = claims(state, latest.as_ref()).map_err(Rejection::Failed)?;
+    let keepers =
+        kept.into_iter().map(|(system, store)| format!("the kept {system} of {}", store.who));
+    let mut holders = live.map(|live| live.claimant.to_string()).into_iter().chain(keepers);
+    holders.next().map_or(Ok(()), |holder| Err(Rejection::Fenced(holder)))
+}
+
+/// Allows the removal of a system's store, and forgets that it was kept.
+///
+/// # Errors
+/// If it is kept, and the node's holder is unattended.
+pub(crate) fn give_up_store(state: &StateDir, system: &str) -> Result<()> {
+    let _lock = lock(state)?;
+    let mut kept = kept_stores(state);
+    let Some(store) = kept.remove(system) else { return Ok(()) };
+    if Latest::load(state)?.is_some_and(|latest| latest.claimant.is_unattended) {
+        let reason = format!("{} has kept it; `deposed heal` by that person removes it", store.who);
+        return Err(AgentError::new(format!("remove {system}"), reason));
+    }
+    files::save(&kept_file(state), &kept)
+}
+
+/// Reads the claims on the node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReadClaim;
+
+impl Request for ReadClaim {
+    type Reply = Claims;
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<Claims> {
+        let _lock = lock(session.state())?;
+        claims(session.state(), Latest::load(session.state())?.as_ref())
+    }
+}
+
+/// Claims the node for one run of a command, and ends all that earlier runs are still doing there.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct TakeClaim {
+    /// The command.
+    pub claimant: Claimant,
+    /// A random name. Nodes that share a machine get the same token for it.
+    pub run: String,
+    /// Whether to overrule the claims of others.
+    pub is_forced: bool,
+}
+
+/// The reply to [`TakeClaim`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Taken {
+    /// The token for all further requests, or `None` if the node is not free.
+    pub token: Option<u64>,
+    /// The claims of others, which are in the way or were overruled.
+    pub rivals: Claims,
+}
+
+impl Request for TakeClaim {
+    type Reply = Taken;
+
+    /// The sessions of the previous holder may first have to finish a fault.
+    fn time_limit(&self) -> Duration {
+        Duration::from_secs(90)
+    }
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<Taken> {
+        let state = session.state();
+        let locked = lock(state)?;
+        let latest = Latest::load(state)?;
+        let rivals = claims(state, latest.as_ref())?.against(&self.claimant);
+        if !rivals.is_empty() && !self.is_forced {
+            return Ok(Taken { token: None, rivals });
+        }
+        let token = match latest {
+            Some(latest) if latest.run == self.run => latest.token,
+            Some(latest) => latest.token + 1,
+            None => 1,
+        };
+        let expiry = Some(uptime()? + CLAIM_TIME);
+        let Self { claimant, run, .. } = self;
+        Latest { token, claimant, run, expiry, has_met_predecessor: false }.store(state)?;
+        if !rivals.kept.is_empty() {
+            files::remove(&kept_file(state))?;
+        }
+        drop(locked);
+        session.end_older_than(token)?;
+        Ok(Taken { token: Some(token), rivals })
+    }
+}
+
+/// Extends the claim of a command to [`CLAIM_TIME`] from now, even if it has run out. Does nothing if
+/// the claim was released, or if another has followed it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RenewClaim {
+    /// The [`Claimant::id`].
+    pub claimant: String,
+}
+
+/// The reply to [`RenewClaim`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Renewed {
+    /// Whether a former holder has been active since the present run got its token.
+    pub has_met_predecessor: bool,
+}
+
+impl Request for RenewClaim {
+    type Reply = Renewed;
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<Renewed> {
+        let _lock = lock(session.state())?;
+        let Some(mut latest) = Latest::load(session.state())? else {
+            return Ok(Renewed::default());
+        };
+        if latest.claimant.id == self.claimant && latest.expiry.is_some() {
+            latest.expiry = Some(uptime()? + CLAIM_TIME);
+            files::save(&Latest::volatile_file(session.state()), &latest)?;
+        }
+        Ok(Renewed { has_met_predecessor: latest.has_met_predecessor })
+    }
+}
+
+/// Ends the claim of a command, if it still has the node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReleaseClaim {
+    /// The [`Claimant::id`].
+    pub claimant: String,
+}
+
+impl Request for ReleaseClaim {
+    type Reply = ();
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
+        let _lock = lock(session.state())?;
+        match Latest::load(session.state())? {
+            Some(latest) if latest.claimant.id == self.claimant => {
+                Latest { expiry: None, ..latest }.store(session.state())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Claims the node for a store that stays there after its run.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct KeepStore {
+    /// The name of the system.
+    pub system: String,
+    /// The person who keeps it, as in [`Claimant::who`].
+    pub who: String,
+    /// The time for which it is kept.
+    pub time: Duration,
+}
+
+impl Request for KeepStore {
+    type Reply = ();
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
+        let _lock = lock(session.state())?;
+        let mut kept = kept_stores(session.state());
+        let too_long = || AgentError::new("keep the store", "the time is too long");
+        let until = SystemTime::now().checked_add(self.time).ok_or_else(too_long)?;
+        kept.insert(self.system, KeptStore { who: self.who, until });
+        files::save(&kept_file(session.state()), &kept)
+    }
+}

@@ -1,0 +1,98 @@
+//! Undoing whatever faults a node has, without knowing the run that injected them.
+
+use std::fs;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::network::remove_stray_rules;
+use crate::session::Session;
+use crate::state_dir::own_program;
+use crate::sys::tool::Tool;
+use crate::sys::{files, process_tree};
+use crate::{Journal, Lease, Request, Result, Spec, StateDir, store_build};
+
+/// Expires the lease and undoes everything in the journal.
+///
+/// # Errors
+/// Returns the error of the first undo that failed. A running watchdog keeps retrying it.
+pub fn heal(state: &StateDir) -> Result<()> {
+    let journal = Journal::lock(state)?;
+    Lease::new(state).end()?;
+    journal.undo_all()
+}
+
+/// Undoes the faults in the journal, the newest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Heal {
+    /// Before a run: also the faults of other versions of the agent, and firewall rules without a record.
+    /// It deletes those versions, and the builds that are no longer used.
+    Leftovers,
+    /// For a run that goes on: all but the timekeepers, whose end would make clocks jump.
+    Faults,
+    /// After a run: all.
+    Everything,
+}
+
+impl Request for Heal {
+    type Reply = ();
+
+    fn time_limit(&self) -> Duration {
+        Duration::from_secs(120)
+    }
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
+        let state = session.state();
+        match self {
+            Self::Leftovers => {
+                let others = retire_other_versions(state);
+                heal(state).and(remove_stray_rules()).and(others)?;
+                store_build::remove_unused()
+            }
+            Self::Faults => {
+                let undone =
+                    Journal::lock(state)?.undo_where(|spec| !matches!(spec, Spec::Timekeeper(_)));
+                undone.and(remove_stray_rules())
+            }
+            Self::Everything => heal(state),
+        }
+    }
+}
+
+/// Lets each other version of the agent heal, since only it may understand its records. Then deletes
+/// those that are not running.
+fn retire_other_versions(state: &StateDir) -> Result<()> {
+    let own = own_program()?;
+    let mut others = files::entries(state.persistent());
+    others.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        *path != own && name.starts_with("agent-") && path.extension().is_none()
+    });
+    for other in others {
+        // One that fails may have met the records of this version, which heals next.
+        let _ = Tool::new(&other.to_string_lossy()).args(["heal"]).run();
+        let runs_it =
+            |pid: &u32| fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == other);
+        if !process_tree::all_pids().iter().any(runs_it) {
+            files::remove(&other)?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the names of the faults that may be active, the oldest first.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListFaults;
+
+impl Request for ListFaults {
+    type Reply = Vec<String>;
+
+    fn execute(self, session: &Session, _: Vec<u8>) -> Result<Vec<String>> {
+        Ok(Journal::lock(session.state())?
+            .records()?
+            .into_iter()
+            .map(|record| record.name)
+            .collect())
+    }
+}

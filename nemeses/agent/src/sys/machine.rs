@@ -1,0 +1,77 @@
+//! The machine's mounts and disks.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use nix::sys::statvfs::statvfs;
+use serde::{Deserialize, Serialize};
+
+/// One line of `/proc/self/mounts`.
+pub(crate) struct MountEntry {
+    pub(crate) point: PathBuf,
+    kind: String,
+    options: Vec<String>,
+}
+
+/// Lists the mounts of this process's namespace.
+pub(crate) fn mounts() -> std::io::Result<Vec<MountEntry>> {
+    let parse = |line: &str| {
+        let [_, point, kind, options, ..] = Vec::from_iter(line.split(' '))[..] else {
+            return None;
+        };
+        let escapes = [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")];
+        let point =
+            escapes.iter().fold(point.to_owned(), |point, (from, to)| point.replace(from, to));
+        let options = options.split(',').map(Into::into).collect();
+        Some(MountEntry { point: point.into(), kind: kind.into(), options })
+    };
+    let table = fs::read("/proc/self/mounts")?;
+    Ok(String::from_utf8_lossy(&table).lines().filter_map(parse).collect())
+}
+
+pub(crate) fn is_mount_point(path: &Path) -> bool {
+    let Ok(real) = path.canonicalize() else { return false };
+    mounts().unwrap_or_default().iter().any(|mount| mount.point == real)
+}
+
+/// Returns the writable mount point of cgroup v2, or else of the v1 hierarchy with this option.
+pub(crate) fn cgroup_mount(v1_option: &str) -> Option<PathBuf> {
+    let has =
+        |mount: &MountEntry, wanted: &str| mount.options.iter().any(|option| option == wanted);
+    let mut writable = mounts().ok()?;
+    writable.retain(|mount| has(mount, "rw"));
+    let v2 = writable.iter().find(|mount| mount.kind == "cgroup2");
+    let v1 = writable.iter().rfind(|mount| mount.kind == "cgroup" && has(mount, v1_option));
+    Some(v2.or(v1)?.point.clone())
+}
+
+/// The space on one file system.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskSpace {
+    /// The directory at which it is mounted.
+    pub mount_point: PathBuf,
+    /// Its size in bytes.
+    pub size_bytes: u64,
+    /// The bytes that any user may still write.
+    pub free_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Returns the bytes that any user may still write to the file system that holds `path`.
+    pub(crate) fn free_bytes_at(path: &Path) -> Option<u64> {
+        statvfs(path).ok().map(|disk| disk.blocks_available() * disk.fragment_size())
+    }
+
+    /// Measures the file system that holds `path`.
+    pub(crate) fn at(path: &Path) -> Option<Self> {
+        let real = path.canonicalize().ok()?;
+        let disk = statvfs(&real).ok()?;
+        let points = mounts().ok()?.into_iter().map(|mount| mount.point);
+        let above = points.filter(|point| real.starts_with(point));
+        Some(Self {
+            mount_point: above.max_by_key(|point| point.as_os_str().len())?,
+            size_bytes: disk.blocks() * disk.fragment_size(),
+            free_bytes: disk.blocks_available() * disk.fragment_size(),
+        })
+    }
+}
