@@ -1,5 +1,7 @@
 //! Two nights, a validation and `heal` contend for the same hosts, and each stalls for longer than a claim.
 
+#![expect(clippy::print_stdout, reason = "a failure is explained by the order of events")]
+
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 

@@ -155,7 +155,7 @@ pub(crate) fn processes_of(services: &[ServiceId]) -> Result<Vec<Process>> {
 
 /// Runs the subcommand `service SYSTEM NODE NAME ACTION`, by which a description's commands control
 /// services. The actions are `start`, `stop`, `running`, `wipe`, and `list`, which prints
-/// `PID START_TICKS` for each process. The others are those of a [launch].
+/// `PID START_TICKS` for each process. The others are internal to a start (`launch.rs`).
 ///
 /// # Errors
 /// If the action is unknown or fails.

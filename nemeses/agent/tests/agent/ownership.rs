@@ -89,6 +89,17 @@ fn nothing_is_deleted_through_a_link() {
 }
 
 #[test]
+fn a_replaced_directory_is_recognized_without_birth_times() {
+    let mut machine = machine();
+    machine.sh("mount -t ramfs ramfs /srv");
+    machine.ask(&take_data("a", "/srv/same"));
+    machine.ask(&take_data("a", "/srv/replaced"));
+    machine.sh("rmdir /srv/replaced; mkdir /srv/replaced; touch /srv/replaced/file /srv/same/file");
+    machine.ask(&tear_down("a"));
+    assert_eq!(machine.sh("find /srv -type f"), "/srv/replaced/file");
+}
+
+#[test]
 fn an_unrecorded_directory_is_taken_only_if_it_is_empty_and_below_the_data_root() {
     let mut machine = machine();
     machine.sh("mkdir -p /srv/empty /var/lib/deposed/empty/lost+found /var/lib/deposed/full");
