@@ -88,16 +88,16 @@ impl TargetNode {
 
     /// Checks that every process maps a clock cell, and then asks the timekeepers.
     pub(crate) async fn observe_clocks(&self) -> Result<Observation> {
-        eventually(SETTLE_TIME, || async {
+        // A process that starts a new program has no cell for a moment, which any of the steps may meet.
+        let mut observation = eventually(SETTLE_TIME, || async {
             let unpatched = self.pids_where(|process| process.sees_true_time).await?;
             ensure!(unpatched.is_empty(), "pid {} sees the true time", unpatched[0]);
-            Ok(())
+            for (_, target) in self.running_services() {
+                self.agent.verify(&target.timekeeper()).await?;
+            }
+            self.observe_services().await
         })
         .await?;
-        for (_, target) in self.running_services() {
-            self.agent.verify(&target.timekeeper()).await?;
-        }
-        let mut observation = self.observe_services().await?;
         if let Some(name) = self.clients_injection() {
             eventually(SETTLE_TIME, || self.ensure_clients_are_patched()).await?;
             // Between two clients, there may be no process to report on.
