@@ -37,13 +37,13 @@ pub enum IfInUse {
 /// The choices for [`heal`].
 #[derive(Debug, Clone, Copy)]
 pub struct HealOptions {
-    /// What to do if the cluster is claimed.
+    /// The policy for a cluster that is claimed.
     pub if_in_use: IfInUse,
     /// Whether a host that hangs may be power-cycled, where the cluster's settings allow that.
     pub may_power_cycle: bool,
 }
 
-/// What healing has done to one node or, in a dry run, what it would do.
+/// The changes that healing has made to one node or, in a dry run, would make.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Healing {
     /// The claims of others that are in the way, in words.
@@ -109,7 +109,7 @@ pub async fn preview_heal(nodes: &[NodeSpec]) -> Healings {
     names.zip(join_all(nodes.iter().map(preview)).await).collect()
 }
 
-/// What is known of one node while its cluster is awaited.
+/// The last known state of one node, while its cluster is awaited.
 struct Host<'a> {
     spec: &'a NodeSpec,
     remote: Option<Arc<dyn Remote>>,

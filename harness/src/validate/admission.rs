@@ -1,6 +1,6 @@
 //! Lets as many trials run on one machine as its processors can carry for this store.
 //!
-//! What a trial needs is known only from watching it: one store idles between heartbeats, and another keeps
+//! A trial's need for CPU is known only from watching it: one store idles between heartbeats, and another keeps
 //! two cores busy. So a validation starts more workers than it may need. One for each core begins at once.
 //! Any other joins when the machine has had half of an average trial to spare, and a worker steps back
 //! after a trial during which the machine had next to nothing to spare.

@@ -38,7 +38,7 @@ pub struct Claimant {
     pub id: String,
     /// The person, as `USER@MACHINE`.
     pub who: String,
-    /// What the command does, such as `the suite nightly`.
+    /// The command's purpose, such as `the suite nightly`.
     pub purpose: String,
     /// The time at which it expects to be done, if it knows.
     pub until: Option<SystemTime>,

@@ -38,11 +38,11 @@ pub trait Request: Listed + Serialize + DeserializeOwned + Send {
 pub trait Listed {
     /// The name under which it is sent.
     const NAME: &'static str;
-    /// What it does to the node.
+    /// The request's effect on the node.
     const KIND: RequestKind;
 }
 
-/// What a request does to a node, which decides who may send it and when it runs.
+/// The effect of a request on a node, which decides who may send it and when it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestKind {
     /// It changes nothing, so it needs no claim.

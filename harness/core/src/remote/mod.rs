@@ -26,7 +26,7 @@ const PART_BYTES: usize = 1 << 20;
 pub struct Call {
     /// The name of the request's type.
     pub name: &'static str,
-    /// What it does to the node.
+    /// The request's effect on the node.
     pub kind: RequestKind,
     /// The request.
     pub body: Box<RawValue>,

@@ -1,4 +1,4 @@
-//! What the controller knows about its claim: when the nodes last confirmed it, and whether it is lost.
+//! The state of the controller's claim: when the nodes last confirmed it, and whether it is lost.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,7 +21,7 @@ const STAT_TIMES: [usize; 3] = [
     offset_of!(libc::stat, st_ctime),
 ];
 
-/// What the tracer knows of the times of files.
+/// The converter of file times, which all traced threads share.
 #[derive(Default)]
 pub(super) struct FileTimes {
     /// The times that the store has given to files, in nanoseconds.

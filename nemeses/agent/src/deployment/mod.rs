@@ -1,4 +1,4 @@
-//! What deposed sets up on a node for one system: its services, and the record of the
+//! The deployment of one system on a node: its services, and the record of the
 //! directories and files that it has created or replaced.
 //!
 //! All of it works from files on the node, so a fault's undo can restart a service without the

@@ -53,7 +53,7 @@ impl DirectoryKind {
 pub(in crate::deployment) struct OwnedDirectory {
     pub(in crate::deployment) real: PathBuf,
     identity: Identity,
-    /// What to restore, if the directory existed before.
+    /// The owner and mode to restore, if the directory existed before.
     original: Option<Original>,
 }
 
