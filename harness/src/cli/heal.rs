@@ -8,8 +8,8 @@ use anyhow::anyhow;
 use super::duration;
 use super::hosts::Hosts;
 use super::output::{lines, out, stderr_events};
-use crate::cluster::inventory::ClusterArgs;
-use crate::runner::{HealOptions, Healing, IfInUse};
+use crate::cluster::inventory::{ClusterArgs, NodeSpec};
+use crate::runner::{HealOptions, Healing, IfInUse, KeptStores};
 use crate::suite::dir::write_json;
 use crate::{Failure, exit, runner};
 
@@ -47,7 +47,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let if_in_use =
         if args.force { IfInUse::Force } else { IfInUse::Wait(args.wait.unwrap_or_default()) };
     let healings = if args.dry_run {
-        runtime.block_on(runner::preview_heal(&hosts.nodes))
+        runtime.block_on(runner::preview_heal(&hosts.nodes, KeptStores::Removed))
     } else {
         let options = HealOptions { if_in_use, may_power_cycle: !args.no_power_cycle };
         runtime.block_on(runner::heal(&hosts.nodes, options, &stderr_events()))?
@@ -67,6 +67,16 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         write_json(file, &removed)?;
     }
     Ok(if healings.values().all(Result::is_ok) { exit::VALID } else { exit::INFRASTRUCTURE })
+}
+
+/// Returns a line for each node that says what a night would undo and remove there before its first cell.
+pub(super) fn preview_for_night(nodes: &[NodeSpec]) -> Result<String, Failure> {
+    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
+    let healings = runtime.block_on(runner::preview_heal(nodes, KeptStores::Spared));
+    Ok(lines(healings.iter().map(|(node, result)| match result {
+        Ok(healing) => format!("  {node}  {}", describe_plan(healing)),
+        Err(error) => format!("  {node}  cannot be inspected: {error}"),
+    })))
 }
 
 fn listed(verb: &str, names: &[String]) -> Option<String> {

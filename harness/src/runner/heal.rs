@@ -34,6 +34,15 @@ pub enum IfInUse {
     Force,
 }
 
+/// The fate of the stores that somebody has kept, in a [preview](preview_heal).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeptStores {
+    /// They go like any other, as when a person runs `deposed heal`.
+    Removed,
+    /// They stay, as in a night.
+    Spared,
+}
+
 /// The choices for [`heal`].
 #[derive(Debug, Clone, Copy)]
 pub struct HealOptions {
@@ -86,8 +95,9 @@ pub async fn heal(
 }
 
 /// Lists what [`heal`] would do now. It changes nothing, except that a node gets the agent if it lacks it.
-pub async fn preview_heal(nodes: &[NodeSpec]) -> Healings {
-    let claimant = claim::claimant(String::new(), None);
+pub async fn preview_heal(nodes: &[NodeSpec], kept_stores: KeptStores) -> Healings {
+    let is_unattended = kept_stores == KeptStores::Spared;
+    let claimant = Claimant { is_unattended, ..claim::claimant(String::new(), None) };
     let preview = async |spec: &NodeSpec| {
         let mut host = Host::new(spec);
         host.look(&claimant).await;
@@ -97,7 +107,11 @@ pub async fn preview_heal(nodes: &[NodeSpec]) -> Healings {
                 None => Err(Failure::infrastructure(anyhow!(host.problem.unwrap_or_default()))),
             };
         };
-        let (faults, leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
+        let (faults, mut leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
+        if is_unattended {
+            let kept = remote.ask(ReadClaim).await.map_err(Failure::infrastructure)?.kept;
+            leftovers.retain(|leftover| !kept.contains_key(leftover.deployment.system()));
+        }
         Ok(Healing {
             claims: (!host.rivals.is_empty()).then(|| claim::describe(&host.rivals)),
             is_powered_on: false,

@@ -20,7 +20,7 @@ mod shutdown;
 pub use crate::plan::lab_requirements;
 pub use conformance::{Conformance, ConformanceCheck, ConformanceScope, check_conformance};
 pub use deployment::connect;
-pub use heal::{HealOptions, Healing, Healings, IfInUse, heal, preview_heal};
+pub use heal::{HealOptions, Healing, Healings, IfInUse, KeptStores, heal, preview_heal};
 pub use lab::{share_builds, start_lab};
 pub use lifecycle::{heal_advice, run};
 pub use result::RunResult;

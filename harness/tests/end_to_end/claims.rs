@@ -56,6 +56,28 @@ fn a_run_that_wakes_up_after_its_claim_leaves_its_successor_alone() {
 }
 
 #[test]
+fn client_programs_that_were_stopped_are_dead_before_a_successor_begins() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "zombies", 1);
+    toy::write_store(&sandbox, ":", "");
+    let former = sandbox.start_recording(lab.deposed("run toy --time 10m --faults none"));
+    let processes = process_tree(former.id());
+    // A process that is dead but not yet reaped has no command line.
+    let live_clients = || {
+        let command_line = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline"));
+        let is_client = |pid: &&_| command_line(**pid).is_ok_and(|line| line.contains("client.pl"));
+        processes.iter().filter(is_client).count()
+    };
+    assert!(live_clients() > 0);
+    signal_all(&processes, "STOP");
+    lab.run("heal --force").exits(0);
+    let survivors = live_clients();
+    signal_all(&processes, "CONT");
+    Finished::of(former.wait_with_output().unwrap()).exits(3);
+    assert_eq!(survivors, 0);
+}
+
+#[test]
 fn a_store_is_not_blamed_if_a_former_holder_woke_up_meanwhile() {
     let sandbox = Sandbox::new();
     let lab = DetachedLab::new(&sandbox, "woken", 1);
@@ -87,7 +109,11 @@ fn a_kept_store_is_safe_from_colleagues_until_its_time_is_up() {
     run("bob", "").exits(3).prints(&["by ann@", "who keeps toy there until"]);
     finish(by("bob", lab.deposed("heal"))).exits(3).prints(&["who keeps toy there"]);
     lab.on("n1", "pgrep -f 'sleep 60[0]'").exits(0);
+    sandbox.write("night.toml", "cells = [{ system = 'etcd', faults = 'none' }]");
+    let preview = || lab.run("suite run night.toml --dry-run").exits(0);
+    assert!(!preview().prints(&["who keeps toy there"]).text.contains("remove toy"));
     run("ann", "--keep always --keep-for 1ms").exits(0);
+    preview().prints(&["n1  would stop and remove toy"]);
     finish(by("bob", lab.deposed("heal"))).exits(0).prints(&["removed toy"]);
 }
 

@@ -9,8 +9,9 @@
 //! A claim belongs to a whole command, such as a night. Each of the command's runs gets a token of its
 //! own, so a run that hangs is fenced off from the next one as well.
 //!
-//! Clients reach the store without an agent, so one that was stopped in the middle of an operation may complete
-//! it after waking. The agent therefore tells B that A is back, and B does not blame the store.
+//! Clients reach the store without an agent, so A's client programs are killed by a
+//! [watchdog](crate::client_watchdog) before B may begin. That can come too late if A's whole machine was
+//! suspended. The agent therefore also tells B that A is back, and B does not blame the store.
 //!
 //! A store that is kept after its run claims the node too, against everybody but the person who kept it.
 

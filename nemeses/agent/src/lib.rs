@@ -20,6 +20,7 @@
 //! implement [`Request`] and add a line to `dispatch.rs`.
 
 pub mod claim;
+pub mod client_watchdog;
 pub mod clock;
 pub mod command;
 pub mod deployment;

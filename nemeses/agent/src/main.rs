@@ -1,5 +1,5 @@
 //! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `heal`,
-//! `service ...`, `client ...` and `image DIR ...`. Under the name `power-switch` it is the command of
+//! `service ...`, `client ...`, `client-watchdog PREFIX` and `image DIR ...`. Under the name `power-switch` it is the command of
 //! that name.
 
 use std::io::Write;
@@ -7,7 +7,9 @@ use std::process::ExitCode;
 
 use deposed_agent::command::become_client;
 use deposed_agent::deployment::service_command;
-use deposed_agent::{AgentError, Holder, StateDir, heal, image, power_switch, run_watchdog, serve};
+use deposed_agent::{
+    AgentError, Holder, StateDir, client_watchdog, heal, image, power_switch, run_watchdog, serve,
+};
 
 fn main() -> ExitCode {
     let mut args: Vec<String> = std::env::args().skip(1).collect();
@@ -30,6 +32,7 @@ fn main() -> ExitCode {
         ["heal"] => heal(&state),
         ["service", ref args @ ..] => service_command(&state, args),
         ["client", program, ref args @ ..] => Err(become_client(&state, program, args)),
+        ["client-watchdog", prefix] => client_watchdog::run(prefix),
         ["image", dir, ref args @ ..] => return image::main(dir.as_ref(), args),
         _ => {
             Err(AgentError::new("start", "unknown subcommand; this program is internal to deposed"))

@@ -28,7 +28,7 @@ use deposed_core::ClientKind;
 pub use exercise::{Mismatch, exercise};
 pub use operation::{ClientOperation, MicroOp};
 pub(crate) use operation::{LOG_PREFIX, VOLUME};
-pub use stdio::{ClientSource, ClientSpec, OnNodes, serve_client};
+pub use stdio::{ClientSource, ClientSpec, OnNodes, marker_prefix, serve_client};
 pub(crate) use stdio::{PRIMARIES, READY};
 
 /// The names of the clients that a build may lack, each with the cargo feature that adds it.

@@ -10,10 +10,10 @@ use deposed_core::plan::ClusterPlan;
 use deposed_report::dashboard::text_table;
 
 use crate::cli::hosts::Hosts;
-use crate::cli::out;
 use crate::cli::plan_args::PlanArgs;
 use crate::cli::validate::TargetArgs;
 use crate::cli::values::parse;
+use crate::cli::{heal, out};
 use crate::plan::{self, Consent, Plan, Test};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Cell, Manifest, Task};
@@ -143,10 +143,11 @@ impl SelectArgs {
         let manifest = self.plan(file, &pool, registry)?;
         for hosts in &pool {
             out(&format!(
-                "Before each cell, the suite waits until nobody else claims the hosts of {0}. It then powers them \
+                "Before each cell, the suite waits until nobody else claims the hosts of {}. It then powers them \
                  on, and REMOVES the leftovers of every store that a run has left there, except those that are \
-                 still kept. To list them: deposed heal --dry-run --cluster {0}\n\n",
-                hosts.plan.origin
+                 still kept. As the hosts are now:\n{}\n",
+                hosts.plan.origin,
+                heal::preview_for_night(&hosts.nodes)?
             ))?;
         }
         let mut shown = BTreeSet::new();

@@ -2,7 +2,8 @@
 //!
 //! A store knows nothing of tokens, and a successor's store has the same addresses. Say that the controller
 //! is stopped for a minute. When it wakes, its clients would write to that store before any node has told
-//! it of the loss. So no client is resumed until a node has confirmed the claim again.
+//! it of the loss. So no client is resumed until a node has confirmed the claim again. A client program needs no
+//! resuming, so it is killed by the [watchdog](super::client_watchdog) instead.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -21,6 +22,8 @@ use super::standing::Standing;
 /// are off, and the operation then fails as it would have anyway.
 const PATIENCE: Duration = Duration::from_secs(1);
 const UNCONFIRMED: &str = "not sent: no node confirms the run's claim";
+const LAPSED: &str =
+    "the client was ended, since no node had confirmed the run's claim for a while";
 
 pub(super) struct ClaimedClients {
     pub(super) clients: Arc<dyn ClientFactory>,
@@ -30,20 +33,30 @@ pub(super) struct ClaimedClients {
 struct ClaimedClient {
     client: Box<dyn Client>,
     standing: Arc<Standing>,
+    /// The count of lapses when the client connected.
+    lapses: u32,
 }
 
 #[async_trait]
 impl ClientFactory for ClaimedClients {
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
         let client = while_confirmed(&self.standing, self.clients.connect(node, process)).await?;
-        Ok(Box::new(ClaimedClient { client, standing: Arc::clone(&self.standing) }))
+        let lapses = self.standing.lapses();
+        Ok(Box::new(ClaimedClient { client, standing: Arc::clone(&self.standing), lapses }))
     }
 }
 
 #[async_trait]
 impl Client for ClaimedClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        while_confirmed(&self.standing, self.client.invoke(op)).await
+        let result = while_confirmed(&self.standing, self.client.invoke(op)).await;
+        match result {
+            // A program that the watchdog has killed must not count as one that has crashed.
+            Err(ClientError::Indefinite(_)) if self.standing.lapses() > self.lapses => {
+                Err(ClientError::Indefinite(LAPSED.into()))
+            }
+            result => result,
+        }
     }
 
     fn server(&self) -> Option<Server<'_>> {

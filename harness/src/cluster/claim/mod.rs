@@ -7,6 +7,7 @@
 //! A command that makes several runs keeps the nodes between them with a [`Hold`].
 
 mod claimant;
+mod client_watchdog;
 mod clients;
 mod hold;
 mod remote;
@@ -129,6 +130,11 @@ impl Claim {
 
     /// Returns clients that act only while the claim stands.
     pub(crate) fn guard(&self, clients: Arc<dyn ClientFactory>) -> Arc<dyn ClientFactory> {
+        if let Err(error) = self.standing.watch_clients() {
+            tracing::warn!(
+                "client programs will outlive a claim that is lost: their watchdog cannot start: {error}"
+            );
+        }
         Arc::new(ClaimedClients { clients, standing: Arc::clone(&self.standing) })
     }
 

@@ -1,6 +1,6 @@
 //! The state of the controller's claim: when the nodes last confirmed it, and whether it is lost.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use deposed_agent::claim::{CLAIM_TIME, Claimant, RenewClaim, Renewed};
@@ -10,6 +10,8 @@ use futures_util::future::join_all;
 use nix::time::{ClockId, clock_gettime};
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::sync::watch;
+
+use super::client_watchdog::ClientWatchdog;
 
 /// The time for which a confirmation lets clients and power commands go ahead. No successor acts sooner:
 /// a claim takes longer to run out, and one who overrules it waits for this long.
@@ -26,11 +28,14 @@ pub(super) struct Standing {
     /// Each node with the claim's token there.
     pub(super) nodes: Vec<(Arc<dyn Remote>, u64)>,
     state: watch::Sender<State>,
+    watchdog: OnceLock<ClientWatchdog>,
 }
 
 struct State {
     /// The time at which the last renewal was sent that some node accepted and none refused.
     confirmed: Duration,
+    /// The number of confirmations that came after the one before had run out.
+    lapses: u32,
     /// The time at which the last renewal was sent.
     attempted: Duration,
     /// Whether this process has stalled for as long as a claim lasts, and no node has answered since.
@@ -55,12 +60,23 @@ impl Standing {
     pub(super) fn new(claimant: &Claimant, nodes: Vec<(Arc<dyn Remote>, u64)>) -> Self {
         let state = watch::Sender::new(State {
             confirmed: Duration::ZERO,
+            lapses: 0,
             attempted: now(),
             may_have_expired: false,
             loss: None,
             has_met_predecessor: false,
         });
-        Self { claimant: claimant.id.clone(), nodes, state }
+        Self { claimant: claimant.id.clone(), nodes, state, watchdog: OnceLock::new() }
+    }
+
+    /// From now on, has the client programs of this process killed whenever a confirmation runs out.
+    pub(super) fn watch_clients(&self) -> std::io::Result<()> {
+        if self.watchdog.get().is_none() {
+            let watchdog = ClientWatchdog::start()?;
+            watchdog.extend_to(self.state.borrow().confirmed + CONFIRMATION_LASTS)?;
+            let _ = self.watchdog.set(watchdog);
+        }
+        Ok(())
     }
 
     /// Sends a request to one node with the claim's token. Once any node has refused one, none is sent.
@@ -114,12 +130,30 @@ impl Standing {
         for reply in replies.into_iter().flatten() {
             let renewed: Renewed = serde_json::from_str(reply.get()).unwrap_or_default();
             self.state.send_modify(|state| {
-                state.confirmed = state.confirmed.max(sent);
+                if state.loss.is_none() && sent > state.confirmed {
+                    // The watchdog learns of it first, so that no kill goes uncounted.
+                    self.extend_clients_to(sent + CONFIRMATION_LASTS);
+                    state.lapses += u32::from(!state.is_confirmed());
+                    state.confirmed = sent;
+                }
                 state.may_have_expired = false;
                 state.has_met_predecessor |= renewed.has_met_predecessor;
             });
         }
         self.loss().map_or(Ok(()), Err)
+    }
+
+    fn extend_clients_to(&self, deadline: Duration) {
+        if let Some(watchdog) = self.watchdog.get()
+            && let Err(error) = watchdog.extend_to(deadline)
+        {
+            tracing::warn!("the watchdog of the client programs has ended: {error}");
+        }
+    }
+
+    /// Returns a count that has grown if the client programs may have been killed.
+    pub(super) fn lapses(&self) -> u32 {
+        self.state.borrow().lapses
     }
 
     pub(super) fn loss(&self) -> Option<RemoteError> {

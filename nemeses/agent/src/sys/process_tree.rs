@@ -61,7 +61,12 @@ pub(crate) fn with_descendants(roots: &[Process]) -> Vec<Process> {
 
 /// Returns the processes that were started with an environment variable.
 pub(crate) fn with_variable(name: &str) -> Vec<Process> {
-    let prefix = format!("{name}=");
+    with_value_prefix(name, "")
+}
+
+/// Returns the processes that were started with an environment variable whose value starts with `prefix`.
+pub(crate) fn with_value_prefix(name: &str, prefix: &str) -> Vec<Process> {
+    let prefix = format!("{name}={prefix}");
     with_environment(|entry| entry.starts_with(prefix.as_bytes()))
 }
 

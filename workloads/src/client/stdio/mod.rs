@@ -13,5 +13,6 @@ mod spec;
 
 pub use on_nodes::OnNodes;
 pub(crate) use probe::{PRIMARIES, READY};
+pub use process_tree::marker_prefix;
 pub use serve::serve_client;
 pub use spec::{ClientSource, ClientSpec};

@@ -5,17 +5,26 @@
 //! only if it leaves the group and also clears its environment.
 
 use std::fs;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use deposed_agent::session::CLIENT_MARKER;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
+/// Returns the start of the markers of all client programs of this process, and of no others.
+pub fn marker_prefix() -> &'static str {
+    static PREFIX: LazyLock<String> = LazyLock::new(|| {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+        format!("{}-{now}-", std::process::id())
+    });
+    &PREFIX
+}
+
 /// Returns a marker that no other client has, on this or another controller.
 pub(super) fn new_marker() -> String {
     static COUNT: AtomicU64 = AtomicU64::new(0);
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
-    format!("{}-{now}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
+    format!("{}{}", marker_prefix(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
 /// Sends `signal` to every marked process on this machine and to the process groups they lead. The
