@@ -3,7 +3,9 @@
 //! Names and implications follow Elle (Kingsbury & Alvaro, VLDB 2020), so results are directly
 //! comparable. The additions are `garbage-read`, a read of a value that was never written, `missed-own-write`,
 //! which Elle counts as `internal` although Adya's model allows it at no level, and `G-cursor`,
-//! `OTV` and `fractured-read`, which are searched for only at the levels that they define.
+//! `OTV`, `fractured-read`, `missed-session-write`, `non-monotonic-read` and `causality-violation`, which are
+//! searched for only at the levels that they define. A cycle without the suffix `-item` may have an
+//! anti-dependency on a predicate read.
 //!
 //! An anomaly rules out the levels listed with it in [`ANOMALIES`], and every level that implies one
 //! of those. For example, repeatable read forbids `G2-item` and serializability implies repeatable
@@ -25,6 +27,12 @@ pub enum Consistency {
     MonotonicAtomicView,
     /// A transaction sees all writes of another, or none.
     ReadAtomic,
+    /// Read committed, and a transaction sees and overwrites the earlier writes of its process.
+    ReadYourWrites,
+    /// Read committed, and no transaction reads an older version of a key than its process has read before.
+    MonotonicReads,
+    /// Read atomic, and a transaction sees every write that leads to it through reads and processes.
+    Causal,
     /// Adya's PL-2.99: serializability, except for predicate reads.
     RepeatableRead,
     /// Transactions read from a snapshot, and the writers of a key do not overlap.
@@ -43,9 +51,10 @@ pub enum Consistency {
 }
 
 use Consistency::{
-    CursorStability, MonotonicAtomicView, ReadAtomic, ReadCommitted, ReadUncommitted,
-    RepeatableRead, Serializable, SnapshotIsolation, StrictSerializable, StrongSessionSerializable,
-    StrongSessionSnapshotIsolation, StrongSnapshotIsolation,
+    Causal, CursorStability, MonotonicAtomicView, MonotonicReads, ReadAtomic, ReadCommitted,
+    ReadUncommitted, ReadYourWrites, RepeatableRead, Serializable, SnapshotIsolation,
+    StrictSerializable, StrongSessionSerializable, StrongSessionSnapshotIsolation,
+    StrongSnapshotIsolation,
 };
 use strum::{Display, IntoStaticStr, VariantArray};
 
@@ -75,19 +84,32 @@ const ANOMALIES: &[(&str, &[Consistency])] = &[
     ("G-cursor", &[CursorStability]),
     ("OTV", &[MonotonicAtomicView]),
     ("fractured-read", &[ReadAtomic]),
+    ("missed-session-write", &[ReadYourWrites]),
+    ("non-monotonic-read", &[MonotonicReads]),
     ("G-single-item", &[RepeatableRead, SnapshotIsolation]),
     ("G-nonadjacent-item", &[RepeatableRead, SnapshotIsolation]),
     ("G2-item", &[RepeatableRead]),
-    ("G0-process", &[StrongSessionSnapshotIsolation]),
-    ("G1c-process", &[StrongSessionSnapshotIsolation]),
+    ("phantom-read", &[Causal, SnapshotIsolation]),
+    ("G-single", &[SnapshotIsolation]),
+    ("G-nonadjacent", &[SnapshotIsolation]),
+    ("G2", &[Serializable]),
+    ("G0-process", &[Causal]),
+    ("G1c-process", &[Causal]),
+    ("causality-violation", &[Causal]),
     ("G-single-item-process", &[StrongSessionSnapshotIsolation]),
     ("G-nonadjacent-item-process", &[StrongSessionSnapshotIsolation]),
     ("G2-item-process", &[StrongSessionSerializable]),
+    ("G-single-process", &[StrongSessionSnapshotIsolation]),
+    ("G-nonadjacent-process", &[StrongSessionSnapshotIsolation]),
+    ("G2-process", &[StrongSessionSerializable]),
     ("G0-realtime", &[StrongSnapshotIsolation]),
     ("G1c-realtime", &[StrongSnapshotIsolation]),
     ("G-single-item-realtime", &[StrongSnapshotIsolation]),
     ("G-nonadjacent-item-realtime", &[StrongSnapshotIsolation]),
     ("G2-item-realtime", &[StrictSerializable]),
+    ("G-single-realtime", &[StrongSnapshotIsolation]),
+    ("G-nonadjacent-realtime", &[StrongSnapshotIsolation]),
+    ("G2-realtime", &[StrictSerializable]),
     ("PL-SI-cycle-exists", &[SnapshotIsolation]),
     ("PL-2.99-cycle-exists", &[RepeatableRead]),
     ("PL-3-cycle-exists", &[Serializable]),
@@ -111,7 +133,7 @@ const ALIASES: [(&str, Consistency); 8] = [
 
 impl Consistency {
     /// Every level. None implies a later one.
-    pub const ALL: [Self; 12] = *Self::VARIANTS.as_array().expect("one for each variant");
+    pub const ALL: [Self; 15] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Parses the name of a level, or Adya's name for it, such as `PL-2`.
     ///
@@ -133,11 +155,14 @@ impl Consistency {
         let next_weaker: &[Self] = match self {
             ReadUncommitted => &[],
             ReadCommitted => &[ReadUncommitted],
-            CursorStability | MonotonicAtomicView => &[ReadCommitted],
+            CursorStability | MonotonicAtomicView | ReadYourWrites | MonotonicReads => {
+                &[ReadCommitted]
+            }
+            Causal => &[ReadAtomic, ReadYourWrites, MonotonicReads],
             ReadAtomic => &[MonotonicAtomicView],
             RepeatableRead => &[CursorStability, MonotonicAtomicView],
             SnapshotIsolation => &[CursorStability, ReadAtomic],
-            StrongSessionSnapshotIsolation => &[SnapshotIsolation],
+            StrongSessionSnapshotIsolation => &[SnapshotIsolation, Causal],
             StrongSnapshotIsolation => &[StrongSessionSnapshotIsolation],
             Serializable => &[RepeatableRead, SnapshotIsolation],
             StrongSessionSerializable => &[Serializable, StrongSessionSnapshotIsolation],
@@ -149,6 +174,11 @@ impl Consistency {
     /// Whether reads may return what has not been committed.
     pub(crate) fn allows_dirty_reads(self) -> bool {
         self == ReadUncommitted
+    }
+
+    /// Whether the level also constrains the rows that a predicate read did not return.
+    pub(crate) fn covers_predicates(self) -> bool {
+        [ReadYourWrites, MonotonicReads, SnapshotIsolation].iter().any(|&level| self.implies(level))
     }
 
     /// Whether an anomaly of that name rules this level out.
@@ -205,7 +235,7 @@ mod tests {
 
     #[test]
     fn an_unknown_level_is_refused_with_the_list_of_levels() {
-        for name in ["serialisable", "causal"] {
+        for name in ["serialisable", "eventual"] {
             let message = Consistency::parse(name).unwrap_err().to_string();
             let (problem, list) = message.split_once("; expected one of: ").unwrap();
             assert!(problem.contains(&format!("{name:?}")), "{message}");

@@ -60,7 +60,7 @@ pub use invariants::{
 pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};
 pub use registry::{MODELS, ModelError, ModelOptions, NamedModel, checker, model_guarantees};
-pub use transactions::{ListAppend, LongFork, RwRegister};
+pub use transactions::{ListAppend, LongFork, READ_RANGE, RwRegister};
 
 use deposed_history::History;
 

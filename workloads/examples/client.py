@@ -10,7 +10,7 @@ from deposed_client import Fail, Ok, Session, classified
 
 SUPPORTS = """read write cas watch append acquire renew release fenced-write put-leased list-txn
 register-txn bank-transfer bank-read set-add set-read counter-add counter-read enqueue
-dequeue delete write-text read-text replica-txn""".split()
+dequeue delete write-text read-text replica-txn range-txn""".split()
 
 registers, expiries, holders = {}, {}, {}
 lists = collections.defaultdict(list)
@@ -22,6 +22,9 @@ def transaction_step(f, step):
     match f, step:
         case "list-txn" | "replica-txn", ["r", key, _]:
             return ["r", key, list(lists[key])]
+        case "range-txn", ["rp", [first, last], _]:
+            rows = [[key, list(lists[key])] for key in range(first, last + 1) if lists[key]]
+            return ["rp", [first, last], rows]
         case "register-txn", ["r", key, _]:
             return ["r", key, registers.get(key)]
         case _, ["append", key, element]:
@@ -67,7 +70,7 @@ def perform(session, f, value):
             numbers[key], registers[key] = token or 0, id
         case "put-leased", [key, {"lease_ms": lease_ms}]:
             registers[key], expiries[key] = 1, time.monotonic() + lease_ms / 1000
-        case "list-txn" | "replica-txn" | "register-txn", steps:
+        case "list-txn" | "range-txn" | "replica-txn" | "register-txn", steps:
             return [transaction_step(f, step) for step in steps]
         case "bank-transfer", {"from": source, "to": target, "amount": amount}:
             numbers.update({source: -amount, target: amount})

@@ -5,6 +5,7 @@
 //! stores.
 
 pub mod client;
+mod protocols;
 #[cfg(test)]
 #[path = "../../harness/core/tests/simulator/mod.rs"]
 mod simulator;
@@ -13,6 +14,7 @@ mod system;
 mod workload;
 
 pub use client::serve_client;
+pub use protocols::{PROTOCOLS, ProtocolTemplate};
 pub use suites::SUITES;
 pub use system::*;
 pub use workload::{workload, workloads};

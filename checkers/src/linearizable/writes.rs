@@ -31,7 +31,10 @@ pub(super) fn check_writes(checker: &impl Checker, history: &History, budget: &B
 
 fn only_reads(op: OpRef<'_>) -> bool {
     let is_read = |step: ValueRef<'_>| {
-        matches!(step.as_list().and_then(|step| step.get(0)?.as_str()), Some("r" | "read"))
+        matches!(
+            step.as_list().and_then(|step| step.get(0)?.as_str()),
+            Some("r" | "read" | crate::READ_RANGE)
+        )
     };
     match op.f() {
         "read" | "get" => true,

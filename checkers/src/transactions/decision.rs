@@ -30,7 +30,10 @@ impl RequiredOrder {
             Consistency::ReadUncommitted
             | Consistency::ReadCommitted
             | Consistency::MonotonicAtomicView
-            | Consistency::ReadAtomic => return None,
+            | Consistency::ReadAtomic
+            | Consistency::ReadYourWrites
+            | Consistency::MonotonicReads
+            | Consistency::Causal => return None,
             Consistency::CursorStability => (Cursor, "G-cursor"),
             Consistency::RepeatableRead => (Serial, "PL-2.99-cycle-exists"),
             Consistency::SnapshotIsolation => (Snapshot, "PL-SI-cycle-exists"),

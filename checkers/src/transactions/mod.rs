@@ -6,7 +6,8 @@
 //!
 //! The first two decode the history (`txns`), build Adya's graph of ww, wr and rw dependencies and
 //! look for cycles (`dependencies`). If that does not decide the requested level (`decision`), they
-//! search for a valid order (`order`) or infer more edges (`visibility`).
+//! search for a valid order (`order`) or infer more edges (`visibility`, `sessions`). Reads by a
+//! predicate are first turned into reads of keys (`predicates`).
 //! Each anomaly has a certificate (`witness`), which
 //! independent code checks against the raw history (`verify`) before it is reported. Anomalies and
 //! levels have the same names as in Elle.
@@ -36,8 +37,10 @@ mod direct_anomalies;
 mod list_append;
 mod long_fork;
 mod order;
+mod predicates;
 mod report;
 mod rw_register;
+mod sessions;
 #[cfg(test)]
 mod tests;
 mod txns;
@@ -47,5 +50,6 @@ mod witness;
 
 pub use list_append::ListAppend;
 pub use long_fork::LongFork;
+pub use predicates::READ_RANGE;
 pub use rw_register::RwRegister;
 pub use witness::explain::txn_text;

@@ -6,6 +6,7 @@ use deposed_history::{History, Outcome, Position};
 use serde_json::json;
 
 use super::dependencies::timing::OrderKind;
+use super::predicates::AbsentRows;
 use super::txns::{InputProblems, Txns};
 use super::verify::{Rejection, Workload, verify};
 use super::witness::certificate::{Certificate, FoundAnomalies};
@@ -33,6 +34,8 @@ pub(crate) struct Report<'h> {
     checker: String,
     consistency: Consistency,
     workload: Workload,
+    /// The way in which the search has read the predicate reads of the history.
+    pub(crate) absent_rows: AbsentRows,
     undecided: Vec<Undecided>,
 }
 
@@ -43,7 +46,14 @@ impl<'h> Report<'h> {
         consistency: Consistency,
         workload: Workload,
     ) -> Self {
-        Self { history, checker: checker.into(), consistency, workload, undecided: Vec::new() }
+        Self {
+            history,
+            checker: checker.into(),
+            consistency,
+            workload,
+            absent_rows: AbsentRows::Ignored,
+            undecided: Vec::new(),
+        }
     }
 
     /// Records what the attempt to decide the level left undecided.
@@ -69,14 +79,21 @@ impl<'h> Report<'h> {
         found: FoundAnomalies<'_>,
         budget: &Budget,
     ) -> Checked {
-        let history = txns.history;
+        let history = self.history;
         self.note_input_problems(txns);
         let FoundAnomalies { shown, counts } = found;
         let mut certificates: Vec<Certificate<'_>> = shown.into_values().flatten().collect();
         certificates.sort_by_key(|certificate| consistency::severity(certificate.name));
         let dirty_reads = self.consistency.allows_dirty_reads();
         // The search may have used all the time, so verification gets the grace period.
-        let verified = verify(history, self.workload, dirty_reads, &certificates, &budget.late());
+        let verified = verify(
+            history,
+            self.workload,
+            dirty_reads,
+            self.absent_rows,
+            &certificates,
+            &budget.late(),
+        );
         let mut proven: BTreeMap<&'static str, Vec<Anomaly>> = BTreeMap::new();
         for (certificate, verified) in certificates.iter().zip(verified) {
             let name = certificate.name;
@@ -92,7 +109,11 @@ impl<'h> Report<'h> {
                 }
                 // The levels that the anomaly rules out allow no dirty reads.
                 Ok(()) | Err(Rejection::Retried { .. }) => {
-                    proven.entry(name).or_default().push(explain::anomaly(history, certificate));
+                    proven.entry(name).or_default().push(explain::anomaly(
+                        history,
+                        certificate,
+                        self.absent_rows,
+                    ));
                 }
                 // A malformed transaction, which is already reported, may explain the rejection.
                 Err(_) if txns.problems.malformed_count > 0 => {}

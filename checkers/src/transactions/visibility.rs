@@ -22,7 +22,7 @@ use crate::graph::{Edge, Graph, Relation, Relations};
 use crate::{Budget, Consistency, Exhausted};
 
 /// The bytes that an inferred edge takes in the graph and in the table of reasons.
-const EDGE_BYTES: u64 = 96;
+pub(super) const EDGE_BYTES: u64 = 96;
 
 /// A history, and what its reads mean.
 pub(crate) struct Visibility<'a, 'h, R> {
@@ -110,7 +110,7 @@ impl<'h, R: Copy> Visibility<'_, 'h, R> {
     }
 
     /// The write that a read returned, with its transaction.
-    fn source(&self, read: Read<R>) -> Option<(TxnId, ValueId)> {
+    pub(super) fn source(&self, read: Read<R>) -> Option<(TxnId, ValueId)> {
         let value = (self.shown)(read).pop()?;
         Some((self.txns.writer(value)?, value))
     }

@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Client, ClientError, NodeClock, RecordsError};
 
+/// The setting that, if it is `true`, leaves the retries and the failover of a client's driver on.
+pub const RETRIES_SETTING: &str = "retries";
+
 /// A client implementation that can be registered under a name.
 #[derive(Debug, Clone, Copy)]
 pub struct ClientKind {
@@ -135,6 +138,12 @@ impl EndpointConfig {
             .ok_or_else(|| SettingError(format!("needs the setting `{name}`")))?;
         text.parse()
             .map_err(|error: T::Err| SettingError(format!("setting `{name}` is `{text}`: {error}")))
+    }
+
+    /// Returns the words of a setting, which commas or spaces separate.
+    pub fn words(&self, name: &str) -> Vec<String> {
+        let words = self.optional(name).unwrap_or_default().split([',', ' ']);
+        words.filter(|word| !word.is_empty()).map(String::from).collect()
     }
 
     /// Looks a setting up among `choices`, the first of which is the default.

@@ -2,11 +2,15 @@
 //!
 //! Recovery, availability and the table of guarantees all rest on these definitions.
 
+use deposed_checkers::READ_RANGE;
 use deposed_history::fencing::STALE_TOKEN;
 use deposed_history::{Call, History, Op, OpType, PRECONDITION, Value};
 
 /// The `error` of an `acquire` that failed because another client holds the lock.
 pub const LOCKED: &str = "locked";
+
+/// The `error` of a transaction that the client has rolled back, as it was asked to.
+pub const ROLLED_BACK: &str = "rolled-back";
 
 /// The error of an operation that was never invoked, because a scenario allowed no such operation at
 /// the time. Its generator sees it fail, and the history does not have it.
@@ -52,7 +56,7 @@ pub enum Function {
     Add,
     /// Moves an amount between accounts.
     Transfer,
-    /// Runs a transaction of steps `[f, key, value]`. It writes unless every `f` is `r`.
+    /// Runs a transaction of steps `[f, key, value]`. It writes unless every `f` is `r` or `rp`.
     Txn,
     /// Adds an element to a queue.
     Enqueue,
@@ -74,7 +78,7 @@ pub enum Answer {
     /// Nothing: the operation failed or timed out.
     Unserved,
     /// The store answered correctly, but did nothing: a failed precondition, a held lock, a stale
-    /// token or an empty queue. A store that is stuck or read-only can still answer like this.
+    /// token, a rollback or an empty queue. A store that is stuck or read-only can still answer like this.
     Declined,
     /// The operation did what it is for.
     Progress,
@@ -111,8 +115,9 @@ impl Function {
 
     /// Returns whether an operation with this argument changes the store when it makes progress.
     pub fn writes(self, argument: &Value) -> bool {
-        let is_read =
-            |step: &Value| step.as_list().and_then(|step| step.first()?.as_str()) == Some("r");
+        let is_read = |step: &Value| {
+            matches!(step.as_list().and_then(|step| step.first()?.as_str()), Some("r" | READ_RANGE))
+        };
         match self {
             Self::Read | Self::Watch => false,
             Self::Txn => argument.as_list().is_some_and(|steps| !steps.iter().all(is_read)),
@@ -138,7 +143,7 @@ impl Answer {
         match (Function::named(f), kind, error) {
             (Some(Function::Dequeue), OpType::Ok, _) if is_nil => Self::Declined,
             (_, OpType::Ok, _) => Self::Progress,
-            (_, OpType::Fail, Some(PRECONDITION))
+            (_, OpType::Fail, Some(PRECONDITION | ROLLED_BACK))
             | (Some(Function::Acquire), OpType::Fail, Some(LOCKED))
             | (
                 Some(Function::FencedWrite | Function::Renew | Function::Release),

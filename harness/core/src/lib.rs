@@ -15,6 +15,7 @@ mod fault_spec;
 mod function;
 pub mod generator;
 mod input_error;
+mod instrument;
 mod leadership;
 mod limits;
 mod load_control;
@@ -51,18 +52,19 @@ pub use configuration::{Configuration, Upload};
 pub use damage::{DamageOutcome, DigestDifference, corruption_of};
 pub use deposed_history::{Build, CrashPoint, FaultFamily, PointCall, Trigger, When};
 pub use endpoint::{
-    ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,
-    SettingError,
+    ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, RETRIES_SETTING,
+    ReadRecords, SettingError,
 };
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
 pub use fault_plan::FaultPlan;
 pub use fault_spec::FaultSpec;
 pub use function::{
-    Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, UNPARSED, WITHHELD,
+    Answer, DAMAGED, Function, GARBLED, LOCKED, ROLLED_BACK, SUSPENSION_OPTION, UNPARSED, WITHHELD,
 };
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
+pub use instrument::Instrument;
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ProbeReport, ServiceProbe};
 pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};

@@ -4,7 +4,7 @@
 //! the defaults that depend on the system, and overwrites the fields marked *derived*. A resolved
 //! plan can be edited and resolved again, which is how a run is repeated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,9 @@ use deposed_checkers::{Guarantee, Guarantees};
 use serde::{Deserialize, Serialize};
 
 pub use crate::limits::Limits;
-use crate::{FaultPlan, FaultSpec, Node, StoreBuild, SystemSource, UpgradePlan, Workload};
+use crate::{
+    FaultPlan, FaultSpec, Instrument, Node, StoreBuild, SystemSource, UpgradePlan, Workload,
+};
 
 /// The schema version of `plan.json` that this build writes.
 pub const PLAN_SCHEMA: u32 = 3;
@@ -109,6 +111,15 @@ pub struct SystemPlan {
     /// Derived: the names of the system's faults that are single administrative actions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<String>,
+    /// Derived: whether the clients leave their driver's own retries and failover on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_client_retries: bool,
+    /// Derived: the kinds of fault that the store's manual rules out, each with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub declined_faults: BTreeMap<String, String>,
+    /// The instruments that have failed their controls. Nothing that relies on one counts as a challenge.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed_instruments: BTreeSet<Instrument>,
 }
 
 /// A statement from a vendor's documentation.

@@ -290,6 +290,12 @@ pub struct SystemInfo {
     pub supports: OpSet,
     /// The packages that every node needs.
     pub packages: Vec<crate::Package>,
+    /// The package that the machine of the clients needs, if they are a bundled program.
+    pub client_package: Option<crate::Package>,
+    /// Whether the clients leave their driver's own retries and failover on.
+    pub has_client_retries: bool,
+    /// The kinds of fault that the store's manual rules out, each with the reason.
+    pub declined_faults: BTreeMap<String, String>,
     /// The user's files that are copied to the nodes, which may be the store itself.
     pub uploads: BTreeSet<PathBuf>,
     /// Files and directories that the client program needs, relative to the description.

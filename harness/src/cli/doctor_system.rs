@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
 
+use anyhow::anyhow;
+use deposed_core::visible;
 use deposed_lab::MAX_NODES;
 
 use super::hosts::Hosts;
@@ -14,7 +18,7 @@ use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan, Test};
-use crate::runner::{ConformanceCheck, ConformanceScope};
+use crate::runner::{Conformance, ConformanceCheck, ConformanceScope};
 use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, clap::Args)]
@@ -43,6 +47,12 @@ pub(super) struct SystemArgs {
     /// Allow emptying data directories that deposed did not create
     #[arg(long, requires = "system")]
     allow_data_loss: bool,
+    /// Keep the store running, and try the client again whenever a file beside the description changes
+    #[arg(long, requires = "system")]
+    watch: bool,
+    /// Also kill and pause one node of an attached store, to see that the client and [primaries] respond
+    #[arg(long, requires = "system", conflicts_with = "watch")]
+    inject: bool,
 }
 
 pub(super) fn main(
@@ -64,7 +74,13 @@ pub(super) fn main(
         plan.cluster = plan::embedded_lab(count);
     }
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
-    let test = with_progress(|notice| plan::resolve(plan, registry, consent, notice))?;
+    let test = with_progress(|notice| plan::resolve(plan.clone(), registry, consent, notice))?;
+    let directory = test.plan.system.source.as_ref().and_then(|source| source.dir.clone());
+    if args.watch && directory.is_none() {
+        return Err(Failure::usage(anyhow!(
+            "--watch needs the path of a description, not a bundled system"
+        )));
+    }
     let variants = variants(&test, registry, consent)?;
     let _lab;
     if nodes.is_empty() {
@@ -74,49 +90,126 @@ pub(super) fn main(
         (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
     }
     let interrupt = Interrupt::new();
-    let mut steps = Steps::default();
+    let steps = Arc::new(Mutex::new(Steps::default()));
+    let spinner = Arc::clone(&steps);
     let events = Events::new(move |event| match event {
-        Event::Working { activity } => steps.begin(&activity),
-        Event::Warned { warning } => steps.note(&warning),
+        Event::Working { activity } => lock(&spinner).begin(&activity),
+        Event::Warned { warning } => lock(&spinner).note(&warning),
         _ => {}
     });
+    let show = |conformance: &Conformance| {
+        // This clears the spinner.
+        *lock(&steps) = Steps::default();
+        print(conformance)
+    };
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let runner::Conformance { checks, logs } = runtime.block_on(async {
+    runtime.block_on(async {
         signals::listen(&interrupt, "the next run removes what is left".into())
             .map_err(Failure::infrastructure)?;
+        if let Some(directory) = directory.filter(|_| args.watch) {
+            plan.cluster = test.plan.cluster.clone();
+            let mut edits = Edits::from_now(directory);
+            let next_edit = async || edits.next(|| plan::resolve(plan.clone(), registry, consent, &mut |_| {})).await;
+            let show_attempt = |conformance| {
+                let _ = show(&conformance);
+                note("waiting for an edit; Ctrl-C removes the store. Without --watch, doctor also tries faults");
+            };
+            runner::watch_client(&test, &nodes, &events, &interrupt, next_edit, show_attempt).await?;
+            return Ok(exit::INTERRUPTED);
+        }
         let check =
             |test, scope| runner::check_conformance(test, scope, &nodes, &events, &interrupt);
-        let mut all = check(&test, ConformanceScope::Everything).await?;
+        let mut all = check(&test, ConformanceScope::Everything { disturbs_attached: args.inject }).await?;
         for Variant { name, flags, test } in &variants {
-            if all.checks.iter().any(|check| !check.passed) {
+            if all.failure().is_some() {
                 break;
             }
             let tried = check(test, ConformanceScope::Client).await?;
-            let failure = tried.checks.into_iter().find(|check| !check.passed);
-            let detail = match &failure {
+            let detail = match tried.failure() {
                 Some(check) => format!("with {flags}, `{}` fails: {}", check.step, check.detail),
                 None => format!("the store also works with {flags}"),
             };
             let (step, detail) = ((*name).into(), test.redactor.text(&detail));
-            all.checks.push(ConformanceCheck { step, passed: failure.is_none(), detail });
-            all.logs = tried.logs;
+            all.checks.push(ConformanceCheck { step, passed: tried.failure().is_none(), detail });
+            all = Conformance { checks: all.checks, ..tried };
         }
-        Ok::<_, Failure>(all)
-    })?;
-    // This clears the spinner.
-    drop(events);
-    for check in &checks {
+        show(&all)?;
+        Ok(if all.failure().is_none() { exit::VALID } else { exit::INFRASTRUCTURE })
+    })
+}
+
+fn lock(steps: &Mutex<Steps>) -> MutexGuard<'_, Steps> {
+    steps.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn print(Conformance { checks, logs, error_lines }: &Conformance) -> Result<(), Failure> {
+    if !error_lines.is_empty() {
+        let lines = error_lines.iter().map(|line| format!("  {}\n", visible(line)));
+        out(&format!("Errors in the store's logs:\n{}\n", String::from_iter(lines)))?;
+    }
+    for check in checks {
         let status = if check.passed { "ok" } else { "FAIL" };
         let line = deposed_report::wrap(&format!("{status:<5} {:<14} ", check.step), &check.detail);
         out(&format!("{}\n", line.trim_end()))?;
     }
     if !logs.is_empty() {
-        match keep(&logs) {
+        match keep(logs) {
             Ok(dir) => note(&format!("the store's logs are in {}", dir.display())),
             Err(error) => note(&format!("cannot keep the store's logs: {error}")),
         }
     }
-    Ok(if checks.iter().all(|check| check.passed) { exit::VALID } else { exit::INFRASTRUCTURE })
+    Ok(())
+}
+
+/// The changes to the files beside a description.
+struct Edits {
+    directory: PathBuf,
+    /// The time of each file when it was last looked at.
+    seen: BTreeMap<PathBuf, SystemTime>,
+}
+
+impl Edits {
+    const POLL_INTERVAL: Duration = Duration::from_millis(200);
+    /// The levels of directories that are watched. A build's output usually lies deeper.
+    const DEPTH: usize = 2;
+
+    fn from_now(directory: PathBuf) -> Self {
+        Self { seen: Self::times(&directory, Self::DEPTH), directory }
+    }
+
+    /// Waits for an edit after which the description loads, and reports the errors of any other.
+    async fn next(&mut self, load: impl Fn() -> Result<Test, Failure>) -> Test {
+        loop {
+            tokio::time::sleep(Self::POLL_INTERVAL).await;
+            let times = Self::times(&self.directory, Self::DEPTH);
+            if times != self.seen {
+                self.seen = times;
+                match load() {
+                    Ok(test) => return test,
+                    Err(error) => note(&error.to_string()),
+                }
+            }
+        }
+    }
+
+    /// Returns the times of the files that a person edits, as opposed to those that a client writes.
+    fn times(directory: &Path, depth: usize) -> BTreeMap<PathBuf, SystemTime> {
+        let mut times = BTreeMap::new();
+        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let is_output =
+                name.starts_with('.') || name.ends_with(".log") || name == "__pycache__";
+            match entry.metadata() {
+                Ok(_) if is_output => {}
+                Ok(found) if found.is_file() => {
+                    times.extend(found.modified().ok().map(|time| (entry.path(), time)))
+                }
+                Ok(_) if depth > 1 => times.extend(Self::times(&entry.path(), depth - 1)),
+                _ => {}
+            }
+        }
+        times
+    }
 }
 
 /// The system with options that a validation sets by itself.
@@ -127,14 +220,16 @@ struct Variant {
     test: Test,
 }
 
-/// Lists the system with its `stress` values, and then with each of its `alternatives` as well.
+/// Lists the system with its `stress` values, and then with the first, the second and any further
+/// `alternatives` of all options as well.
 fn variants(test: &Test, registry: &Registry, consent: Consent) -> Result<Vec<Variant>, Failure> {
     let info = test.system.info();
     let mut settings = vec![("stress", info.stress.clone())];
-    for (option, values) in &info.alternatives {
-        for value in values {
-            settings.push(("alternative", BTreeMap::from([(option.clone(), value.clone())])));
-        }
+    for number in 0..info.alternatives.values().map(Vec::len).max().unwrap_or(0) {
+        let chosen = |(option, values): (&String, &Vec<String>)| {
+            Some((option.clone(), values.get(number)?.clone()))
+        };
+        settings.push(("alternative", info.alternatives.iter().filter_map(chosen).collect()));
     }
     let (given, mut variants) = (&test.plan.system.set, Vec::new());
     for (name, mut own) in settings {

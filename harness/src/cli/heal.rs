@@ -93,8 +93,21 @@ fn describe_result(healing: &Healing) -> String {
 
 fn describe_plan(healing: &Healing) -> String {
     let mut parts = Vec::from_iter(healing.claims.clone());
-    parts.extend(healing.is_powered_on.then(|| "does not answer, and would be powered on".into()));
+    if healing.is_powered_on {
+        let action =
+            if healing.may_be_power_cycled { "POWER-CYCLED or powered on" } else { "powered on" };
+        parts.push(format!(
+            "does not answer, and would be {action}; its leftovers cannot be listed"
+        ));
+    }
     parts.extend(listed("would undo", &healing.faults));
-    parts.extend(listed("would stop and remove", &healing.removed));
+    // A run that is still going removes its own store.
+    let removal = if healing.claims.is_some() {
+        "would stop and remove what is then left of"
+    } else {
+        "would stop and remove"
+    };
+    parts.extend(listed(removal, &healing.removed));
+    parts.extend(listed("would leave alone the kept", &healing.spared));
     if parts.is_empty() { "nothing to do".into() } else { parts.join("; ") }
 }

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::anyhow;
+use clap::builder::PossibleValuesParser;
 use deposed_core::{quote, visible};
-use deposed_workloads::{ImageConfig, ImageReference};
+use deposed_workloads::{ImageConfig, ImageReference, PROTOCOLS, ProtocolTemplate};
 
 use super::output::{lines, with_progress};
 use super::{note, out};
-use crate::compose::{self, Container, Image, Layout};
+use crate::compose::{self, Container, Image, Layout, Translated};
 use crate::plan::fetch_image;
 use crate::{Failure, exit};
 
@@ -23,11 +24,17 @@ const TEMPLATE: [(&str, &str); 4] = [
     ("server.py", include_str!("../../template/server.py")),
 ];
 
-/// Create a system.toml, a Python client and a toy server to adapt to your store.
+/// Create a system.toml to adapt to your store.
+///
+/// With --protocol, it uses one of deposed's clients. Otherwise it comes with a client in Python and, unless
+/// --image or --from names a store, a toy server.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The directory to create, which also names the system
     name: PathBuf,
+    /// The protocol that the store speaks, so that it needs no client of its own
+    #[arg(long, value_parser = PossibleValuesParser::new(PROTOCOLS.iter().map(|protocol| protocol.name)))]
+    protocol: Option<String>,
     /// Describe a store that runs from this container image, instead of the toy server
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
@@ -72,6 +79,21 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         }
         (None, None) => None,
     };
+    if let Some(protocol) =
+        PROTOCOLS.iter().find(|known| Some(known.name) == args.protocol.as_deref())
+    {
+        let description = description.unwrap_or_else(|| {
+            let outline = include_str!("../../template/protocol/system.toml");
+            outline.replace("mystore", &name).replace("7000", &protocol.port.to_string())
+        });
+        std::fs::write(args.name.join("system.toml"), with_protocol(&description, protocol))
+            .map_err(failed)?;
+        out(&format!(
+            "Created system.toml in {dir}. Say in it how the store is started and how to log in, and then \
+             try:\n\n    deposed doctor {dir} --watch\n"
+        ))?;
+        return Ok(exit::VALID);
+    }
     if let Some(description) = description {
         for (file, text) in TEMPLATE.iter().filter(|(file, _)| file.ends_with("client.py")) {
             std::fs::write(args.name.join(file), text).map_err(failed)?;
@@ -92,6 +114,20 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
          deposed doctor {dir}/system.toml\n    deposed run {dir}/system.toml --time 20s\n"
     ))?;
     Ok(exit::VALID)
+}
+
+/// The lines with which every template declares `client.py`.
+const OWN_OPERATIONS: &str = "# The operations that client.py implements. They determine which workloads can run.\n\
+                              supports = [\"read\", \"write\", \"cas\"]\n";
+const OWN_CLIENT: &str = "# Runs on the controller in this directory, once for each concurrent client.\n\
+                          run = [\"python3\", \"client.py\"]\nsettings = { port = \"{{ ports.client }}\" }\n";
+
+/// Replaces `client.py` in a description by the client for a protocol.
+fn with_protocol(description: &str, protocol: &ProtocolTemplate) -> String {
+    description
+        .replace(OWN_OPERATIONS, "")
+        .replace(OWN_CLIENT, protocol.client)
+        .replace("client.py,", "[client],")
 }
 
 /// Returns the configuration of an image, or says why it cannot.
@@ -122,15 +158,6 @@ fn translate(
             entry.insert(find_image(args, file, container)?);
         }
     }
-    if layout.tiers.len() > 1 {
-        let others =
-            layout.tiers.iter().map(|tier| &*tier.name).filter(|name| *name != store_tier.name);
-        let others = Vec::from_iter(others).join(", ");
-        out(&format!(
-            "Clients talk to {}, which runs with {others}. --store chooses another.\n",
-            store_tier.name
-        ))?;
-    }
     // A relative path stays valid if both directories move, as they do into a container.
     let project = if args.name.components().count() == 1 {
         Path::new("..").join(file)
@@ -138,8 +165,9 @@ fn translate(
         std::path::absolute(file).map_err(Failure::usage)?
     };
     let name = args.name.file_name().unwrap_or_default().to_string_lossy();
-    let (text, omissions) =
+    let Translated { text, omissions, guesses } =
         compose::describe(&name, layout, &found, &project.with_file_name(""), omissions);
+    out(&lines(guesses.iter().map(|guess| format!("Guessed: {guess}"))))?;
     out(&lines(omissions.iter().map(|omission| format!("Not translated: {omission}"))))?;
     let copied = layout.copied_files().into_iter().map(|name| file.with_file_name(name));
     out(&visible(&lines(
@@ -206,4 +234,31 @@ fn describe_image(name: &str, image: &ImageReference, config: &ImageConfig) -> S
         .replace("@DATA@", &data)
         .replace("@IMAGE@", &toml::Value::from(image.to_string()).to_string())
         .replace("@COMMAND@", &command)
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_core::{Node, SystemSource};
+    use deposed_workloads::{SystemOptions, load_source};
+
+    use super::*;
+
+    #[test]
+    fn the_description_for_each_protocol_loads() {
+        let image = ImageReference::parse("example.org/db:1", ".".as_ref()).unwrap();
+        let outlines = [
+            include_str!("../../template/protocol/system.toml").to_owned(),
+            describe_image("mystore", &image, &ImageConfig::default()),
+        ];
+        let nodes =
+            [1, 2, 3].map(|number| Node::new(format!("n{number}"), [10, 0, 0, number].into()));
+        for protocol in PROTOCOLS {
+            for outline in &outlines {
+                let text = with_protocol(outline, protocol);
+                assert!(!text.contains("client.py"), "{text}");
+                let source = SystemSource { label: protocol.name.into(), text, dir: None };
+                load_source(&source, &nodes, &SystemOptions::default()).map(drop).unwrap();
+            }
+        }
+    }
 }

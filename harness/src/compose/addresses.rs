@@ -36,7 +36,7 @@ pub(super) fn advertise_node(one: &mut Container, service: &Service) {
         }
     });
     for (name, text) in words.chain(one.env.iter_mut().map(|(name, value)| (name.clone(), value))) {
-        if name.to_lowercase().contains("advertise") && loopback.is_match(text) {
+        if super::words::has_word(&name, "advertise advertised") && loopback.is_match(text) {
             *text = loopback.replace_all(text, own).into_owned();
             one.omissions
                 .push(format!("the loopback address in {name}, for which the node's stands"));

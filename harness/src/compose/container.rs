@@ -295,7 +295,9 @@ impl Container {
                     (text(&volume["source"]), text(&volume["target"]), volume["read_only"] == true)
                 }
                 [source, target] => (source.into(), target.into(), false),
-                [source, target, mode] => (source.into(), target.into(), mode.contains("ro")),
+                [source, target, mode] => {
+                    (source.into(), target.into(), mode.split(',').any(|flag| flag == "ro"))
+                }
                 _ => (String::new(), line.clone(), false),
             };
             let target = target.trim_end_matches('/');

@@ -19,7 +19,16 @@ use super::project::{Contents, MountedFile};
 /// The name of an image, and its configuration as far as that is known.
 pub(crate) type Image = (String, ImageConfig);
 
-/// Returns the description of the system `name`, and all that was not translated, beginning with
+/// A Compose file as a description.
+pub(crate) struct Translated {
+    pub(crate) text: String,
+    /// All that was not translated.
+    pub(crate) omissions: Vec<String>,
+    /// All that the file does not say, and was guessed.
+    pub(crate) guesses: Vec<String>,
+}
+
+/// Returns the description of the system `name`. Its omissions begin with
 /// `omissions`. `images` has each image by its name in the Compose file.
 /// `project` leads from the description's directory to that
 /// of the Compose file.
@@ -29,9 +38,19 @@ pub(crate) fn describe(
     images: &BTreeMap<&str, Image>,
     project: &Path,
     mut omissions: Vec<String>,
-) -> (String, Vec<String>) {
+) -> Translated {
     let Layout { tiers, init, .. } = layout;
     omissions.extend(layout.containers().flat_map(|one| one.omissions.clone()));
+    let mut guesses = layout.guesses.clone();
+    let store = &tiers[layout.store];
+    let ports = Vec::from_iter(store.replicas.iter().map(|one| &one.ports));
+    let ports = TierPorts::of(&ports, &images[&*store.model().image].1.exposed_ports);
+    if let Some(port) = ports.clients.first().filter(|_| ports.all.len() > 1) {
+        guesses.push(format!("the port of {} for clients is {port}", store.name));
+    }
+    guesses.iter_mut().for_each(|guess| *guess = guess.replace(char::is_control, " "));
+    let mut remarks =
+        String::from_iter(guesses.iter().map(|guess| format!("# Guessed: {guess}\n")));
     let mut body = roles(layout);
     for (position, tier) in tiers.iter().enumerate() {
         body += &service(layout, position, &images[&*tier.model().image], project, &mut omissions);
@@ -46,12 +65,12 @@ pub(crate) fn describe(
 
     let omissions = omissions.iter().map(|omission| omission.replace(char::is_control, " "));
     let omissions = Vec::from_iter(IndexSet::<_>::from_iter(omissions));
+    remarks.extend(omissions.iter().map(|omission| format!("# Not translated: {omission}\n")));
     let hosts = layout.nodes().map(|one| Vec::from_iter(one.hosts.iter().cloned()).join(" "));
     let replicas = assign("replicas", &layout.data_tier().name);
     let text = format!(
         include_str!("../../template/compose/system.toml"),
-        omissions =
-            String::from_iter(omissions.iter().map(|it| format!("# Not translated: {it}\n"))),
+        remarks = remarks,
         name = name,
         hosts = toml::Value::from(Vec::from_iter(hosts)),
         replicas = if tiers.len() > 1 {
@@ -63,7 +82,7 @@ pub(crate) fn describe(
         body = body,
         client_role = role(layout, &tiers[layout.store]),
     );
-    (text, omissions)
+    Translated { text, omissions, guesses }
 }
 
 /// Returns the table `[roles]`, if there are several tiers.

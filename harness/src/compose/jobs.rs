@@ -4,6 +4,7 @@ use regex::Regex;
 
 use super::container::Container;
 use super::layout::{Tier, is_tool};
+use super::words::has_word;
 
 /// A container that becomes a step of `[init]`.
 pub(super) struct Job {
@@ -14,27 +15,45 @@ pub(super) struct Job {
     pub(super) is_check: bool,
 }
 
-/// Whether a container does some work and exits. That is certain if another waits for its completion.
-/// Otherwise its name has to say so or, if it offers nothing over the network, its command, or others that
-/// start after it.
+/// The words for the work of a job.
+const SETUP_WORDS: &str = "create creator init initdb initialise initialize initializer migrate migration migrations setup";
+
+/// The reason for taking a container for one that does some work and exits.
+#[derive(Clone, Copy)]
+pub(super) enum JobSign {
+    /// Another waits for its completion, so it is certain.
+    Awaited,
+    /// A guess, with its reason as a clause.
+    Guess(&'static str),
+}
+
 pub(super) fn is_job(one: &Container, all: &[Container]) -> bool {
+    job_sign(one, all).is_some()
+}
+
+/// Returns why a container is taken for a job. Unless that is certain, its name has to say so or, if it offers
+/// nothing over the network, its command, or others that start after it.
+pub(super) fn job_sign(one: &Container, all: &[Container]) -> Option<JobSign> {
     let others = || all.iter().filter(|other| !std::ptr::eq(*other, one));
     let mut conditions = others().filter_map(|other| other.depends_on.get(&one.service));
-    if speaks_of_setup(&one.service)
-        || conditions.any(|condition| condition == "service_completed_successfully")
-    {
-        return true;
+    if conditions.any(|condition| condition == "service_completed_successfully") {
+        return Some(JobSign::Awaited);
+    }
+    if has_word(&one.service, SETUP_WORDS) {
+        return Some(JobSign::Guess("its name says so"));
     }
     let is_addressed = !one.ports.declared.is_empty() || others().any(|other| other.names(one));
     let has_twin = others().any(|other| other.image == one.image);
-    let sets_others_up = one.command.iter().any(|word| speaks_of_setup(word))
-        && others().any(|other| one.waits_for(other));
+    if is_addressed || is_tool(one) || has_twin {
+        return None;
+    }
+    if one.command.iter().any(|word| has_word(word, SETUP_WORDS))
+        && others().any(|other| one.waits_for(other))
+    {
+        return Some(JobSign::Guess("its command sets another service up"));
+    }
     let is_awaited = others().any(|other| other.waits_for(one));
-    !is_addressed && !is_tool(one) && !has_twin && (sets_others_up || is_awaited)
-}
-
-fn speaks_of_setup(text: &str) -> bool {
-    ["init", "setup", "creat", "migrat"].iter().any(|word| text.contains(word))
+    is_awaited.then_some(JobSign::Guess("it has no port, and others start after it"))
 }
 
 /// Removes the command with which a job idles once it is done, so that its end can be awaited.

@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Context;
+use indexmap::IndexSet;
 
 use super::addresses;
 use super::container::Container;
-use super::jobs::{self, Job, is_job};
+use super::jobs::{self, Job, JobSign, is_job, job_sign};
 use super::project::Contents;
+use super::words::has_word;
 
 /// The words in the names of services and images that stand in front of a store or watch it.
 const TOOLS: &str = "adminer balancer client console dashboard dashboards envoy explorer exporter grafana haproxy \
@@ -27,6 +29,8 @@ pub(crate) struct Layout {
     pub(crate) store: usize,
     /// The jobs that initialize the cluster, in order.
     pub(super) init: Vec<Job>,
+    /// All that was guessed about the services, as sentences without a full stop.
+    pub(super) guesses: Vec<String>,
 }
 
 /// Containers with one image that are replicas of one another. Each gets a node.
@@ -139,13 +143,52 @@ impl Layout {
                 }));
         }
         init.splice(..0, jobs::lone_health_checks(&mut tiers));
-        let mut layout = Self { tiers, store, init };
+        let mut layout = Self { tiers, store, init, guesses: Vec::new() };
+        layout.guesses = layout.list_guesses(all, chosen);
         let fixed = Vec::from_iter(layout.nodes().map(|one| one.address.clone()));
         let replicas = layout.tiers.iter_mut().flat_map(|tier| &mut tier.replicas);
         for one in replicas.chain(layout.init.iter_mut().map(|job| &mut job.container)) {
             addresses::replace_fixed(one, &fixed);
         }
         Ok(layout)
+    }
+
+    fn list_guesses(&self, all: &[Container], chosen: Option<&str>) -> Vec<String> {
+        let mut guesses = Vec::new();
+        let store = &self.tiers[self.store];
+        for tier in &self.tiers {
+            let names = IndexSet::<_>::from_iter(tier.replicas.iter().map(|one| &*one.service));
+            let names = Vec::from_iter(names);
+            if names.len() > 1 {
+                guesses.push(format!("{} are replicas of one another", names.join(", ")));
+            }
+            if tier.name != store.name {
+                guesses.push(format!("{} belongs to the store", tier.name));
+            }
+        }
+        if chosen.is_none()
+            && all.iter().any(|one| store.replicas.iter().all(|own| own.service != one.service))
+        {
+            guesses
+                .push(format!("clients talk to {}; --store chooses another service", store.name));
+        }
+        if self.tiers.len() > 1 {
+            guesses.push(format!("{} holds the data", self.data_tier().name));
+        }
+        let is_node = |one: &Container| self.nodes().any(|node| node.service == one.service);
+        for one in all.iter().filter(|one| !one.has_profile && !is_node(one)) {
+            match job_sign(one, all) {
+                Some(JobSign::Awaited) => {}
+                Some(JobSign::Guess(reason)) => guesses.push(format!("{} is a job that ends, since {reason}", one.service)),
+                None if is_tool(one) => guesses.push(format!("{} stands in front of the store or watches it, since a word in its name, image or command says so", one.service)),
+                None => guesses.push(format!("{} is no part of the store", one.service)),
+            }
+        }
+        for job in self.init.iter().filter(|job| job.is_check) {
+            guesses
+                .push(format!("the health check of {} forms the cluster", job.container.service));
+        }
+        guesses
     }
 
     /// The containers of the nodes, and then those of the jobs.
@@ -166,7 +209,8 @@ impl Layout {
         let store = &self.tiers[self.store];
         let may_hold =
             |tier: &&Tier| tier.is_replicated() && vendor(tier.model()) == vendor(store.model());
-        let has_data = |tier: &&Tier| tier.model().data.iter().any(|path| !path.contains("/log"));
+        let has_data =
+            |tier: &&Tier| tier.model().data.iter().any(|path| !has_word(path, "log logs"));
         self.tiers
             .iter()
             .filter(may_hold)
@@ -197,9 +241,13 @@ fn tiers(servers: &[&Container]) -> Vec<Tier> {
     while let Some(&model) = rest.iter().min_by_key(|one| Reverse(count(one))) {
         let is_replica = |one: &mut &Container| {
             // Of a pair, the standby often starts with a script that copies the primary.
-            let is_pair = |name: &String| name.ends_with("sh") && count(model) == 1;
+            let is_pair = |name: &String| has_word(name, "sh bash") && count(model) == 1;
             let programs = program(one).zip(program(model));
-            let same_program = programs.is_none_or(|(a, b)| a == b || is_pair(a) || is_pair(b));
+            let same_program = match programs {
+                Some((a, b)) => a == b || is_pair(a) || is_pair(b),
+                // One may name the program that the image starts anyway, but it then serves the same ports.
+                None => program(one) == program(model) || one.ports.may_match(&model.ports),
+            };
             let may_join = count(one) == 1 && is_tool(one) == is_tool(model);
             alike(one, model) || (may_join && one.image == model.image && same_program)
         };
@@ -253,10 +301,13 @@ fn add_with_dependencies<'a>(
 
 pub(super) fn is_tool(one: &Container) -> bool {
     let repository = one.image.rsplit('/').next().unwrap_or_default();
-    let names = [&*one.service, repository.split(':').next().unwrap_or_default()];
-    let mut words =
-        names.into_iter().flat_map(|name| name.split(|c: char| !c.is_ascii_alphabetic()));
-    words.any(|word| TOOLS.split(' ').any(|tool| tool == word))
+    let program = program(one).and_then(|path| path.rsplit('/').next());
+    let names = [
+        &*one.service,
+        repository.split(':').next().unwrap_or_default(),
+        program.unwrap_or_default(),
+    ];
+    names.into_iter().any(|name| has_word(name, TOOLS))
 }
 
 /// Returns the namespace of a container's image, or the image if it has none.

@@ -15,7 +15,8 @@ mod project;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub(crate) use container::{Container, read};
-pub(crate) use describe::{Image, describe};
+pub(crate) use describe::{Image, Translated, describe};
 pub(crate) use layout::Layout;

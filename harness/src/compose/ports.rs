@@ -71,6 +71,12 @@ impl Ports {
         ports
     }
 
+    /// Returns whether two containers declare a common port, or either declares none.
+    pub(super) fn may_match(&self, other: &Self) -> bool {
+        let shares_port = self.declared.iter().any(|port| other.declared.contains(port));
+        shares_port || self.declared.is_empty() || other.declared.is_empty()
+    }
+
     /// Returns the port that has the place here which `port` has among those of a `model` replica.
     fn counterpart(&self, model: &Self, port: ServicePort) -> Option<u16> {
         if self.declared.contains(&port) {

@@ -29,7 +29,8 @@ impl Translation {
             .containers()
             .map(|one| (&*one.image, (one.image.clone(), ImageConfig::default())));
         let images = images.collect();
-        let (text, omissions) = describe("mine", &layout, &images, "..".as_ref(), omissions);
+        let super::Translated { text, omissions, .. } =
+            describe("mine", &layout, &images, "..".as_ref(), omissions);
         assert!(!text.contains("hunter2"), "{text}");
 
         let node = |i: u8| Node::new(format!("n{i}"), [10, 0, 0, i].into());
@@ -218,7 +219,8 @@ fn a_job_runs_in_its_own_image_between_the_tiers() {
     let steps =
         |node: usize| db.nodes[node].commands.iter().filter(|(key, _)| key == "init.run").count();
     assert_eq!([0, 1, 2].map(steps), [2, 0, 1]);
-    assert!(db.text.find("create-table") < db.text.find("create-users"));
+    let init = &db.text[db.text.find("[init").unwrap()..];
+    assert!(init.find("create-table").unwrap() < init.find("create-users").unwrap());
     assert_eq!(db.nodes[2].uploads.len(), 1);
     assert_eq!(db.omissions[1..3], ["the service grafana", "the service grafana-setup"]);
 }
@@ -396,4 +398,33 @@ fn an_error_has_its_line() {
         let error = format!("{:#}", read(&file, &mut Vec::new()).err().unwrap());
         assert!(error.contains(expected), "{service}: {error}");
     }
+}
+
+/// Returns the description for some services of one image.
+fn translate_services(services: &[(&str, &str)]) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let lines = services.iter().map(|(name, keys)| format!("  {name}: {{ image: db, {keys} }}\n"));
+    fs::write(dir.path().join("compose.yaml"), format!("services:\n{}", String::from_iter(lines)))
+        .unwrap();
+    Translation::of(dir.path().to_str().unwrap()).text
+}
+
+#[test]
+fn only_a_whole_word_makes_a_job_and_the_guess_is_stated() {
+    let with_third =
+        |name| translate_services(&["alpha", "beta", name].map(|name| (name, "expose: [5400]")));
+    assert!(with_third("trinity").contains("# Guessed: alpha, beta, trinity are replicas"));
+    assert!(with_third("db-init").contains("# Guessed: db-init is a job that ends"));
+}
+
+#[test]
+fn a_container_with_another_program_and_other_ports_is_no_replica() {
+    let replica = "expose: [5400]";
+    let text = translate_services(&[
+        ("front", "command: route, expose: [6000]"),
+        ("db1", replica),
+        ("db2", replica),
+    ]);
+    assert!(text.contains("nodes = 2") && text.contains("client = 5400"), "{text}");
+    assert!(text.contains("# Guessed: front is no part of the store"), "{text}");
 }

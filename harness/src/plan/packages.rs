@@ -5,7 +5,7 @@ use deposed_lab::packages::{self, Requirement};
 
 /// The packages that the local machine needs to run a system in a lab.
 pub fn lab_requirements(system: &SystemInfo) -> Vec<Requirement> {
-    let own = system.packages.iter().map(|package| Requirement {
+    let own = system.packages.iter().chain(&system.client_package).map(|package| Requirement {
         program: package.program.clone(),
         package: package.name.clone(),
     });

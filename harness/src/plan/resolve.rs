@@ -244,6 +244,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     let workload = registry.workload(&plan.workload.name)?;
     plan.system.name = system.name().to_owned();
     plan.system.failover_time = system.info().failover_time;
+    plan.system.has_client_retries = system.info().has_client_retries;
+    plan.system.declined_faults.clone_from(&system.info().declined_faults);
     plan.system.shutdown_patterns.clone_from(&system.info().shutdown_patterns);
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
     let actions = system.custom_faults().iter().filter(|fault| fault.is_instantaneous());
@@ -264,6 +266,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     }
     errors.extend(unknown_workload_error(&plan));
     errors.extend(claim_errors(&plan, registry));
+    errors.extend(decline_errors(&plan, &*system, registry));
     plan.required.only_handovers = only_handovers(&plan);
 
     let redactor = Redactor::new(&[&system.info().secrets[..], &plan.secrets].concat())
@@ -309,7 +312,8 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     if plan.faults.faults.is_empty() && plan.faults.scenario.is_none() {
         plan.faults.faults = if defaults.faults.is_empty() {
             let clock = (!info.attached).then_some(DEFAULT_CLOCK_FAULT);
-            DEFAULT_FAULTS.into_iter().chain(clock).map(built_in).collect()
+            let usual = DEFAULT_FAULTS.into_iter().chain(clock).map(built_in);
+            usual.filter(|fault| !info.declined_faults.contains_key(&fault.kind)).collect()
         } else {
             defaults.faults.clone()
         };
@@ -358,6 +362,21 @@ fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
             )
         })
         .collect()
+}
+
+/// Reports the keys under `[declines]` that are no kind of fault.
+fn decline_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<String> {
+    let kinds =
+        Vec::from_iter(registry.nemeses.kinds_for(system).into_iter().map(|kind| kind.name));
+    let unknown = plan.system.declined_faults.keys().filter(|name| !kinds.contains(name));
+    let error = |name| {
+        format!(
+            "{}: [declines] has the unknown fault `{name}`; use {}",
+            plan.system.locator,
+            kinds.join(", ")
+        )
+    };
+    unknown.map(error).collect()
 }
 
 /// Instantiates the system, and stores its description, options and guarantees in the plan.

@@ -59,6 +59,10 @@ pub struct Healing {
     pub claims: Option<String>,
     /// Whether the machine had to be powered on.
     pub is_powered_on: bool,
+    /// In a dry run, whether its power may be cut before that.
+    pub may_be_power_cycled: bool,
+    /// In a dry run, the systems that are left alone because somebody has kept them.
+    pub spared: Vec<String>,
     /// The names of the faults, in the order in which they are undone.
     pub faults: Vec<String>,
     /// The systems whose leftovers are removed, the newest first.
@@ -103,18 +107,29 @@ pub async fn preview_heal(nodes: &[NodeSpec], kept_stores: KeptStores) -> Healin
         host.look(&claimant).await;
         let Some(remote) = &host.remote else {
             return match host.dark_since {
-                Some(_) => Ok(Healing { is_powered_on: true, ..Healing::default() }),
+                Some(_) => Ok(Healing {
+                    is_powered_on: true,
+                    may_be_power_cycled: spec
+                        .power
+                        .as_ref()
+                        .is_some_and(|power| power.cycle_if_hung),
+                    ..Healing::default()
+                }),
                 None => Err(Failure::infrastructure(anyhow!(host.problem.unwrap_or_default()))),
             };
         };
         let (faults, mut leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
+        let mut spared = Vec::new();
         if is_unattended {
             let kept = remote.ask(ReadClaim).await.map_err(Failure::infrastructure)?.kept;
             leftovers.retain(|leftover| !kept.contains_key(leftover.deployment.system()));
+            spared.extend(kept.into_keys());
         }
         Ok(Healing {
             claims: (!host.rivals.is_empty()).then(|| claim::describe(&host.rivals)),
             is_powered_on: false,
+            may_be_power_cycled: false,
+            spared,
             faults,
             removed: leftovers.iter().map(|leftover| leftover.deployment.system().into()).collect(),
         })

@@ -18,7 +18,9 @@ mod result;
 mod shutdown;
 
 pub use crate::plan::lab_requirements;
-pub use conformance::{Conformance, ConformanceCheck, ConformanceScope, check_conformance};
+pub use conformance::{
+    Conformance, ConformanceCheck, ConformanceScope, check_conformance, watch_client,
+};
 pub use deployment::connect;
 pub use heal::{HealOptions, Healing, Healings, IfInUse, KeptStores, heal, preview_heal};
 pub use lab::{share_builds, start_lab};

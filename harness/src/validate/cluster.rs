@@ -80,7 +80,10 @@ impl SizedCluster {
         let Test { plan, system, registry, .. } = test;
         let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
         let mut faults = Vec::new();
-        for kind in registry.nemeses.kinds_for(&**system) {
+        let mut kinds = registry.nemeses.kinds_for(&**system);
+        // The scorecard lists these as assumptions.
+        kinds.retain(|kind| !plan.system.declined_faults.contains_key(&kind.name));
+        for kind in kinds {
             match UsableFault::new(&kind, test, replicas) {
                 Ok(fault) => faults.extend(fault),
                 Err(reason) => left_out.entry(reason).or_default().push(kind.name),

@@ -17,6 +17,7 @@ use deposed_history::Effect;
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
+use super::controls::ControlResults;
 use super::coverage::Coverage;
 use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
 use crate::Failure;
@@ -29,6 +30,7 @@ use crate::suite::manifest::slug;
 /// The directory below the results directory that holds all validations.
 pub(crate) const VALIDATIONS_DIR: &str = "validations";
 const MANIFEST: &str = "validation.json";
+const CONTROLS: &str = "controls.json";
 
 /// The file `validation.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -46,6 +48,9 @@ pub(crate) struct Manifest {
     pub(crate) target: Vec<String>,
     /// All that the current execution is for, unless it is a whole search.
     pub(crate) focus: Option<Focus>,
+    /// The results of the controls, once a worker has written them to a file of their own.
+    #[serde(skip)]
+    pub(crate) controls: Option<ControlResults>,
 }
 
 impl Manifest {
@@ -121,8 +126,15 @@ impl ValidationDir {
         }
         fs::create_dir_all(path.join("trials")).map_err(io_failure("create", &path))?;
         let (deadline, earlier) = (Utc::now() + budget, earlier.unwrap_or_default());
-        let manifest =
-            Manifest { plan, budget, deadline, earlier, target: Vec::new(), focus: None };
+        let manifest = Manifest {
+            plan,
+            budget,
+            deadline,
+            earlier,
+            target: Vec::new(),
+            focus: None,
+            controls: None,
+        };
         write_json(&path.join(MANIFEST), &manifest)?;
         if exact_path.is_none() {
             link_latest(&parent, name.as_ref())?;
@@ -179,6 +191,9 @@ impl ValidationDir {
 
     /// Reads the records that are new or have changed.
     pub(crate) fn refresh(&mut self) -> Result<(), Failure> {
+        if self.manifest.controls.is_none() && self.path.join(CONTROLS).exists() {
+            self.manifest.controls = Some(read_json(&self.path.join(CONTROLS))?);
+        }
         for index in 0.. {
             let path = self.run_path(index + 1).with_extension("json");
             let Ok(length) = path.metadata().map(|file| file.len()) else { break };
@@ -190,6 +205,15 @@ impl ValidationDir {
             }
         }
         Ok(())
+    }
+
+    /// Locks the controls against the other workers, unless one of them is carrying them out.
+    pub(super) fn try_lock_controls(&self) -> Result<Option<File>, Failure> {
+        try_lock(&self.path.join(".controls.lock"))
+    }
+
+    pub(super) fn record_controls(&self, results: &ControlResults) -> Result<(), Failure> {
+        write_json(&self.path.join(CONTROLS), results)
     }
 
     /// The run directory of a trial, relative to the validation's.

@@ -13,6 +13,7 @@ mod alternatives;
 mod avoidance;
 pub(crate) mod baseline;
 mod cluster;
+mod controls;
 mod coverage;
 mod crash_points;
 pub(crate) mod dir;

@@ -15,6 +15,7 @@ use deposed_report::scorecard::{
 };
 
 use super::cluster::UsableFault;
+use super::controls::ControlResults;
 use super::coverage::Coverage;
 use super::crash_points::{self, Site};
 use super::dir::{Manifest, ValidationDir};
@@ -70,6 +71,8 @@ impl Validation<'_> {
             judgement,
             findings,
             declared: plan.system.guarantees.clone(),
+            declined_faults: plan.system.declined_faults.clone(),
+            has_client_retries: plan.system.has_client_retries,
             waived_anomalies: self.waived_anomalies(),
             failovers: self.failovers(),
             depth: self.depth(),
@@ -239,7 +242,9 @@ impl Validation<'_> {
     }
 
     fn left_out(&self) -> Vec<Omission> {
-        let mut omissions = self.store.left_out.clone();
+        let mut omissions =
+            Vec::from_iter(self.manifest.controls.iter().flat_map(ControlResults::omissions));
+        omissions.extend_from_slice(&self.store.left_out);
         let mut unsupported = BTreeMap::<&String, BTreeSet<String>>::new();
         for (fault, reason) in self.checked().flat_map(|(_, outcome)| &outcome.unsupported) {
             if unsupported.values().all(|faults| !faults.contains(fault)) {

@@ -320,8 +320,15 @@ fn any_walk() -> Record {
 fn scorecard(records: &[Record]) -> Scorecard {
     let (plan, store) = (test_of("toy").plan, &*TOY_STORE);
     let (deadline, earlier) = (plan.created, Coverage::default());
-    let manifest =
-        &Manifest { plan, budget: MINUTE, deadline, earlier, target: Vec::new(), focus: None };
+    let manifest = &Manifest {
+        plan,
+        budget: MINUTE,
+        deadline,
+        earlier,
+        target: Vec::new(),
+        focus: None,
+        controls: None,
+    };
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
         .scorecard(MINUTE, None)
 }

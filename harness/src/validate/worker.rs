@@ -13,6 +13,7 @@ use deposed_core::scenario::{ExperimentEvent, ExperimentRecord, Place};
 use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Op, Position};
 
 use super::admission::{Admission, CpuTimes};
+use super::controls::ControlResults;
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Store;
@@ -23,12 +24,14 @@ use crate::interpreter::RunEvent;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::{self, Consent, Reports, Test};
 use crate::run_dir::RunDir;
-use crate::runner::run;
+use crate::runner::{Conformance, ConformanceScope, check_conformance, run};
 use crate::suite::dir::write_json;
 use crate::{Failure, Registry};
 
 /// After this many failed trials in a row, the nodes themselves are taken to be broken.
 const FAILURES_MAX: u32 = 3;
+/// The number of times that the store is set up for its controls, if that fails.
+const CONTROL_ATTEMPTS: u32 = 2;
 /// The pause of a worker that has nothing to do until another's trial has ended.
 const IDLE: Duration = Duration::from_secs(1);
 
@@ -54,6 +57,9 @@ impl Worker<'_> {
         dir: &mut ValidationDir,
         nodes: &[NodeSpec],
     ) -> Result<(), Failure> {
+        if !self.await_controls(dir, nodes).await? {
+            return Ok(());
+        }
         let mut failures = 0;
         let mut admission =
             Admission::new(std::thread::available_parallelism().map_or(1, usize::from));
@@ -109,6 +115,65 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Carries out the controls, or waits for the worker that does. Returns whether they were done in time.
+    async fn await_controls(
+        &self,
+        dir: &mut ValidationDir,
+        nodes: &[NodeSpec],
+    ) -> Result<bool, Failure> {
+        let mut failures = 0;
+        while self.interrupt.level() == InterruptLevel::None && !dir.manifest.remaining().is_zero()
+        {
+            let lock = dir.try_lock_controls()?;
+            dir.refresh()?;
+            if dir.manifest.controls.is_some() {
+                return Ok(true);
+            }
+            if lock.is_none() {
+                tokio::time::sleep(IDLE).await;
+                continue;
+            }
+            let Some(conformance) = self.run_controls(dir.manifest.remaining(), nodes).await?
+            else {
+                break;
+            };
+            match ControlResults::of(&conformance) {
+                Ok(results) => dir.record_controls(&results)?,
+                // The trials go ahead, since a store that crashes in its setup is a finding.
+                Err(reason) if failures + 1 == CONTROL_ATTEMPTS => {
+                    dir.record_controls(&ControlResults::untried(&reason))?
+                }
+                Err(_) => failures += 1,
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns `None` if the controls are interrupted, or take longer than `limit`.
+    async fn run_controls(
+        &self,
+        limit: Duration,
+        nodes: &[NodeSpec],
+    ) -> Result<Option<Conformance>, Failure> {
+        let mut plan = self.base.clone();
+        // No one workload has to check what the user asks for, and the controls check none of it.
+        plan.system.guarantee_overrides.clear();
+        plan.system.upgrade = None;
+        let test = plan::validate(plan, self.registry, self.consent)?;
+        let nodes = &nodes[..test.plan.cluster.nodes.len()];
+        let own_interrupt = Interrupt::new();
+        let stop = async {
+            self.interrupt.unless(InterruptLevel::Stop, tokio::time::sleep(limit)).await;
+            own_interrupt.raise("the end of the validation");
+            pending().await
+        };
+        let conformance = tokio::select! {
+            result = check_conformance(&test, ConformanceScope::Controls, nodes, self.events, &own_interrupt) => result?,
+            never = stop => never,
+        };
+        Ok((own_interrupt.level() == InterruptLevel::None).then_some(conformance))
+    }
+
     /// Runs one trial, and returns the way in which it ended unless its run directory has a verdict.
     async fn run(
         &self,
@@ -119,6 +184,8 @@ impl Worker<'_> {
         let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
         let mut plan = self.store.plan(&trial.config, self.base, seed);
         plan.fail_fast &= !trial.goes_on;
+        let failed = dir.manifest.controls.iter().flat_map(|controls| controls.failed.keys());
+        plan.system.failed_instruments = failed.copied().collect();
         let test: Test = match plan::validate(plan, self.registry, self.consent) {
             Ok(test) => Test { reports: Reports::UnlessValid, ..test },
             Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),

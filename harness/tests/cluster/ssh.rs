@@ -133,8 +133,9 @@ async fn dead_idle_connection_is_replaced() {
     let remote = connect(&sshd.spec()).await;
     for pause in [0, 100, 1100] {
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        let killed = sshd.signal_sessions("-KILL");
-        eventually("the sessions end", || !killed.iter().any(|&pid| runs(pid as i32)));
+        sshd.signal_sessions("-KILL");
+        // A command that is sent while the news is on its way is rightly reported as lost.
+        eventually("the connection ends", || !sshd.has_client());
         assert_eq!(remote.run(Command::new("echo once")).await.unwrap(), "once");
     }
 }

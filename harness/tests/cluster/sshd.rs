@@ -89,6 +89,17 @@ impl Sshd {
         found
     }
 
+    /// Returns whether a client has not closed its end of an IPv4 connection to this server.
+    pub(crate) fn has_client(&self) -> bool {
+        const ESTABLISHED: &str = "01";
+        const CLOSE_WAIT: &str = "08";
+        let server = format!(":{:04X}", self.port);
+        std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(|socket| {
+            let fields = Vec::from_iter(socket.split_whitespace());
+            fields[2].ends_with(&server) && [ESTABLISHED, CLOSE_WAIT].contains(&fields[3])
+        })
+    }
+
     /// Sends a signal to every process that serves a login, and returns those.
     pub(crate) fn signal_sessions(&self, signal: &str) -> Vec<u32> {
         let sessions = self.sessions();

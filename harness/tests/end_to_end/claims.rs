@@ -25,7 +25,7 @@ fn a_live_run_excludes_others_and_has_no_verdict_once_it_is_overruled() {
     let first = sandbox.start_recording(first);
     lab.run("heal").exits(3).prints(&["n1 is claimed by", "of ann@", "until about", "--force"]);
     lab.run("run etcd --time 3s --faults none").exits(3).prints(&["n1 is claimed by", "has died"]);
-    lab.run("heal --dry-run").exits(0).prints(&["of ann@", "would stop and remove etcd"]);
+    lab.run("heal --dry-run").exits(0).prints(&["of ann@", "remove what is then left of etcd"]);
     lab.on("n1", "pgrep -x etcd").exits(0);
     lab.run("heal --force").exits(0).prints(&["removed etcd"]);
     Finished::of(first.wait_with_output().unwrap())
@@ -59,7 +59,8 @@ fn a_run_that_wakes_up_after_its_claim_leaves_its_successor_alone() {
 fn client_programs_that_were_stopped_are_dead_before_a_successor_begins() {
     let sandbox = Sandbox::new();
     let lab = DetachedLab::new(&sandbox, "zombies", 1);
-    toy::write_store(&sandbox, ":", "");
+    // A title takes the place of the environment, and with that of the marker.
+    toy::write_store(&sandbox, ":", r#"$0 = "client.pl with a title" if $hello->{process} % 2"#);
     let former = sandbox.start_recording(lab.deposed("run toy --time 10m --faults none"));
     let processes = process_tree(former.id());
     // A process that is dead but not yet reaped has no command line.
@@ -111,7 +112,12 @@ fn a_kept_store_is_safe_from_colleagues_until_its_time_is_up() {
     lab.on("n1", "pgrep -f 'sleep 60[0]'").exits(0);
     sandbox.write("night.toml", "cells = [{ system = 'etcd', faults = 'none' }]");
     let preview = || lab.run("suite run night.toml --dry-run").exits(0);
-    assert!(!preview().prints(&["who keeps toy there"]).text.contains("remove toy"));
+    assert!(
+        !preview()
+            .prints(&["who keeps toy there", "leave alone the kept toy"])
+            .text
+            .contains("remove toy")
+    );
     run("ann", "--keep always --keep-for 1ms").exits(0);
     preview().prints(&["n1  would stop and remove toy"]);
     finish(by("bob", lab.deposed("heal"))).exits(0).prints(&["removed toy"]);

@@ -1,8 +1,6 @@
 //! One short run of each bundled third-party store. `suites/track-record.toml` has the long ones, and
 //! those that need a race in the store.
 
-use std::process::Command;
-
 use serde_json::json;
 
 use crate::processes::signal;
@@ -30,36 +28,15 @@ fn postgres_has_snapshot_isolation_at_repeatable_read() {
 }
 
 #[test]
-fn the_postgres_client_works_with_tls_and_a_password() {
+fn postgres_allows_phantoms_at_repeatable_read_and_not_at_serializable() {
     let sandbox = Sandbox::new();
-    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem \
-                   -subj /CN=db -addext subjectAltName=DNS:db -addext basicConstraints=CA:FALSE";
-    let openssl =
-        Command::new("openssl").args(request.split(' ')).current_dir(&sandbox.dir).output();
-    assert!(openssl.unwrap().status.success());
-    let pem = ["key.pem", "cert.pem"]
-        .map(|name| std::fs::read_to_string(sandbox.dir.path().join(name)).unwrap())
-        .concat();
-    let key_file = format!(
-        "[[service.files]]\nto = '{{{{ data }}}}/tls.pem'\nmode = '0600'\ncontent = '''{pem}'''\n[logs]"
+    let run = format!(
+        "run postgres --workload predicates --consistency serializable --rate 1000 {}",
+        until_writes(500)
     );
-    let mut system = include_str!("../../../workloads/systems/postgres.toml").to_owned();
-    for (old, new) in [
-        ("host postgres deposed all trust", "hostssl postgres deposed all scram-sha-256"),
-        ("CREATE USER deposed", "CREATE USER deposed PASSWORD $$sesame$$"),
-        ("-D db -h", "-D db -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_key_file=../tls.pem -h"),
-        ("[logs]", &key_file),
-        ("FULL deposed.kv", "FULL deposed.deposed_{{ run_id }}"),
-        (
-            "table = \"kv\"",
-            "table = 'deposed_{{ run_id }}'\npassword = 'sesame'\nca_file = 'cert.pem'\nserver_name = 'db'",
-        ),
-    ] {
-        assert!(system.contains(old), "{old}");
-        system = system.replace(old, new);
-    }
-    sandbox.write("tls.toml", &system);
-    sandbox.run("doctor tls.toml").exits(0).prints(&["bank-transfer"]);
+    sandbox.run(&format!("{run} --set isolation=repeatable-read")).exits(1);
+    assert_eq!(sandbox.json("results.json")["findings"][0]["signature"]["anomaly"], "G2");
+    sandbox.run(&run).exits(0);
 }
 
 #[test]
@@ -114,4 +91,35 @@ fn pacemaker_powers_the_active_node_off_before_it_takes_over() {
     let run =
         format!("run pacemaker --rate 20 --time 10m --scenario {}", json!({ "steps": steps }));
     Sandbox::new().run(&run).exits(0).prints(&["fence", " by n", "1 failover"]);
+}
+
+#[test]
+#[ignore = "it needs micromamba, and `.ci/soak` runs it"]
+fn mongodb_loses_writes_only_if_one_member_acknowledges_them() {
+    let steps = json!([
+        { "wait": "writes:50" },
+        { "inject": "partition:leader", "name": "cut" },
+        { "wait": "failover" },
+        { "wait": "writes:50" },
+        { "heal": "cut" },
+        { "wait": "writes:50" },
+    ]);
+    let run = format!(
+        "run mongodb --workload set --guarantee durability=true --rate 50 --time 5m --scenario {}",
+        json!({ "steps": steps })
+    );
+    let sandbox = Sandbox::new();
+    sandbox
+        .run(&format!("{run} --set write_concern=1"))
+        .exits(1)
+        .prints(&["acknowledged writes lost"]);
+    sandbox.run(&run).exits(0);
+}
+
+#[test]
+#[ignore = "it takes half an hour and needs micromamba, and `.ci/soak` runs it"]
+fn every_bundled_description_passes_its_doctor() {
+    for system in deposed::workloads::bundled_systems() {
+        Sandbox::new().run(&format!("doctor {}", system.label.trim_end_matches(".toml"))).exits(0);
+    }
 }

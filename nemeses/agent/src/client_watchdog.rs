@@ -21,16 +21,19 @@ use nix::time::ClockId;
 
 use crate::session::CLIENT_MARKER;
 use crate::sys::process_tree;
-use crate::{AgentError, Result};
+use crate::{AgentError, Process, Result};
 
 /// Encodes a deadline, a time of the boot-time clock, for the watchdog's standard input.
 pub fn encode_deadline(deadline: Duration) -> [u8; 8] {
     u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX).to_le_bytes()
 }
 
-/// Reads [deadlines](encode_deadline) from standard input, and kills every process whose
-/// [marker](CLIENT_MARKER) starts with `prefix` each time that the latest one passes. When the input ends,
-/// the controller has died: it kills them once more, and returns.
+/// Reads [deadlines](encode_deadline) from standard input, and kills the client programs each time that the
+/// latest one passes. When the input ends, the controller has died: it kills them once more, and returns.
+///
+/// It finds them in two ways, since a process can leave its group, or overwrite its environment with a title.
+/// One is a [marker](CLIENT_MARKER) that starts with `prefix`. The other is the file that takes the place of
+/// standard output, to which the controller appends the leader of each program's group as a line of JSON.
 ///
 /// # Errors
 /// If the kernel refuses a timer.
@@ -72,6 +75,10 @@ fn watch(prefix: &str) -> std::io::Result<()> {
 }
 
 fn kill_clients(prefix: &str) {
+    let leaders = std::fs::read_to_string("/proc/self/fd/1").unwrap_or_default();
+    for leader in leaders.lines().filter_map(|line| serde_json::from_str::<Process>(line).ok()) {
+        let _ = leader.signal(Signal::SIGKILL);
+    }
     // The second pass catches processes that were forked during the first.
     for _ in 0..2 {
         for process in process_tree::with_value_prefix(CLIENT_MARKER, prefix) {

@@ -215,6 +215,7 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>) -> Built {
         footprints: BTreeMap::new(),
         reaches: BTreeMap::new(),
         at_baseline: BTreeMap::new(),
+        load_began: None,
     }))
 }
 
@@ -235,6 +236,8 @@ struct Adapter<F: NodeFault> {
     /// For disk faults, each node before the first fault, unless its data was out of reach then. It
     /// stands in for a node whose store is stopped.
     at_baseline: BTreeMap<String, Result<TargetNode>>,
+    /// For disk faults, the time of the baseline, which is taken just before the clients begin.
+    load_began: Option<tokio::time::Instant>,
 }
 
 impl<F: NodeFault> Adapter<F> {
@@ -281,6 +284,7 @@ impl<F: NodeFault> Adapter<F> {
 
     /// Looks for the store's files on the active nodes, unless an earlier injection found some.
     async fn find_footprints(&mut self) {
+        let load_began = self.load_began;
         let mut searches = Vec::new();
         for (node, _) in &self.active {
             if matches!(self.footprints.get(&node.name), Some(Ok(())))
@@ -294,7 +298,7 @@ impl<F: NodeFault> Adapter<F> {
             };
             searches.push(async move {
                 let found = match running {
-                    Ok(running) => running.ensure_footprint().await,
+                    Ok(running) => running.ensure_footprint(load_began).await,
                     Err(error) => Err(error.clone()),
                 };
                 (node.name.clone(), found)
@@ -467,6 +471,7 @@ impl<F: NodeFault> NemesisHooks for Adapter<F> {
         if matches!(F::SCOPE, FaultScope::Processes | FaultScope::Node) {
             return Ok(());
         }
+        self.load_began = Some(tokio::time::Instant::now());
         let nodes = self.check(cx, true).await?;
         if !F::SHOWS_USE_OF_DATA {
             let mut searches = Vec::new();

@@ -11,10 +11,14 @@ use deposed_agent::{Observation, Process, Spec};
 use deposed_core::{Command, FaultContext, Remote, Service, ServiceAction, Steps};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use crate::Result;
 use crate::agents::Agent;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
+
+/// The time from the start of the clients in which a store is expected to write a file.
+const FIRST_WRITE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A service with the processes that it had just before the injection.
 pub struct TargetService {
@@ -81,14 +85,27 @@ impl TargetNode {
             .collect()
     }
 
-    /// Fails unless the store has a file of its own where a disk fault acts.
-    pub(super) async fn ensure_footprint(&self) -> Result<()> {
+    /// Fails unless the store has a file of its own where a disk fault acts. If the clients have only just
+    /// begun, it gets some time to write one.
+    pub(super) async fn ensure_footprint(&self, load_began: Option<Instant>) -> Result<()> {
+        loop {
+            let load_time = load_began.map(|began| began.elapsed());
+            let found = self.search_footprint(load_time).await;
+            if found.is_ok() || load_time.is_none_or(|time| time >= FIRST_WRITE_LIMIT) {
+                return found;
+            }
+            tokio::time::sleep(FIRST_WRITE_LIMIT / 20).await;
+        }
+    }
+
+    async fn search_footprint(&self, load_time: Option<Duration>) -> Result<()> {
         let store = self.services.iter().filter(|target| !target.service.auxiliary);
         let others = store.filter_map(|target| target.service.data.as_ref().map(Into::into));
         let footprint = Footprint {
             processes: self.processes(),
             data: self.data.clone().into(),
             others: others.collect(),
+            load_time,
         };
         self.agent.ensure_footprint(footprint).await
     }

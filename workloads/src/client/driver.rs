@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use deposed_core::{
     Client, ClientError, Endpoint, EndpointConfig, Invocation, Probe, ProbeError, SettingError,
 };
-use deposed_history::Value;
+use deposed_history::{Server, Value};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::operation::ClientOperation;
@@ -48,6 +48,11 @@ pub trait Driver: Probe {
 pub trait Connection: Send {
     /// Whether the next operation should use this connection rather than a new one.
     fn is_usable(&self) -> bool;
+
+    /// Returns the node at the other end. A connection that may leave its client's own node must name it.
+    fn server(&self) -> Option<Server<'_>> {
+        None
+    }
 
     /// Performs an operation and returns the result for [`ClientOperation::complete`].
     ///
@@ -183,6 +188,7 @@ impl Endpoint for DriverEndpoint {
             endpoint: self.clone(),
             connection: Some(connection),
             replica: None,
+            was_on_replica: false,
         }))
     }
 
@@ -196,6 +202,8 @@ struct DriverClient {
     connection: Option<Box<dyn Connection>>,
     /// The connection from [`Driver::open_replica`].
     replica: Option<Box<dyn Connection>>,
+    /// Whether the last operation used that one.
+    was_on_replica: bool,
 }
 
 #[async_trait]
@@ -204,6 +212,7 @@ impl Client for DriverClient {
         let timeout = op.patience.unwrap_or(self.endpoint.timeout);
         let (driver, mut attempt) = (&self.endpoint.driver, Attempt::new(timeout));
         let on_replica = matches!(ClientOperation::parse(op), Ok(ClientOperation::ReplicaTxn(_)));
+        self.was_on_replica = on_replica;
         let slot = if on_replica { &mut self.replica } else { &mut self.connection };
         let perform = async {
             let mut connection = match slot.take().filter(|open| open.is_usable()) {
@@ -220,6 +229,11 @@ impl Client for DriverClient {
             sleep(FAILURE_DELAY).await;
         }
         Ok(ClientOperation::complete(op, result?))
+    }
+
+    fn server(&self) -> Option<Server<'_>> {
+        let connection = if self.was_on_replica { &self.replica } else { &self.connection };
+        connection.as_ref()?.server()
     }
 }
 

@@ -1,9 +1,11 @@
 //! A conformance check that performs every operation a client declares.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::{Client, ClientError, Invocation, OpSet};
+use deposed_core::{Client, ClientError, Invocation, OpSet, ROLLED_BACK};
 use deposed_history::Value;
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::operation::{ClientOperation, split_key};
@@ -22,23 +24,34 @@ pub struct Mismatch {
     pub problem: String,
 }
 
-/// Replays the documented example of each supported operation against an empty, healthy store.
+/// Replays the documented example of each supported operation against a healthy store.
+///
+/// In `round` 0 the store must be empty. Each later round uses other keys, and allows for what the earlier
+/// ones have left in the set, the counter, the bank and the queue.
 ///
 /// Returns each step's operation name, with an explanation if the reply was not the expected one.
 pub async fn exercise(
     client: &mut dyn Client,
     supports: &OpSet,
     op_timeout: Duration,
+    round: u16,
 ) -> Vec<(&'static str, Result<(), Mismatch>)> {
     let mut results = Vec::new();
     let mut token = 0;
     // A step has two operations, or one that is repeated.
     let limit = op_timeout.saturating_add(op_timeout.max(MAX_LAG));
+    let mut earlier = BTreeMap::new();
+    if round > 0 {
+        earlier = timeout(limit, leftovers(client, supports)).await.unwrap_or_default();
+    }
     for shape in SHAPES.iter().filter(|shape| applies(&shape.example(), supports)) {
-        let request =
-            with_unused_keys(shape.request).replace(r#""token":7"#, &format!(r#""token":{token}"#));
+        let request = for_round(shape.name, shape.request, round)
+            .replace(r#""token":7"#, &format!(r#""token":{token}"#));
         let op = Invocation::new(shape.name, parse(&request));
-        let reply = with_unused_keys(shape.reply);
+        let mut reply = for_round(shape.name, shape.reply, round);
+        if let Some(before) = earlier.get(shape.name) {
+            reply = json!(on_top_of(before, parse(&reply), shape.name)).to_string();
+        }
         let result = timeout(limit, step(client, &op, &reply)).await;
         let result = result.unwrap_or_else(|_| Err(format!("got no reply in {limit:?}")));
         let granted = |value| split_key(value)?.1.get("token")?.as_int();
@@ -49,12 +62,90 @@ pub async fn exercise(
     results
 }
 
-/// Moves an example to keys that no run reaches, since a store may keep its data
-/// where setup does not empty it.
-fn with_unused_keys(example: &str) -> String {
-    ["k", "log-", "object-"].iter().fold(example.into(), |text: String, prefix| {
-        text.replace(&format!(r#""{prefix}0""#), &format!(r#""{prefix}999999""#))
-    })
+/// Moves an example to keys that no run reaches, since a store may keep its data where setup does not empty
+/// it, and that no earlier round has used.
+fn for_round(name: &str, example: &str, round: u16) -> String {
+    let round = i64::from(round);
+    let mut text = example.to_owned();
+    for prefix in ["k", "log-", "object-"] {
+        text =
+            text.replace(&format!(r#""{prefix}0""#), &format!(r#""{prefix}{}""#, 999_999 - round));
+    }
+    if round == 0 || text.is_empty() {
+        return text;
+    }
+    let moved = match name {
+        "set-add" | "set-read" => shifted(&parse(&text), round),
+        _ if name.ends_with("-txn") => with_shifted_keys(&parse(&text), round * 10),
+        _ => return text.replace(r#"-0""#, &format!(r#"-{round}""#)),
+    };
+    json!(moved).to_string()
+}
+
+/// Adds to a number, or to each number of a list.
+fn shifted(numbers: &Value, offset: i64) -> Value {
+    match numbers {
+        Value::Int(number) => Value::Int(number + offset),
+        Value::List(items) => Value::List(items.iter().map(|item| shifted(item, offset)).collect()),
+        other => other.clone(),
+    }
+}
+
+fn with_shifted_keys(txn: &Value, offset: i64) -> Value {
+    let shift_row = |row: &Value| match row.as_list() {
+        Some([key, elements]) => Value::pair(shifted(key, offset), elements.clone()),
+        _ => row.clone(),
+    };
+    let shift_step = |step: &Value| {
+        let Some([f, key, value]) = step.as_list() else { return step.clone() };
+        let value = match (key, value) {
+            (Value::List(_), Value::List(rows)) => {
+                Value::List(rows.iter().map(shift_row).collect())
+            }
+            _ => value.clone(),
+        };
+        Value::List(vec![f.clone(), shifted(key, offset), value])
+    };
+    Value::List(txn.as_list().unwrap_or_default().iter().map(shift_step).collect())
+}
+
+/// Empties the queue, and returns the result of each read of an object that has no key.
+async fn leftovers(client: &mut dyn Client, supports: &OpSet) -> BTreeMap<&'static str, Value> {
+    let mut found = BTreeMap::new();
+    for shape in SHAPES.iter().filter(|shape| supports.contains(shape.name)) {
+        if ["set-read", "counter-read", "bank-read"].contains(&shape.name) {
+            found.extend(
+                client.invoke(&shape.example()).await.ok().map(|value| (shape.name, value)),
+            );
+        }
+        while shape.name == "dequeue"
+            && let Ok(element @ Value::Int(_)) = client.invoke(&shape.example()).await
+        {
+            if supports.contains(Invocation::ACK) {
+                let _ = client.invoke(&Invocation::new(Invocation::ACK, element)).await;
+            }
+        }
+    }
+    found
+}
+
+/// Returns the result of the read `name` if the store has had `before` instead of nothing.
+fn on_top_of(before: &Value, expected: Value, name: &str) -> Value {
+    match (before, &expected) {
+        (Value::List(old), Value::List(new)) if name == "set-read" => {
+            sorted([&old[..], new].concat())
+        }
+        (Value::List(old), Value::List(new)) => Value::List(
+            old.iter().zip(new).map(|(old, new)| on_top_of(old, new.clone(), name)).collect(),
+        ),
+        (Value::Int(old), Value::Int(new)) => Value::Int(old + new),
+        _ => expected,
+    }
+}
+
+fn sorted(mut elements: Vec<Value>) -> Value {
+    elements.sort();
+    Value::List(elements)
 }
 
 /// Whether a client supports an example and the earlier ones that it builds on.
@@ -64,7 +155,7 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
         && match split_key(&op.value) {
             Some(("k0", _)) => has("write"),
             Some(("object-0", _)) => has("write-text"),
-            None if &*op.name == "replica-txn" => has("list-txn"),
+            None if ["replica-txn", "range-txn"].contains(&&*op.name) => has("list-txn"),
             Some(("log-0", _)) => has("append"),
             Some(("lock-0", _)) => has("acquire"),
             Some(("volume", _)) => has("fenced-write") && !has("acquire"),
@@ -75,11 +166,20 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
 async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Result<Value, String> {
     let deadline = Instant::now() + MAX_LAG;
     let repeatable = ClientOperation::parse(op).is_ok_and(|operation| may_lag(&operation));
+    if matches!(ClientOperation::parse(op), Ok(ClientOperation::RollbackTxn(_))) {
+        return match client.invoke(op).await {
+            Err(ClientError::Definite(error)) if error == ROLLED_BACK => Ok(Value::Nil),
+            Err(error) => Err(format!("failed: {error}")),
+            Ok(_) => Err(format!("must fail with the error `{ROLLED_BACK}`")),
+        };
+    }
     loop {
         let value = client.invoke(op).await.map_err(|error| format!("failed: {error}"))?;
-        let shown = serde_json::json!(value);
-        let value =
-            check_reply(op, Some(value)).map_err(|why| format!("returned {shown}, but {why}"))?;
+        let shown = json!(value);
+        let value = match check_reply(op, Some(value)) {
+            Ok(Value::List(elements)) if &*op.name == "set-read" => sorted(elements),
+            checked => checked.map_err(|why| format!("returned {shown}, but {why}"))?,
+        };
         if matches!(ClientOperation::parse(op), Ok(ClientOperation::Cas { .. }))
             && client.invoke(op).await != Err(ClientError::Precondition)
         {

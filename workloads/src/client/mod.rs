@@ -1,4 +1,4 @@
-//! Store clients: the built-in ones, and external programs that speak the stdio protocol.
+//! Store clients: the built-in ones, bundled programs, and external programs that speak the stdio protocol.
 //!
 //! To add a built-in client, match on [`ClientOperation`] in a [`deposed_core::Client`], describe it with
 //! a [`ClientKind`] and list that in [`KINDS`]. The operations are documented in
@@ -10,9 +10,11 @@ pub mod driver;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod exercise;
+mod marker;
 #[cfg(feature = "nats")]
 mod nats;
 mod operation;
+mod programs;
 #[cfg(feature = "redis")]
 mod redis;
 mod shapes;
@@ -20,23 +22,29 @@ mod shapes;
 mod sql;
 mod standby;
 mod stdio;
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "redis"))]
+mod tls;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 
 use deposed_core::ClientKind;
 
 pub use exercise::{Mismatch, exercise};
+pub use marker::Marker;
 pub use operation::{ClientOperation, MicroOp};
 pub(crate) use operation::{LOG_PREFIX, VOLUME};
-pub use stdio::{ClientSource, ClientSpec, OnNodes, marker_prefix, serve_client};
-pub(crate) use stdio::{PRIMARIES, READY};
+pub(crate) use programs::{BundledProgram, PROGRAMS};
+pub use stdio::{ClientSource, ClientSpec, OnNodes, marker_prefix, program_leaders, serve_client};
+pub(crate) use stdio::{PRIMARIES, READY, own_timeout};
 
 /// The names of the clients that a build may lack, each with the cargo feature that adds it.
-pub(crate) const FEATURES: [(&str, &str); 6] = [
+pub(crate) const FEATURES: [(&str, &str); 8] = [
     ("etcd", "etcd"),
     ("mysql", "mysql"),
     ("nats", "nats"),
     ("postgres", "postgres"),
+    ("redis", "redis"),
+    ("redis-cluster", "redis"),
     ("redis-sentinel", "redis"),
     ("zookeeper", "zookeeper"),
 ];
@@ -52,7 +60,11 @@ pub static KINDS: &[ClientKind] = &[
     #[cfg(feature = "postgres")]
     sql::postgres::KIND,
     #[cfg(feature = "redis")]
-    redis::KIND,
+    redis::single::KIND,
+    #[cfg(feature = "redis")]
+    redis::cluster::KIND,
+    #[cfg(feature = "redis")]
+    redis::sentinel::KIND,
     standby::KIND,
     #[cfg(feature = "zookeeper")]
     zookeeper::KIND,

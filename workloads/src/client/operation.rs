@@ -50,6 +50,12 @@ pub enum ClientOperation<'a> {
     ListTxn(Vec<MicroOp>),
     /// `replica-txn`: a `list-txn` that only reads, on the client's own node even if that is a replica.
     ReplicaTxn(Vec<MicroOp>),
+    /// `range-txn`: a `list-txn` that may also read ranges. The result of such a read is
+    /// `[[key, elements], ...]`, in the order of the keys.
+    RangeTxn(Vec<MicroOp>),
+    /// `rollback-txn`: a `list-txn` that is rolled back after its last step, and then fails with
+    /// [`ROLLED_BACK`](deposed_core::ROLLED_BACK).
+    RollbackTxn(Vec<MicroOp>),
     /// `register-txn`. The result has one value, or nil, per read.
     RegisterTxn(Vec<MicroOp>),
     /// `bank-transfer` between two different accounts. Balances start at 0 and may be negative.
@@ -83,6 +89,8 @@ pub struct MicroOp {
     pub key: i64,
     /// The value to write or append; `None` for a read.
     pub write: Option<i64>,
+    /// For a read of all lists from `key` on, the last key of the range.
+    pub through: Option<i64>,
 }
 
 impl<'a> ClientOperation<'a> {
@@ -105,6 +113,8 @@ impl<'a> ClientOperation<'a> {
         Some(match name {
             "list-txn" => Self::ListTxn(steps()?),
             "replica-txn" => Self::ReplicaTxn(steps()?),
+            "range-txn" => Self::RangeTxn(steps()?),
+            "rollback-txn" => Self::RollbackTxn(steps()?),
             "register-txn" => Self::RegisterTxn(steps()?),
             "bank-transfer" => {
                 Self::BankTransfer { from: int("from")?, to: int("to")?, amount: int("amount")? }
@@ -151,7 +161,7 @@ impl<'a> ClientOperation<'a> {
 
     /// Builds the value that [`deposed_core::Client::invoke`] returns from an operation's result.
     pub fn complete(op: &Invocation, result: Value) -> Value {
-        if let ("list-txn" | "replica-txn" | "register-txn", Some(steps)) =
+        if let ("list-txn" | "replica-txn" | "range-txn" | "register-txn", Some(steps)) =
             (&*op.name, op.value.as_list())
         {
             let mut reads = result.as_list().unwrap_or_default().iter();
@@ -175,7 +185,12 @@ impl<'a> ClientOperation<'a> {
 impl MicroOp {
     fn decode(step: &Value) -> Option<Self> {
         let [_, key, value] = step.as_list()? else { return None };
-        Some(Self { key: key.as_int()?, write: value.as_int() })
+        Some(match key.as_list() {
+            Some([first, last]) => {
+                Self { key: first.as_int()?, write: None, through: Some(last.as_int()?) }
+            }
+            _ => Self { key: key.as_int()?, write: value.as_int(), through: None },
+        })
     }
 }
 

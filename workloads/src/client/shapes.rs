@@ -57,6 +57,10 @@ pub(super) static SHAPES: &[Shape] = &[
         r#"[["r",1,[]],["append",1,5],["r",1,[5]]]"#,
         list_transaction),
     shape("replica-txn", r#"[["r",1,null]]"#, r#"[["r",1,[5]]]"#, list_transaction),
+    shape("rollback-txn", r#"[["append",3,7]]"#, "", Value::eq),
+    shape("range-txn", r#"[["append",2,6],["rp",[1,3],null]]"#,
+        r#"[["append",2,6],["rp",[1,3],[[1,[5]],[2,[6]]]]]"#,
+        |steps, result| transaction(steps, result, |read| list_or_nil(read) || list_of(read, row))),
     shape("register-txn", r#"[["r",2,null],["w",2,5],["r",2,null]]"#,
         r#"[["r",2,null],["w",2,5],["r",2,5]]"#,
         |steps, result| transaction(steps, result, int_or_nil)),
@@ -184,7 +188,15 @@ fn balances(argument: &Value, result: &Value) -> bool {
 }
 
 fn list_transaction(steps: &Value, result: &Value) -> bool {
-    transaction(steps, result, |read| read.is_nil() || list_of(read, int))
+    transaction(steps, result, list_or_nil)
+}
+
+fn list_or_nil(read: &Value) -> bool {
+    read.is_nil() || list_of(read, int)
+}
+
+fn row(row: &Value) -> bool {
+    matches!(row.as_list(), Some([Value::Int(_), elements]) if list_of(elements, int))
 }
 
 fn transaction(steps: &Value, result: &Value, read: fn(&Value) -> bool) -> bool {

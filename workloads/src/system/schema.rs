@@ -126,6 +126,9 @@ pub(super) struct SystemFile {
     /// The option that prevents an anomaly, or a violation of a guarantee.
     #[serde(default)]
     pub(super) prevents: IndexMap<String, PreventsEntry>,
+    /// The faults that the store's manual rules out, each with the reason. A validation leaves them out.
+    #[serde(default)]
+    pub(super) declines: BTreeMap<String, String>,
     /// The guarantees that the store gives. Any that is not waived is checked.
     #[serde(default)]
     pub(super) guarantees: IndexMap<String, Scalar>,
@@ -409,7 +412,7 @@ pub(super) struct MembershipSection {
 pub(super) struct ClientSection {
     /// The name of a built-in client, instead of `run`.
     pub(super) kind: Option<Spanned<String>>,
-    /// The `ADDRESS:PORT` that a built-in client connects to.
+    /// The `ADDRESS:PORT` that a built-in client connects to. The default is the node's port `client`.
     pub(super) endpoint: Option<Template>,
     /// Strings that are passed to the client.
     pub(super) settings: BTreeMap<String, Template>,

@@ -9,6 +9,8 @@ static BUNDLED: &[(&str, &str)] = &[
     ("etcd", include_str!("../../systems/etcd.toml")),
     ("galera", include_str!("../../systems/galera.toml")),
     ("keepalived", include_str!("../../systems/keepalived.toml")),
+    ("minio", include_str!("../../systems/minio.toml")),
+    ("mongodb", include_str!("../../systems/mongodb.toml")),
     ("nats", include_str!("../../systems/nats.toml")),
     ("pacemaker", include_str!("../../systems/pacemaker.toml")),
     ("patroni", include_str!("../../systems/patroni.toml")),

@@ -30,6 +30,7 @@ pub fn workloads() -> Vec<Box<dyn Workload>> {
         lease_expiry::LEASE_EXPIRY,
         transactions::LIST_APPEND,
         transactions::RW_REGISTER,
+        transactions::PREDICATES,
         transactions::REPLICA_READS,
         bank::BANK,
         collections::SET,

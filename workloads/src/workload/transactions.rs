@@ -1,5 +1,5 @@
-//! The `list-append`, `rw-register` and `replica-reads` workloads: random transactions over a small
-//! pool of keys.
+//! The `list-append`, `rw-register`, `predicates` and `replica-reads` workloads: random transactions over a
+//! small pool of keys.
 //!
 //! These are the workloads of Elle (Kingsbury and Alvaro, VLDB 2020). Every write to a key is
 //! unique, so the checker can infer dependencies from the values that were read.
@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use deposed_checkers::{Consistency, Guarantee, ListAppend, RwRegister, TxnDurability};
+use deposed_checkers::{Consistency, Guarantee, ListAppend, READ_RANGE, RwRegister, TxnDurability};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -33,6 +33,10 @@ const LENGTH: WorkloadOption =
     option("txn-length", 4, 1, "Maximum number of steps in a transaction");
 const KEYS_PER_TXN: WorkloadOption =
     option("keys-per-txn", 4, 1, "Maximum number of distinct keys in a transaction");
+const RANGES: WorkloadOption = option("ranges", 2, 1, "Ranges of keys in use at a time");
+/// A second write to a row allows cycles of items, which are reported in place of those through a predicate.
+const WRITES_PER_ROW: WorkloadOption =
+    option("writes-per-key", 1, 1, "Writes after which a key is retired");
 const READS: WorkloadOption = read_percent(50);
 
 pub(super) const LIST_APPEND: Definition = Definition {
@@ -59,6 +63,19 @@ pub(super) const RW_REGISTER: Definition = Definition {
     ..LIST_APPEND
 };
 
+pub(super) const PREDICATES: Definition = Definition {
+    name: "predicates",
+    about: "transactions that insert rows and read ranges must meet no phantom that the level forbids",
+    options: &[RANGES, WRITES_PER_ROW, LENGTH, READS],
+    requires: &["list-txn", RANGE_TXN],
+    generators: |options| {
+        let keys = Sequence::starting_at(options.first_number);
+        let main = RangeTransactions::new(options, keys.clone());
+        with_read_back(options, main, LISTS, keys)
+    },
+    ..LIST_APPEND
+};
+
 pub(super) const REPLICA_READS: Definition = Definition {
     name: "replica-reads",
     about: "read-only transactions on replicas must see snapshots of one order, however stale",
@@ -76,6 +93,15 @@ pub(super) const REPLICA_READS: Definition = Definition {
 /// The name of a `list-txn` that only reads, and that the client's own node serves even as a replica.
 const REPLICA_TXN: &str = "replica-txn";
 
+/// The name of a `list-txn` that may read ranges.
+const RANGE_TXN: &str = "range-txn";
+/// The name of a `list-txn` that the client rolls back.
+const ROLLBACK_TXN: &str = "rollback-txn";
+/// The share of the transactions that are rolled back, if the client can do that.
+const ROLLBACK_SHARE: f64 = 0.05;
+/// The number of keys in a range.
+const RANGE_WIDTH: usize = 8;
+
 /// Weakens a store's level to what remains of it when replicas are read. They lag, so nothing about
 /// real time remains, and they take no part in the primary's checks for serializability. A level that
 /// names sessions is a promise that they can keep: a client's reads never go back in time.
@@ -84,6 +110,12 @@ fn level_with_replicas(declared: Consistency) -> Consistency {
     let sessions = level("strong-session-snapshot-isolation");
     if declared.implies(sessions) && !declared.implies(level("strong-snapshot-isolation")) {
         return sessions;
+    }
+    if matches!(
+        declared,
+        Consistency::ReadYourWrites | Consistency::MonotonicReads | Consistency::Causal
+    ) {
+        return declared;
     }
     let mut levels = ["snapshot-isolation", "read-committed"].into_iter().map(level);
     levels.find(|&it| declared.implies(it)).unwrap_or_else(|| level("read-uncommitted"))
@@ -152,9 +184,10 @@ fn step(f: &str, key: impl Into<Value>, value: impl Into<Value>) -> Value {
     Value::List(vec![f.into(), key.into(), value.into()])
 }
 
-/// Returns the key and value of each step of a transaction, and whether the step writes.
+/// Returns the key and value of each step of a transaction that has one key, and whether the step writes.
 fn steps(event: &Op) -> impl Iterator<Item = (&Value, &Value, bool)> {
     event.value.as_list().unwrap_or_default().iter().filter_map(|step| match step.as_list()? {
+        [f, ..] if f.as_str() == Some(READ_RANGE) => None,
         [f, key, value] => Some((key, value, f.as_str() != Some("r"))),
         _ => None,
     })
@@ -164,7 +197,17 @@ fn generators(options: &WorkloadOptions, objects: Objects, mix: Mix) -> Generato
     let keys = Sequence::starting_at(options.first_number);
     let pool = (0..mix.pool).map(|_| PoolKey::fresh(&keys)).collect();
     let writes_per_key = options.get(WRITES_PER_KEY) as i64;
-    let main = Transactions { writes_per_key, objects, mix, keys: keys.clone(), pool };
+    let rolls_back = objects.name == LISTS.name && options.supports.contains(ROLLBACK_TXN);
+    let main = Transactions { writes_per_key, objects, mix, rolls_back, keys: keys.clone(), pool };
+    with_read_back(options, main, objects, keys)
+}
+
+fn with_read_back(
+    options: &WorkloadOptions,
+    main: impl Generator + 'static,
+    objects: Objects,
+    keys: Sequence,
+) -> Generators {
     let script = single(move || objects.txn(vec![step(objects.write, keys.next(), 1)]));
     let read = Box::new(move |key: &Value| objects.txn(vec![step("r", key.clone(), Value::Nil)]));
     let read_back =
@@ -176,6 +219,7 @@ struct Transactions {
     writes_per_key: i64,
     objects: Objects,
     mix: Mix,
+    rolls_back: bool,
     keys: Sequence,
     pool: Vec<PoolKey>,
 }
@@ -197,7 +241,7 @@ impl PoolKey {
 
 impl Generator for Transactions {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        let Self { writes_per_key, objects, mix, keys, pool } = self;
+        let Self { writes_per_key, objects, mix, rolls_back, keys, pool } = self;
         let thread = cx.free[rng.random_range(..cx.free.len())];
         if thread >= mix.first_reader {
             let steps = pool.iter().map(|used| step("r", used.key, Value::Nil)).collect();
@@ -220,15 +264,87 @@ impl Generator for Transactions {
             *writes += 1;
             step(objects.write, *key, *writes)
         });
-        Next::Op { op: objects.txn(steps.collect()), thread }
+        let mut op = objects.txn(steps.collect());
+        if *rolls_back && rng.random_bool(ROLLBACK_SHARE) {
+            op.name = ROLLBACK_TXN.into();
+        }
+        Next::Op { op, thread }
     }
 
     fn update(&mut self, _cx: &Context<'_>, _thread: Thread, event: &Op) {
-        for (key, ..) in steps(event).filter(|&(.., writes)| writes && is_refusal(event)) {
-            if let Some(used) = self.pool.iter_mut().find(|used| key.as_int() == Some(used.key)) {
-                used.refused += 1;
-            }
+        count_refusals(self.pool.iter_mut(), event);
+    }
+}
+
+/// Transactions that insert rows into a few ranges of keys, and read whole ranges.
+///
+/// Say that two of them each find the range from 0 to 7 empty, and then insert the rows 2 and 5. No row is
+/// read or written by both, and yet no serial order explains that.
+struct RangeTransactions {
+    writes_per_key: i64,
+    length: usize,
+    read_percent: usize,
+    keys: Sequence,
+    ranges: Vec<Vec<PoolKey>>,
+}
+
+impl RangeTransactions {
+    fn new(options: &WorkloadOptions, keys: Sequence) -> Self {
+        Self {
+            writes_per_key: options.get(WRITES_PER_ROW) as i64,
+            length: options.get(LENGTH),
+            read_percent: options.get(READS),
+            ranges: (0..options.get(RANGES)).map(|_| fresh_range(&keys)).collect(),
+            keys,
         }
+    }
+
+    fn next_step(&mut self, rng: &mut ChaCha8Rng) -> Value {
+        let slot = rng.random_range(..self.ranges.len());
+        let has_room = |row: &PoolKey| row.writes - row.refused < self.writes_per_key;
+        if !self.ranges[slot].iter().any(has_room) {
+            self.ranges[slot] = fresh_range(&self.keys);
+        }
+        let range = &mut self.ranges[slot];
+        if rng.random_range(0..100) < self.read_percent {
+            return step(
+                READ_RANGE,
+                Value::pair(range[0].key, range[RANGE_WIDTH - 1].key),
+                Value::Nil,
+            );
+        }
+        let mut open = Vec::from_iter(range.iter_mut().filter(|row| has_room(row)));
+        let row = open.swap_remove(rng.random_range(..open.len()));
+        row.writes += 1;
+        step(LISTS.write, row.key, row.writes)
+    }
+}
+
+fn fresh_range(keys: &Sequence) -> Vec<PoolKey> {
+    (0..RANGE_WIDTH).map(|_| PoolKey::fresh(keys)).collect()
+}
+
+impl Generator for RangeTransactions {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let thread = cx.free[rng.random_range(..cx.free.len())];
+        let steps = (0..rng.random_range(1..=self.length)).map(|_| self.next_step(rng)).collect();
+        Next::Op { op: Invocation::new(RANGE_TXN, Value::List(steps)).recorded_as("txn"), thread }
+    }
+
+    fn update(&mut self, _cx: &Context<'_>, _thread: Thread, event: &Op) {
+        count_refusals(self.ranges.iter_mut().flatten(), event);
+    }
+}
+
+/// Notes the writes that the store has refused.
+fn count_refusals<'a>(keys: impl Iterator<Item = &'a mut PoolKey>, event: &Op) {
+    if !is_refusal(event) {
+        return;
+    }
+    for used in keys {
+        let writes =
+            steps(event).filter(|&(key, _, writes)| writes && key.as_int() == Some(used.key));
+        used.refused += writes.count() as i64;
     }
 }
 

@@ -33,7 +33,7 @@ fn function_count(name: &str) -> usize {
     let required = workload(name).unwrap().requires().len();
     match name {
         "lock" | "overwrite" | "watch" => required + 1,
-        "replica-reads" => required - 1,
+        "predicates" | "replica-reads" => required - 1,
         _ => required,
     }
 }
@@ -76,7 +76,7 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
 async fn the_conformance_check_covers_every_operation_and_explains_mismatches() {
     let all = workloads().iter().flat_map(|workload| workload.requires()).collect();
     let buggy = REFERENCE.replace("+= amount", "+= 1");
-    let results = exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5)).await;
+    let results = exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5), 0).await;
     assert_eq!(all, results.iter().map(|(name, _)| name.to_string()).collect());
     let failures: Vec<_> = results
         .into_iter()
@@ -306,7 +306,7 @@ fn a_store_that_recovers_late_still_gets_time_to_catch_up() {
     assert_eq!(check("set", &ops, &["linearizable_reads=false"]).verdict, Verdict::Valid);
 }
 
-fn final_phase(ops: &[Op]) -> &[Op] {
+pub(crate) fn final_phase(ops: &[Op]) -> &[Op] {
     &ops[ops.iter().position(|op| &*op.f == "final-phase").unwrap()..]
 }
 

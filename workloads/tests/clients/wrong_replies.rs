@@ -8,7 +8,7 @@ use deposed_workloads::{workload, workloads};
 use serde_json::{Value as Json, json};
 
 use crate::support::{check, invoke, run};
-use crate::workloads::{REFERENCE, python};
+use crate::workloads::{REFERENCE, final_phase, python};
 
 /// A value that no client writes.
 const UNWRITTEN: i64 = 987_654_321;
@@ -24,6 +24,13 @@ fn list(value: &mut Json, alter: impl Fn(&mut Vec<Json>)) {
 /// Alters the result of each read in a transaction.
 fn reads(steps: &mut Json, alter: impl Fn(&mut Json)) {
     for step in steps.as_array_mut().unwrap().iter_mut().filter(|step| step[0] == "r") {
+        alter(&mut step[2]);
+    }
+}
+
+/// Alters the rows of each read by a predicate in a transaction.
+fn ranges(steps: &mut Json, alter: impl Fn(&mut Json)) {
+    for step in steps.as_array_mut().unwrap().iter_mut().filter(|step| step[0] == "rp") {
         alter(&mut step[2]);
     }
 }
@@ -66,6 +73,13 @@ const LISTS: &[Corruption] = &[
     }),
     ("an empty list", "txn", |steps| reads(steps, |read| *read = json!([]))),
 ];
+const RANGES: &[Corruption] = &[
+    ("a missing row", "txn", |steps| ranges(steps, |rows| list(rows, |all| drop(all.remove(0))))),
+    ("an element that nobody wrote", "txn", |steps| {
+        ranges(steps, |rows| list(rows, |all| all[0][1] = json!([UNWRITTEN])))
+    }),
+    ("no rows", "txn", |steps| ranges(steps, |rows| *rows = json!([]))),
+];
 const REGISTERS: &[Corruption] = &[
     ("a value that nobody wrote", "txn", |steps| reads(steps, |read| *read = json!(UNWRITTEN))),
     ("no value", "txn", |steps| reads(steps, |read| *read = Json::Null)),
@@ -98,7 +112,7 @@ const WATCH: &[Corruption] = &[
     }),
 ];
 
-const CORRUPTIONS: [(&str, &[Corruption]); 14] = [
+const CORRUPTIONS: [(&str, &[Corruption]); 15] = [
     ("register", REGISTER),
     ("overwrite", REGISTER),
     ("failover-log", LOG),
@@ -107,6 +121,7 @@ const CORRUPTIONS: [(&str, &[Corruption]); 14] = [
     ("lock", LOCK),
     ("list-append", LISTS),
     ("replica-reads", LISTS),
+    ("predicates", RANGES),
     ("rw-register", REGISTERS),
     ("bank", BANK),
     ("set", SET),
@@ -117,10 +132,10 @@ const CORRUPTIONS: [(&str, &[Corruption]); 14] = [
 /// The replies of these are wrong only by their time or by the store's log. The oracles of their checkers vary both.
 const WITHOUT_DATA: [&str; 2] = ["external-calls", "lease-expiry"];
 
-/// Alters the replies in the second half of a history.
+/// Alters the replies from the middle of the main phase on.
 fn corrupt(correct: &[Op], is_keyed: bool, (_, function, alter): &Corruption) -> Vec<Op> {
     let mut ops = correct.to_vec();
-    let later = ops.iter_mut().skip(correct.len() / 2);
+    let later = ops.iter_mut().skip((correct.len() - final_phase(correct).len()) / 2);
     for reply in later.filter(|op| op.kind == OpType::Ok && *op.f == **function) {
         let mut value = json!(reply.value);
         alter(if is_keyed { &mut value[1] } else { &mut value });

@@ -22,7 +22,8 @@ impl OrderKind {
     /// The order that `level` requires.
     pub(crate) const fn of(level: Consistency) -> Self {
         match level {
-            Consistency::StrongSessionSnapshotIsolation
+            Consistency::Causal
+            | Consistency::StrongSessionSnapshotIsolation
             | Consistency::StrongSessionSerializable => Self::Process,
             Consistency::StrongSnapshotIsolation | Consistency::StrictSerializable => {
                 Self::RealTime

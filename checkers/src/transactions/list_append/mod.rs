@@ -17,16 +17,18 @@ use super::dependencies::cycles::find_cycles;
 use super::dependencies::events::Events;
 use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
+use super::predicates::{self, AbsentRows};
 use super::report::{Report, check_with_prefixes};
 use super::verify::Workload;
 use super::visibility::Visibility;
 use super::witness::certificate::FoundAnomalies;
 use crate::Consistency;
 use crate::graph::{Graph, Relations};
-use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
+use crate::prefix::Checked;
+use crate::{Analysis, Budget, Checker, Exhausted, Undecided, Verdict};
 
-/// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations.
-/// Each element must be appended to a key at most once.
+/// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations,
+/// and of [predicate reads](crate::READ_RANGE). Each element must be appended to a key at most once.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ListAppend {
     /// The level that the history must satisfy.
@@ -39,14 +41,18 @@ impl Checker for ListAppend {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let level = self.consistency;
-        check_with_prefixes(history, level, |history| {
-            let mut report = Report::new(history, self.name(), level, Workload::Append);
-            let lists = Lists::decode(history, level.allows_dirty_reads());
-            let mut found = FoundAnomalies::default();
-            report.record(lists.decide(level, &mut found, budget));
-            found.add_commit_evidence(&lists.txns, |write| lists.observer(write));
-            report.conclude(&lists.txns, found, budget)
+        check_with_prefixes(history, self.consistency, |history| {
+            if !predicates::are_read(history) {
+                return self.check_key_reads(history, history, AbsentRows::Ignored, budget);
+            }
+            let check = |absent_rows| {
+                let rewritten = predicates::as_key_reads(history, absent_rows);
+                self.check_key_reads(history, &rewritten, absent_rows, budget)
+            };
+            let of_items = check(AbsentRows::Ignored);
+            let is_settled = of_items.analysis.verdict == Verdict::Invalid
+                || !self.consistency.covers_predicates();
+            if is_settled { of_items } else { check(AbsentRows::Read) }
         })
     }
 
@@ -57,6 +63,29 @@ impl Checker for ListAppend {
         budget: &Budget,
     ) -> Analysis {
         Self { consistency: self.consistency.under(waived) }.check(history, budget).waive(waived)
+    }
+}
+
+impl ListAppend {
+    /// Searches `rewritten`, which has no predicate reads, and verifies what it finds against `recorded`.
+    fn check_key_reads(
+        &self,
+        recorded: &History,
+        rewritten: &History,
+        absent_rows: AbsentRows,
+        budget: &Budget,
+    ) -> Checked {
+        let level = self.consistency;
+        let mut report = Report::new(recorded, self.name(), level, Workload::Append);
+        report.absent_rows = absent_rows;
+        let lists = Lists::decode(rewritten, level.allows_dirty_reads());
+        let mut found = FoundAnomalies::default();
+        report.record(lists.decide(level, &mut found, budget));
+        found.add_commit_evidence(&lists.txns, |write| lists.observer(write));
+        if absent_rows == AbsentRows::Read {
+            found = found.generalized();
+        }
+        report.conclude(&lists.txns, found, budget)
     }
 }
 
@@ -76,7 +105,9 @@ impl<'h> Lists<'h> {
         found.add_cycles(find_cycles(&graph, order, &txns.spans, budget)?, txns, &find_reason);
         let shown = &|read| self.elements_read(read).to_vec();
         let lacks = &|read, value| !self.contains(read, value);
-        Visibility { txns, shown, lacks, find_reason: &find_reason }.check(level, found, budget)?;
+        let visibility = Visibility { txns, shown, lacks, find_reason: &find_reason };
+        visibility.check(level, found, budget)?;
+        visibility.check_sessions(level, &graph, found, budget)?;
         if found.rules_out(level) {
             return Ok(None);
         }

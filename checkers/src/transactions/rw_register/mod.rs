@@ -98,12 +98,16 @@ impl<'h> Registers<'h> {
         let txns = &self.txns;
         self.scan(found);
         let (order, facts) = (OrderKind::of(level), self.facts());
-        let cycles = find_cycles(&facts.graph(order), order, &txns.spans, budget)?;
+        let graph = facts.graph(order);
+        let cycles = find_cycles(&graph, order, &txns.spans, budget)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(cycles, txns, &find_reason);
         let shown = &|read: Read<RegisterRead>| Vec::from_iter(read.result);
         let lacks = &|read: Read<RegisterRead>, _| read.result.is_none();
-        Visibility { txns, shown, lacks, find_reason: &find_reason }.check(level, found, budget)?;
+        let visibility = Visibility { txns, shown, lacks, find_reason: &find_reason };
+        visibility.check(level, found, budget)?;
+        visibility.check_sessions(level, &graph, found, budget)?;
+        drop(graph);
         let decider = Decider { txns, facts: &facts, find_reason: &find_reason, budget };
         Ok(match RequiredOrder::of(level) {
             Some(required) if !found.rules_out(level) => decider.decide(required, found),

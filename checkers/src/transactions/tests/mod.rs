@@ -10,6 +10,7 @@ mod lagging_reads;
 mod list_examples;
 mod long_fork;
 mod oracle;
+mod predicates;
 mod register_examples;
 mod session_examples;
 

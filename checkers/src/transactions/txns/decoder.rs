@@ -9,6 +9,7 @@ use super::{
     InputProblems, KeyId, Mop, MopId, Origin, Read, Span, TxnId, TxnInfo, Txns, ValueId, ValueInfo,
     Write,
 };
+use crate::READ_RANGE;
 
 /// The number of malformed transactions reported individually.
 const MALFORMED_MAX: usize = 8;
@@ -106,6 +107,11 @@ impl<'h, R: Copy> Decoder<'h, R> {
                     self.add_write(txn, key, value);
                 }
             } else if name != "r" {
+                if name == READ_RANGE && write == "append" {
+                    return malformed(
+                        "must have a range [FIRST, LAST], and at most one [key, elements] for each key in it",
+                    );
+                }
                 let hint = match name {
                     "append" => "; try the list-append model",
                     "w" => "; try the rw-register model",

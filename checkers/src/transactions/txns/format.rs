@@ -22,7 +22,7 @@ pub(super) fn transactions(history: &History, write: &str) -> impl Iterator<Item
     let has_txns = history.calls().iter().any(is_named_txn);
     let is_mop = move |mop: ValueRef<'_>| {
         let name = mop.as_list().and_then(|parts| parts.get(0)?.as_str());
-        name == Some("r") || name == Some(write)
+        name == Some("r") || name == Some(crate::READ_RANGE) || name == Some(write)
     };
     let has_mops = move |call: &Call| {
         let mops = history.op(call.invocation()).value().as_list();

@@ -9,6 +9,7 @@
 
 mod raw;
 mod replay;
+mod sessions;
 
 use deposed_history::{History, ListRef, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -16,6 +17,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use self::replay::RawTxn;
 use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
+use super::predicates::AbsentRows;
 use super::witness::certificate::{Certificate, EdgeReason, Proof, Step};
 use crate::Budget;
 use raw::{Pair, Raw, RawMop, ensure};
@@ -28,6 +30,7 @@ pub(crate) fn verify<'h>(
     history: &'h History,
     workload: Workload,
     dirty_reads: bool,
+    absent_rows: AbsentRows,
     certificates: &[Certificate<'h>],
     budget: &Budget,
 ) -> Vec<Result<(), Rejection>> {
@@ -38,6 +41,7 @@ pub(crate) fn verify<'h>(
         history,
         workload,
         dirty_reads,
+        absent_rows,
         writers: FxHashMap::default(),
         observed: FxHashSet::default(),
     };
@@ -55,8 +59,10 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
     let mut pairs: Vec<Pair<'h>> =
         certificate.commit_evidence.iter().map(|evidence| (evidence.key, evidence.value)).collect();
     match &certificate.proof {
-        Proof::Cycle(steps) | Proof::NoOrder { known: steps, .. } => {
-            pairs.extend(steps.iter().flat_map(|step| pairs_in_reason(&step.because)));
+        Proof::Cycle(_) | Proof::SessionCycle { .. } | Proof::NoOrder { .. } => {
+            pairs.extend(
+                certificate.proof.steps().iter().flat_map(|step| pairs_in_reason(&step.because)),
+            );
         }
         &Proof::Aborted { key, value, .. }
         | &Proof::Future { key, value, .. }
@@ -77,7 +83,8 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
 fn pairs_in_reason<'h>(because: &EdgeReason<'h>) -> Vec<Pair<'h>> {
     match *because {
         EdgeReason::ReadFrom { key, value } => vec![(key, value)],
-        EdgeReason::Overwrote { key, before, after, .. } => vec![(key, before), (key, after)],
+        EdgeReason::Overwrote { key, before, after, .. }
+        | EdgeReason::Outdated { key, before, after, .. } => vec![(key, before), (key, after)],
         EdgeReason::Superseded { key, before, after, seen, .. } => {
             vec![(key, before), (key, after), seen]
         }
@@ -146,14 +153,21 @@ impl<'h> Raw<'h> {
 
     fn verify(&self, certificate: &Certificate<'h>, budget: &Budget) -> Result<(), Rejection> {
         let Certificate { name, ref proof, .. } = *certificate;
-        ensure(can_prove(name, proof), || format!("the proof does not establish {name}"))?;
+        ensure(can_prove(name, proof, self.absent_rows), || {
+            format!("the proof does not establish {name}")
+        })?;
         match certificate.proof {
             Proof::Cycle(ref steps) => {
                 self.verify_cycle(certificate, steps)?;
                 match name {
                     "OTV" | "fractured-read" => self.verify_visibility(steps, name == "OTV"),
-                    _ => verify_kind(name, steps),
+                    _ => verify_kind(name, steps, self.absent_rows),
                 }
+            }
+            Proof::SessionCycle { ref cycle, ref causes } => {
+                self.verify_cycle(certificate, cycle)?;
+                causes.iter().flatten().try_for_each(|step| self.verify_step(certificate, step))?;
+                self.verify_sessions(name, cycle, causes)
             }
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 let txns = self.raw_txns(certificate, txns, known)?;
@@ -318,7 +332,9 @@ impl<'h> Raw<'h> {
                 self.verify_wrote(from, key, value)?;
                 // A list also shows the writes before its newest, which only visibility counts.
                 match certificate.name {
-                    "OTV" | "fractured-read" => self.verify_saw(to, key, value),
+                    "OTV" | "fractured-read" | "non-monotonic-read" | "causality-violation" => {
+                        self.verify_saw(to, key, value)
+                    }
                     _ => self.verify_saw_newest(to, key, value),
                 }
             }
@@ -338,6 +354,14 @@ impl<'h> Raw<'h> {
                 self.verify_wrote(from, seen_key, seen)?;
                 self.verify_wrote(to, key, after)?;
                 self.verify_saw(reader, seen_key, seen)?;
+                self.verify_saw_newest(reader, key, after)?;
+                ensure(from != to && reader != from && reader != to, || {
+                    "it needs three transactions".into()
+                })
+            }
+            EdgeReason::Outdated { key, before, after, reader } => {
+                self.verify_wrote(from, key, before)?;
+                self.verify_wrote(to, key, after)?;
                 self.verify_saw_newest(reader, key, after)?;
                 ensure(from != to && reader != from && reader != to, || {
                     "it needs three transactions".into()
@@ -402,8 +426,13 @@ impl<'h> Raw<'h> {
 }
 
 /// Whether this kind of proof can establish `anomaly`. Cycles are classified separately.
-fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
+fn can_prove(anomaly: &str, proof: &Proof<'_>, absent_rows: AbsentRows) -> bool {
     let names: &[&str] = match *proof {
+        Proof::Internal { .. } if absent_rows == AbsentRows::Read => &["phantom-read"],
+        Proof::LostUpdate { .. } if absent_rows == AbsentRows::Read => &["G-single"],
+        Proof::SessionCycle { .. } => {
+            &["missed-session-write", "non-monotonic-read", "causality-violation"]
+        }
         Proof::Cycle(_) => return true,
         Proof::NoOrder { isolation, order, .. } => match (isolation, order) {
             (Isolation::Serial, OrderKind::Data) => &["PL-2.99-cycle-exists", "PL-3-cycle-exists"],
@@ -437,12 +466,17 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
 }
 
 /// Verifies that a cycle matches the name of its anomaly.
-fn verify_kind(anomaly: &str, steps: &[Step<'_>]) -> Result<(), Rejection> {
+fn verify_kind(
+    anomaly: &str,
+    steps: &[Step<'_>],
+    absent_rows: AbsentRows,
+) -> Result<(), Rejection> {
     let is_rw = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
     let has = |f: fn(&EdgeReason<'_>) -> bool| steps.iter().any(|step| f(&step.because));
-    ensure(!has(|b| matches!(b, EdgeReason::Superseded { .. })), || {
-        "an edge is only inferred".into()
-    })?;
+    ensure(
+        !has(|b| matches!(b, EdgeReason::Superseded { .. } | EdgeReason::Outdated { .. })),
+        || "an edge is only inferred".into(),
+    )?;
     let base = match (0..steps.len()).filter(|&at| is_rw(at)).count() {
         0 if has(|b| matches!(b, EdgeReason::ReadFrom { .. })) => "G1c",
         0 => "G0",
@@ -456,6 +490,10 @@ fn verify_kind(anomaly: &str, steps: &[Step<'_>]) -> Result<(), Rejection> {
         "-process"
     } else {
         ""
+    };
+    let base = match absent_rows {
+        AbsentRows::Ignored => base,
+        AbsentRows::Read => base.trim_end_matches("-item"),
     };
     let name = format!("{base}{suffix}");
     ensure(name == anomaly, || format!("the cycle is a {name}"))

@@ -3,6 +3,8 @@
 use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::transactions::predicates::{AbsentRows, RANGE_MAX, READ_RANGE};
+
 /// The data type that the transactions operate on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
@@ -73,6 +75,7 @@ pub(super) struct Raw<'h> {
     pub(super) workload: Workload,
     /// Whether reads may observe uncommitted writes.
     pub(super) dirty_reads: bool,
+    pub(super) absent_rows: AbsentRows,
     /// The invocation and outcome of each writer of the pairs that the certificates mention.
     pub(super) writers: FxHashMap<Pair<'h>, Vec<(Position, Outcome)>>,
     /// The supposedly unobserved pairs that an acknowledged read does contain.
@@ -89,10 +92,6 @@ impl<'h> Raw<'h> {
         Ok(self.history.call_at(txn).ok_or_else(|| format!("no operation is invoked at {txn}"))?)
     }
 
-    pub(super) fn mops(&self, call: &Call) -> Vec<RawMop<'h>> {
-        self.each_mop(call).collect()
-    }
-
     /// A transaction's micro-operations, from its successful completion or else from its
     /// invocation.
     fn recorded_mops(&self, call: &Call) -> ValueRef<'h> {
@@ -102,13 +101,34 @@ impl<'h> Raw<'h> {
             .unwrap_or(self.history.op(call.invocation()).value())
     }
 
-    pub(super) fn each_mop(&self, call: &Call) -> impl Iterator<Item = RawMop<'h>> + use<'h> {
-        let value = self.recorded_mops(call);
-        let mop = |mop: ValueRef<'h>| {
-            let parts = mop.as_list()?;
-            Some((parts.get(0)?.as_str()?, parts.get(1)?, parts.get(2).unwrap_or(ValueRef::Nil)))
-        };
-        value.as_list().into_iter().flat_map(move |list| list.iter().filter_map(mop))
+    /// A transaction's micro-operations, with a read of each key that counts in place of a predicate read.
+    pub(super) fn mops(&self, call: &Call) -> Vec<RawMop<'h>> {
+        let mut mops: Vec<RawMop<'h>> = Vec::new();
+        for mop in self.recorded_mops(call).as_list().into_iter().flat_map(ListRef::iter) {
+            let word = |index| mop.as_list().and_then(|words| words.get(index));
+            let (Some(f), Some(key)) = (word(0).and_then(ValueRef::as_str), word(1)) else {
+                continue;
+            };
+            let value = word(2).unwrap_or(ValueRef::Nil);
+            if f != READ_RANGE {
+                mops.push((f, key, value));
+            } else if let Some((ValueRef::Int(first), ValueRef::Int(last))) = key.as_pair()
+                && let Some(rows) = value.as_list().filter(|_| call.outcome() == Outcome::Ok)
+            {
+                for key in (first..=last).take(RANGE_MAX as usize).map(ValueRef::Int) {
+                    let row = rows.iter().filter_map(ValueRef::as_pair).find(|&(id, _)| id == key);
+                    let is_own = || mops.iter().any(|&(f, written, _)| f != "r" && written == key);
+                    match row {
+                        Some((_, elements)) => mops.push(("r", key, elements)),
+                        None if self.absent_rows == AbsentRows::Read || is_own() => {
+                            mops.push(("r", key, ValueRef::Nil));
+                        }
+                        None => {}
+                    }
+                }
+            }
+        }
+        mops
     }
 
     /// Scans the history for the writers of `pairs` and for reads of `unseen`.
@@ -116,7 +136,9 @@ impl<'h> Raw<'h> {
         let keys: FxHashSet<ValueRef<'h>> = pairs.iter().map(|&(key, _)| key).collect();
         let doubted: FxHashSet<ValueRef<'h>> = unseen.iter().map(|&(key, _)| key).collect();
         for call in self.history.calls() {
-            for (f, key, value) in self.each_mop(call).filter(|(_, key, _)| keys.contains(key)) {
+            for (f, key, value) in
+                self.mops(call).into_iter().filter(|(_, key, _)| keys.contains(key))
+            {
                 if f == self.workload.write() && pairs.contains(&(key, value)) {
                     self.writers
                         .entry((key, value))

@@ -41,6 +41,9 @@ pub(crate) struct CommitEvidence<'h> {
 pub(crate) enum Proof<'h> {
     /// Each transaction precedes the next, and the last the first.
     Cycle(Vec<Step<'h>>),
+    /// A cycle under a level of sessions. For each [`EdgeReason::Outdated`] in it, in order, `causes` has the
+    /// path that obliges the reader to see the write.
+    SessionCycle { cycle: Vec<Step<'h>>, causes: Vec<Vec<Step<'h>>> },
     /// Exhaustive search finds no valid order of `txns`. `known` lists their certain dependencies.
     NoOrder { txns: Vec<Position>, isolation: Isolation, order: OrderKind, known: Vec<Step<'h>> },
     /// `reader` saw a value that only `writer`, which failed, can have written.
@@ -122,23 +125,27 @@ pub(crate) enum EdgeReason<'h> {
         reader: Position,
         seen: (ValueRef<'h>, ValueRef<'h>),
     },
+    /// The first wrote `before`, which a level of sessions obliges `reader` to see. Yet the reader got the
+    /// second's `after`.
+    Outdated { key: ValueRef<'h>, before: ValueRef<'h>, after: ValueRef<'h>, reader: Position },
     /// Micro-operation `mop` of the first read the key without the second's `after`.
     Missed { key: ValueRef<'h>, mop: usize, after: ValueRef<'h> },
 }
 
 impl<'h> Proof<'h> {
     /// The steps of a cycle, or the premises of a search. Other proofs have none.
-    pub(crate) fn steps(&self) -> &[Step<'h>] {
+    pub(crate) fn steps(&self) -> Vec<Step<'h>> {
         match self {
-            Self::Cycle(steps) | Self::NoOrder { known: steps, .. } => steps,
-            _ => &[],
+            Self::Cycle(steps) | Self::NoOrder { known: steps, .. } => steps.clone(),
+            Self::SessionCycle { cycle, causes } => [cycle.clone(), causes.concat()].concat(),
+            _ => Vec::new(),
         }
     }
 
     /// The proof's transactions, in the order the explanation introduces them.
     pub(crate) fn txns(&self) -> Vec<Position> {
         let mut txns = match self {
-            Self::Cycle(steps) => txns_in(steps),
+            Self::Cycle(_) | Self::SessionCycle { .. } => txns_in(&self.steps()),
             Self::NoOrder { txns, .. } => txns.clone(),
             Self::Aborted { reader, writer, .. } | Self::Intermediate { reader, writer, .. } => {
                 vec![*writer, *reader]
@@ -162,9 +169,9 @@ impl<'h> Proof<'h> {
 /// The source of each step, followed by the transactions that justify the steps.
 fn txns_in(steps: &[Step<'_>]) -> Vec<Position> {
     let readers = steps.iter().filter_map(|step| match step.because {
-        EdgeReason::Overwrote { reader, .. } | EdgeReason::Superseded { reader, .. } => {
-            Some(reader)
-        }
+        EdgeReason::Overwrote { reader, .. }
+        | EdgeReason::Superseded { reader, .. }
+        | EdgeReason::Outdated { reader, .. } => Some(reader),
         _ => None,
     });
     steps.iter().map(|step| step.from).chain(readers).collect()

@@ -6,6 +6,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::certificate::{Certificate, EdgeReason, Proof, Step};
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::Isolation;
+use crate::transactions::predicates::{self, AbsentRows, Part};
 use crate::{Anomaly, Edge, EdgeKind};
 
 /// The number of trailing elements shown for a long list.
@@ -21,12 +22,16 @@ const SUMMARY_STEPS_MAX: usize = 12;
 const MOPS_MAX: usize = 12;
 
 /// Converts a certificate into a reportable anomaly.
-pub(crate) fn anomaly(history: &History, certificate: &Certificate<'_>) -> Anomaly {
+pub(crate) fn anomaly(
+    history: &History,
+    certificate: &Certificate<'_>,
+    absent_rows: AbsentRows,
+) -> Anomaly {
     let mut txns = certificate.proof.txns();
     let mut seen: FxHashSet<Position> = txns.iter().copied().collect();
     let readers = certificate.commit_evidence.iter().map(|evidence| evidence.reader);
     txns.extend(readers.filter(|&reader| seen.insert(reader)));
-    let explainer = Explainer::new(history, &txns);
+    let explainer = Explainer { absent_rows, ..Explainer::new(history, &txns) };
     let mut sentences: Vec<String> =
         txns.iter().take(SHOWN_MAX).map(|&txn| explainer.introduction(txn)).collect();
     if txns.len() > SHOWN_MAX {
@@ -42,11 +47,11 @@ pub(crate) fn anomaly(history: &History, certificate: &Certificate<'_>) -> Anoma
         ));
     }
     let (key, summary) = explainer.explain(&certificate.proof, &mut sentences);
-    let steps = certificate.proof.steps().iter().map(|step| Edge {
+    let steps = certificate.proof.steps().into_iter().map(|step| Edge {
         from: step.from,
         to: step.to,
         kind: kind(&step.because),
-        because: explainer.because(step),
+        because: explainer.because(&step),
     });
     // A proof without steps has one sentence, which also labels its edges.
     let conclusion = sentences.last().map_or("", |last| last.trim_end_matches(['.', '!']));
@@ -87,7 +92,9 @@ const fn kind(because: &EdgeReason<'_>) -> EdgeKind {
         EdgeReason::RealTime => EdgeKind::RealTime,
         EdgeReason::Process => EdgeKind::Process,
         EdgeReason::ReadFrom { .. } => EdgeKind::WriteRead,
-        EdgeReason::Overwrote { .. } | EdgeReason::Superseded { .. } => EdgeKind::WriteWrite,
+        EdgeReason::Overwrote { .. }
+        | EdgeReason::Superseded { .. }
+        | EdgeReason::Outdated { .. } => EdgeKind::WriteWrite,
         EdgeReason::Missed { .. } => EdgeKind::ReadWrite,
     }
 }
@@ -97,12 +104,26 @@ pub(crate) struct Explainer<'a> {
     history: &'a History,
     /// Each transaction's number, starting at 1.
     numbers: FxHashMap<Position, usize>,
+    absent_rows: AbsentRows,
 }
 
 impl<'a> Explainer<'a> {
     /// Numbers the transactions of a witness.
     pub(crate) fn new(history: &'a History, txns: &[Position]) -> Self {
-        Self { history, numbers: txns.iter().copied().zip(1..).collect() }
+        let numbers = txns.iter().copied().zip(1..).collect();
+        Self { history, numbers, absent_rows: AbsentRows::Ignored }
+    }
+
+    /// Looks up a read by its index in a certificate, where a predicate read counts once for each key.
+    fn part(&self, txn: Position, mop: usize) -> Option<Part> {
+        let completion = self.history.call_at(txn)?.acknowledgement()?;
+        let mops = self.history.op(completion).value().to_value();
+        predicates::parts(&mops, true, self.absent_rows).into_iter().nth(mop)
+    }
+
+    /// The number of the recorded micro-operation that a read belongs to, counted from 1.
+    fn number(&self, txn: Position, mop: usize) -> usize {
+        self.part(txn, mop).map_or(mop, |part| part.recorded) + 1
     }
 
     /// A name such as `T3`, or a description if the transaction is not in the witness.
@@ -163,6 +184,20 @@ impl<'a> Explainer<'a> {
                      the {after} of {to} rather than the {before} of {from}"
                 )
             }
+            EdgeReason::Outdated { key, before, after, reader } => {
+                let reader = self.name(reader);
+                format!(
+                    "{reader} had to see the {before} that {from} wrote to key {key}, and read the \
+                     {after} of {to} instead"
+                )
+            }
+            EdgeReason::Missed { key, mop, .. }
+                if self.part(step.from, mop).is_some_and(|part| part.is_absent_row) =>
+            {
+                format!(
+                    "the predicate of {from} matches key {key}, to which {to} wrote, but {from} did not find it"
+                )
+            }
             EdgeReason::Missed { key, after, .. } => {
                 format!("{from} read key {key} without the {after} that {to} wrote to it")
             }
@@ -183,6 +218,11 @@ impl<'a> Explainer<'a> {
     ) -> (Option<ValueRef<'h>>, String) {
         match *proof {
             Proof::Cycle(ref steps) => (None, self.explain_cycle(steps, sentences)),
+            Proof::SessionCycle { ref cycle, ref causes } => {
+                let causes = causes.iter().flatten().take(SHOWN_MAX);
+                sentences.extend(causes.map(|step| format!("Then {}.", self.claim(step))));
+                (None, self.explain_cycle(cycle, sentences))
+            }
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 sentences.extend(known.iter().map(|step| format!("Then {}.", self.claim(step))));
                 let what = match isolation {
@@ -234,7 +274,7 @@ impl<'a> Explainer<'a> {
                 let name = self.name(txn);
                 sentences.push(format!(
                     "The read in micro-operation {} of {name} disagrees with the earlier reads and writes of {name}: a contradiction!",
-                    mop + 1
+                    self.number(txn, mop)
                 ));
                 (
                     None,
@@ -248,7 +288,7 @@ impl<'a> Explainer<'a> {
                 let name = self.name(txn);
                 sentences.push(format!(
                     "The read in micro-operation {} of {name} lacks what {name} had written before: a contradiction!",
-                    mop + 1
+                    self.number(txn, mop)
                 ));
                 let process = self.history.op(txn).process();
                 (None, format!("a transaction of process {process} did not see its own write"))
@@ -258,7 +298,7 @@ impl<'a> Explainer<'a> {
                 sentences.push(format!(
                     "The read in micro-operation {} of {name} returned {value} from key {key}, which {name} wrote only \
                      afterwards: a contradiction!",
-                    mop + 1
+                    self.number(txn, mop)
                 ));
                 (
                     Some(key),

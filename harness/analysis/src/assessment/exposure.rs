@@ -42,7 +42,16 @@ impl Assessment<'_> {
     /// it off from every other node. A store that needs a quorum allows none, unless the partition
     /// missed some of its traffic.
     pub fn writes_while_isolated(&self) -> BTreeMap<&str, u64> {
-        let (history, mut writes) = (self.run.history, BTreeMap::new());
+        let mut counts = BTreeMap::new();
+        for (node, _) in self.isolated_writes() {
+            *counts.entry(node).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Returns those writes, each with the node of its client.
+    pub(crate) fn isolated_writes(&self) -> Vec<(&str, &Call)> {
+        let (history, mut writes) = (self.run.history, Vec::new());
         let is_served_by_own_node = |call: &Call| {
             let server = Server::of(history.op(call.completion()?))?;
             Some(server.node == history.op(call.invocation()).node()?)
@@ -69,7 +78,7 @@ impl Assessment<'_> {
                     // A lost write is explained: its node did acknowledge it alone.
                     && !self.timeline.lost.contains_key(&call.invocation())
                 {
-                    *writes.entry(node).or_default() += 1;
+                    writes.push((node, call));
                 }
             }
         }

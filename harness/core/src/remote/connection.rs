@@ -192,6 +192,9 @@ impl Connection {
     }
 
     fn write(&self, mut socket: &UnixStream, id: u64, call: Call) -> io::Result<()> {
+        // An empty write fails if the other end has closed, which the reader may not have seen yet. The
+        // request is then known not to have run, and goes to the next connection.
+        socket.write(&[]).map(drop)?;
         let mut state = self.state();
         match state.waiting.get_mut(&id) {
             Some(waiter) if !waiter.outcome.is_closed() => waiter.is_sent = true,

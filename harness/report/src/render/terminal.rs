@@ -104,6 +104,7 @@ impl Report<'_> {
         }
         let mut remarks = self.waived();
         remarks.extend(assumptions::exceptions(&self.run.plan.system.guarantees));
+        remarks.extend(self.usage_sentences());
         remarks.extend(self.upgrade_sentence());
         remarks.extend(self.gap_sentences());
         remarks.extend(self.verdict_caveats());

@@ -55,6 +55,12 @@ pub struct Scorecard {
     pub findings: Vec<ScorecardFinding>,
     /// What the store promises and assumes.
     pub declared: Guarantees,
+    /// The kinds of fault that its description declines, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub declined_faults: BTreeMap<String, String>,
+    /// Whether the clients of all trials left their driver's own retries and failover on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_client_retries: bool,
     /// The number of each anomaly that was seen and not judged, by the setting that waives it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub waived_anomalies: BTreeMap<String, BTreeMap<String, u64>>,

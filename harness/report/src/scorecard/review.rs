@@ -112,6 +112,10 @@ impl Scorecard {
         } else if sentences.is_empty() {
             sentences.push("No guarantee is waived.".into());
         }
+        for (fault, reason) in &self.declined_faults {
+            sentences.push(format!("The fault {fault} does not happen ({reason})."));
+        }
+        sentences.extend(self.has_client_retries.then(|| assumptions::CLIENT_RETRIES.into()));
         if !declared.fencing && self.has_row(Guarantee::MutualExclusion) {
             sentences.push(format!("Without fencing, {UNFENCED_LOCK}."));
         }

@@ -10,6 +10,9 @@ use super::Report;
 use super::headline::phrase;
 use crate::text::{duration, list};
 
+pub(crate) const CLIENT_RETRIES: &str = "The driver's own retries and failover were on, so the result is about the \
+    store and the driver together.";
+
 impl Report<'_> {
     /// Returns a sentence for the guarantees that were never judged, and one for each start of a probe.
     pub(crate) fn not_judged_sentences(&self) -> Vec<String> {
@@ -32,11 +35,27 @@ impl Report<'_> {
         Some(format!(" from the {} fault at {} on", probe.fault, duration(probe.begin.time)))
     }
 
+    /// Says that the clients have retried, and which declined faults were injected all the same.
+    pub(crate) fn usage_sentences(&self) -> Vec<String> {
+        let system = &self.run.plan.system;
+        let mut sentences =
+            Vec::from_iter(system.has_client_retries.then(|| CLIENT_RETRIES.to_owned()));
+        for (kind, reason) in &system.declined_faults {
+            if self.faults.iter().any(|fault| fault.fault == *kind) {
+                sentences.push(format!(
+                    "The run injected {kind}, which the description declines ({reason})."
+                ));
+            }
+        }
+        sentences
+    }
+
     /// States how the waivers were read and what the probes showed. Empty if nothing was assumed.
     pub(crate) fn assumed(&self) -> Vec<String> {
         let declared = &self.run.plan.system.guarantees;
         let rows = Vec::from_iter(self.guarantees.iter().map(|row| row.guarantee));
         let mut sentences = exceptions(declared);
+        sentences.extend(self.usage_sentences());
         let is_about_clocks = |fault| {
             matches!(FaultFamily::of_injection(fault), FaultFamily::Clock | FaultFamily::Suspend)
         };

@@ -362,12 +362,13 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         Kind::Transactional("G-cursor") => {
             ("", "A transaction wrote a key that another had changed since it read it.", SNAPSHOT)
         }
-        Kind::Transactional("G-single-item" | "OTV" | "fractured-read") | Kind::WrongTotal => (
+        Kind::Transactional("G-single-item" | "G-single" | "OTV" | "fractured-read")
+        | Kind::WrongTotal => (
             "",
             "A transaction saw some effects of another and missed the rest (read skew).",
             SNAPSHOT,
         ),
-        Kind::Transactional("G-nonadjacent-item") | Kind::Transactional("long-fork") => {
+        Kind::Transactional("G-nonadjacent-item" | "G-nonadjacent" | "long-fork") => {
             ("", "Readers saw the same writes in incompatible orders, as in a long fork.", SNAPSHOT)
         }
         Kind::Transactional("G2-item") => (
@@ -376,6 +377,24 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
              break any invariant that spans several rows.",
             SERIALIZABLE,
         ),
+        Kind::Transactional("G2") => (
+            "",
+            "Transactions each missed a row that another had inserted (a phantom), and all committed. \
+             This can break any invariant about which rows exist.",
+            SERIALIZABLE,
+        ),
+        Kind::Transactional("phantom-read") => {
+            ("", "A transaction read by one predicate twice, and found different rows.", SNAPSHOT)
+        }
+        Kind::Transactional("missed-session-write") => {
+            ("", "A client did not see what it had written itself.", FRESH_READS)
+        }
+        Kind::Transactional("non-monotonic-read") => {
+            ("", "A client read an older version of a key than it had read before.", FRESH_READS)
+        }
+        Kind::Transactional("causality-violation") => {
+            ("", "A client missed a write whose consequences it had seen.", FRESH_READS)
+        }
         Kind::Transactional("missed-own-write") => {
             ("", "A transaction's read misses a write that the same transaction had made.", DEFECT)
         }

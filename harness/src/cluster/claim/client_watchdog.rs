@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use deposed_agent::client_watchdog::encode_deadline;
 use deposed_nemeses::AGENT_PROGRAM;
-use deposed_workloads::client::marker_prefix;
+use deposed_workloads::client::{marker_prefix, program_leaders};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 
 pub(super) struct ClientWatchdog {
@@ -25,7 +25,7 @@ impl ClientWatchdog {
             .arg0("deposed-agent")
             .args(["client-watchdog", marker_prefix()])
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(program_leaders()?)
             .stderr(Stdio::null())
             // Neither Ctrl-C nor Ctrl-Z is meant for it.
             .process_group(0)

@@ -96,6 +96,7 @@ impl Transport {
         let relay = move || {
             // The other end of `local` sees any failure as a closed socket.
             let _ = relay(&mut channel, &self.socket, &local);
+            drop(local);
             drop(self);
         };
         std::thread::Builder::new().name("ssh relay".into()).spawn(relay).map(drop)

@@ -1,21 +1,26 @@
 //! A trial of a system's description and client without load, for `deposed doctor SYSTEM`.
 
+mod client;
+mod controls;
+mod faults;
+mod logs;
 mod returns;
+mod watch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_core::{
-    ClientFactory, Cluster, CustomFault, Primaries, Primary, StateDetail, StateProbe, System,
-    SystemError,
+    ClientFactory, Cluster, CustomFault, Instrument, Node, Primaries, Primary, StateDetail,
+    StateProbe, System, SystemError,
 };
-use deposed_nemeses::perform_action;
-use deposed_workloads::client::exercise;
+use deposed_nemeses::{heal_all, perform_action, release_nodes};
 use tokio::time::{Instant, sleep};
+pub use watch::watch_client;
 
-use super::clients::StartedClients;
+use self::controls::Controls;
 use super::deployment::{Deployment, all, connect, on_each};
 use crate::Failure;
 use crate::cluster::claim::{Claim, claimant};
@@ -23,8 +28,6 @@ use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::Test;
-use deposed_agent::files::ReadFile;
-use deposed_agent::watch::FileQuery;
 
 /// The result of [`check_conformance`].
 #[derive(Debug)]
@@ -33,6 +36,29 @@ pub struct Conformance {
     pub checks: Vec<ConformanceCheck>,
     /// If a step failed, the last MiB of each of the store's logs, by node and with secrets redacted.
     pub logs: BTreeMap<String, String>,
+    /// The first few distinct lines in them that speak of an error, each after the name of its node.
+    pub error_lines: Vec<String>,
+}
+
+impl Conformance {
+    /// Returns the first step that has failed.
+    pub fn failure(&self) -> Option<&ConformanceCheck> {
+        self.checks.iter().find(|check| !check.passed)
+    }
+
+    /// Collects the steps, with the logs of the store if any has failed.
+    async fn of(steps: Steps, test: &Test, deployment: &Deployment) -> Self {
+        let checks =
+            steps.into_iter().map(|(step, result)| ConformanceCheck::new(step, result, test));
+        let checks = Vec::from_iter(checks);
+        let mut logs = BTreeMap::new();
+        if checks.iter().any(|check| !check.passed) {
+            logs = logs::read(deployment).await;
+            logs.values_mut().for_each(|log| *log = test.redactor.text(log));
+        }
+        let error_lines = logs::error_lines(&logs, &test.plan.system.crash_patterns);
+        Self { checks, logs, error_lines }
+    }
 }
 
 /// The result of one step of [`check_conformance`].
@@ -46,13 +72,39 @@ pub struct ConformanceCheck {
     pub detail: String,
 }
 
+impl ConformanceCheck {
+    fn new(step: String, result: Result<String, String>, test: &Test) -> Self {
+        let (Ok(detail) | Err(detail)) = &result;
+        Self { step, passed: result.is_ok(), detail: test.redactor.text(detail) }
+    }
+
+    /// Returns the instrument whose control this is, if it is one.
+    pub fn instrument(&self) -> Option<Instrument> {
+        let control = CONTROLS.iter().find(|(step, _)| *step == self.step);
+        control.map(|&(_, instrument)| instrument)
+    }
+}
+
+/// The step of each control. The last destroys the store.
+const CONTROLS: [(&str, Instrument); 4] = [
+    ("digest changes", Instrument::Digest),
+    ("node down", Instrument::Client),
+    ("failover", Instrument::Primaries),
+    ("data emptied", Instrument::Data),
+];
+
 /// The steps that [`check_conformance`] tries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConformanceScope {
     /// The setup, and the operations of the client.
     Client,
-    /// Also the probes, the administrative operations, and the ways in which a node returns.
-    Everything,
+    /// The setup, and the controls of the instruments.
+    Controls,
+    /// All of that, the probes, the administrative operations, and the ways in which a node returns.
+    Everything {
+        /// Whether the controls may kill and pause the nodes of an attached store.
+        disturbs_attached: bool,
+    },
 }
 
 /// The least time that a store gets for its first election.
@@ -60,6 +112,23 @@ const ELECTION_LIMIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
 
 type Steps = Vec<(String, Result<String, String>)>;
+
+/// A system on claimed nodes, and the way to its clients.
+struct Subject {
+    deployment: Deployment,
+    /// Clients that act only while the claim stands.
+    clients: Arc<dyn ClientFactory>,
+    op_timeout: Duration,
+}
+
+impl Subject {
+    fn new(test: &Test, claim: &Claim) -> Self {
+        let deployment =
+            Deployment { cluster: claim.cluster().clone(), system: Arc::clone(&test.system) };
+        let clients = claim.guard(Arc::new(deployment.clone()));
+        Self { deployment, clients, op_timeout: test.plan.limits.op_timeout }
+    }
+}
 
 /// Sets the system up, tries the steps of `scope`, and tears it down.
 ///
@@ -72,77 +141,119 @@ pub async fn check_conformance(
     events: &Events,
     interrupt: &Interrupt,
 ) -> Result<Conformance, Failure> {
+    with_claim(test, nodes, events, async |claim| {
+        let subject = Subject::new(test, claim);
+        let deployment = subject.deployment.clone();
+        preflight(&deployment, events).await?;
+        let steps =
+            interrupt.unless(InterruptLevel::Stop, try_steps(test, scope, &subject, events)).await;
+        let steps = steps.unwrap_or_else(|| vec![("trial".into(), Err("interrupted".into()))]);
+        let mut conformance = Conformance::of(steps, test, &deployment).await;
+        let teardown = tear_down(&deployment, events).await.map(|()| String::new());
+        conformance.checks.push(ConformanceCheck::new("teardown".into(), teardown, test));
+        Ok(conformance)
+    })
+    .await
+}
+
+/// Connects to the nodes, and works on them for as long as they are claimed.
+async fn with_claim<T>(
+    test: &Test,
+    nodes: &[NodeSpec],
+    events: &Events,
+    work: impl AsyncFnOnce(&Claim) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     test.exposure_warning(nodes).into_iter().for_each(|warning| events.warn(warning));
     events.working("connecting to the nodes");
     let cluster = connect(nodes, events).await?;
     let claimant = claimant(format!("`deposed doctor` for {}", test.plan.system.name), None);
     let claim = Claim::take(&cluster, claimant, false).await;
     let claim = claim.map_err(|reason| Failure::infrastructure(anyhow!("{reason}")))?;
-    let cluster = claim.cluster().clone();
-    let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
-    let trial = async {
-        let preflight = on_each(&cluster, |remote| test.system.preflight(&cluster, remote)).await;
-        all(preflight.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
-        let tried = async {
-            let mut steps = try_clients(&deployment, test.plan.limits.op_timeout, events).await;
-            let is_set_up = steps[0].1.is_ok();
-            if is_set_up && scope == ConformanceScope::Everything {
-                steps.extend(try_declarations(&deployment, events).await);
-                let may_wipe = test.plan.system.guarantees.damage;
-                steps.extend(returns::try_all(&deployment, may_wipe, events).await);
-            }
-            steps
-        };
-        let steps = interrupt.unless(InterruptLevel::Stop, tried).await;
-        let mut logs = BTreeMap::new();
-        if steps.iter().flatten().any(|(_, result)| result.is_err()) {
-            logs = read_logs(&deployment).await;
-        }
-        let mut steps = steps.unwrap_or_else(|| vec![("trial".into(), Err("interrupted".into()))]);
-        events.working("tearing down");
-        let teardown =
-            all(on_each(&cluster, |remote| test.system.teardown(remote)).await.into_values());
-        steps.push(("teardown".into(), teardown.map(|_| String::new()).map_err(|e| e.to_string())));
-        Ok::<_, Failure>((steps, logs))
-    };
-    let steps = tokio::select! {
-        steps = trial => steps,
+    let result = tokio::select! {
+        result = work(&claim) => result,
         () = claim.lost() => Err(Failure::infrastructure(anyhow!("somebody else has claimed the nodes"))),
     };
     claim.release().await;
-    let (steps, logs) = steps.map_err(|error| {
-        Failure::infrastructure(anyhow!(test.redactor.text(&error.to_string())))
-    })?;
-    let checks = steps.into_iter().map(|(step, result)| {
-        let (Ok(detail) | Err(detail)) = &result;
-        ConformanceCheck { step, passed: result.is_ok(), detail: test.redactor.text(detail) }
-    });
-    let logs = logs.into_iter().map(|(node, log)| (node, test.redactor.text(&log)));
-    Ok(Conformance { checks: checks.collect(), logs: logs.collect() })
+    result.map_err(|error| Failure::infrastructure(anyhow!(test.redactor.text(&error.to_string()))))
 }
 
-/// Returns the ends of all logs of each node, each under a line with its path.
-async fn read_logs(Deployment { cluster, system }: &Deployment) -> BTreeMap<String, String> {
-    on_each(cluster, |remote| async move {
-        let services = system.services(remote.node());
-        let paths =
-            services.iter().flat_map(|one| one.logs.iter().cloned().chain([one.log_file()]));
-        let files =
-            remote.ask(FileQuery { patterns: paths.collect(), ..FileQuery::default() }).await;
-        let mut text = String::new();
-        for path in BTreeSet::from_iter(files.map(|report| report.matches).unwrap_or_default()) {
-            let end = remote
-                .ask(ReadFile { path: path.clone().into(), offset: None, length: 1 << 20 })
-                .await;
-            let end = end.map_or_else(
-                |error| error.to_string(),
-                |end| String::from_utf8_lossy(&end.0).into(),
-            );
-            text += &format!("==> {path} <==\n{end}\n");
+async fn preflight(
+    Deployment { cluster, system }: &Deployment,
+    events: &Events,
+) -> Result<(), Failure> {
+    let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
+    all(checks.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
+    Ok(())
+}
+
+async fn tear_down(
+    Deployment { cluster, system }: &Deployment,
+    events: &Events,
+) -> Result<(), String> {
+    events.working("tearing down");
+    // A step that was interrupted may have left its fault.
+    let healed = all(heal_all(cluster).await.into_values());
+    let removed = all(on_each(cluster, |remote| system.teardown(remote)).await.into_values());
+    release_nodes(cluster).await;
+    healed.and(removed).map(drop).map_err(|error| error.to_string())
+}
+
+async fn try_steps(
+    test: &Test,
+    scope: ConformanceScope,
+    subject: &Subject,
+    events: &Events,
+) -> Steps {
+    let deployment = &subject.deployment;
+    let began = Instant::now();
+    let mut steps = try_setup(deployment, events).await;
+    if has_failed(&steps) {
+        return steps;
+    }
+    let system = &test.plan.system;
+    let is_attached = test.system.info().attached;
+    let controls = Controls {
+        subject,
+        setup_time: began.elapsed(),
+        may_inject: !is_attached
+            || scope != ConformanceScope::Everything { disturbs_attached: false },
+        promises_failover: system.guarantees.progress || system.failover_time.is_some(),
+        events,
+    };
+    if scope != ConformanceScope::Controls {
+        steps.extend(try_probes_and_client(subject, 0, events).await);
+    }
+    let has_client = !has_failed(&steps);
+    if matches!(scope, ConformanceScope::Everything { .. }) {
+        steps.extend(try_declarations(deployment, events).await);
+        // These kill nodes, and nothing that they show would matter before the client works.
+        if !has_client {
+            return steps;
         }
-        text.trim_end().to_owned()
-    })
-    .await
+        let returns = returns::try_all(deployment, system.guarantees.damage, events).await;
+        let is_whole = !has_failed(&returns);
+        steps.extend(returns);
+        if !is_whole {
+            return steps;
+        }
+    }
+    if scope == ConformanceScope::Client {
+        return steps;
+    }
+    if !controls.may_inject {
+        events.warn(
+            "doctor stops no service of a store that may be in use, unless you pass --inject"
+                .to_owned(),
+        );
+    }
+    for (step, instrument) in CONTROLS {
+        steps.extend(controls.run(instrument).await.map(|result| (step.to_owned(), result)));
+    }
+    steps
+}
+
+fn has_failed(steps: &Steps) -> bool {
+    steps.iter().any(|(_, result)| result.is_err())
 }
 
 fn election_limit(system: &dyn System) -> Duration {
@@ -210,67 +321,48 @@ async fn await_election(
     }
 }
 
-/// Tries the setup first, and then the client.
-async fn try_clients(deployment: &Deployment, op_timeout: Duration, events: &Events) -> Steps {
+async fn try_setup(deployment: &Deployment, events: &Events) -> Steps {
+    events.working(format!("starting {}", deployment.system.name()));
+    let result = deployment.setup(events).await.map_err(|error| error.to_string());
+    vec![("setup".into(), result.map(|()| "all services are ready".into()))]
+}
+
+/// Tries `version` and `[primaries]`, and then the client. `round` counts the earlier tries on this store.
+async fn try_probes_and_client(subject: &Subject, round: u16, events: &Events) -> Steps {
+    let deployment = &subject.deployment;
     let Deployment { cluster, system } = deployment;
-    events.working(format!("starting {}", system.name()));
-    if let Err(error) = deployment.setup(events).await {
-        return vec![("setup".into(), Err(error.to_string()))];
-    }
-    let mut steps: Steps = vec![("setup".into(), Ok("all services are ready".into()))];
-    let mut targets = deployment.client_nodes();
-    if let Some(remote) = cluster.remote(&targets[0].name)
+    let mut steps = Steps::new();
+    if let Some(remote) = cluster.remote(&deployment.client_nodes()[0].name)
         && let Some(version) = system.version(&**remote).await.transpose()
     {
         steps.push(("version".into(), version.map_err(|error| error.to_string())));
     }
+    let mut leaders = Vec::new();
     if let Some(discovery) = system.primaries() {
         let limit = election_limit(&**system);
         events.working("waiting for a primary");
         let found = await_election(discovery, cluster, limit).await;
-        let primaries = found.clone().unwrap_or_default();
-        let names = primaries
-            .iter()
-            .map(|primary| primary.node.name.to_string())
-            .reduce(|list, name| list + " " + &name);
-        let none = format!("no node reported a primary within {limit:?}: check [primaries]");
-        let found = found.map_err(|error| error.to_string()).and(names.ok_or(none));
-        steps.push(("primaries".into(), found));
-        // Some stores accept writes only on the primary.
-        targets.sort_by_key(|node| primaries.iter().all(|primary| primary.node != *node));
+        leaders = found.clone().unwrap_or_default();
+        let names = Vec::from_iter(leaders.iter().map(|primary| &*primary.node.name)).join(" ");
+        let result = match found {
+            Err(error) => Err(error.to_string()),
+            Ok(_) if names.is_empty() => {
+                Err(format!("no node reported a primary within {limit:?}: check [primaries]"))
+            }
+            Ok(_) => Ok(names),
+        };
+        steps.push(("primaries".into(), result));
     }
-    events.working("trying the client");
-    let started =
-        StartedClients::start(Arc::new(deployment.clone()), &targets, targets.len()).await;
-    let client = match started {
-        Ok(clients) => {
-            let slow_start = clients.slow_start(&**system, &targets[0]);
-            slow_start.into_iter().for_each(|warning| events.warn(warning));
-            clients.connect(&targets[0], 0).await.map_err(|error| error.to_string())
-        }
-        Err(error) => Err(error),
-    };
-    match client {
-        Err(error) => steps.push(("client".into(), Err(error))),
-        Ok(mut client) => {
-            steps.push((
-                "client".into(),
-                Ok(format!("starts for every node; operations go to {}", targets[0].name)),
-            ));
-            let results = exercise(&mut *client, system.supports(), op_timeout).await;
-            client.close().await;
-            let untried = system
-                .supports()
-                .iter()
-                .filter(|op| results.iter().all(|(name, _)| *name != op.as_str()));
-            let reason = "not tried: it is not in the client protocol, or builds on an operation that `supports` lacks";
-            steps.extend(untried.map(|op| (op.clone(), Err(reason.to_owned()))));
-            steps.extend(results.into_iter().map(|(op, result)| {
-                (op.to_owned(), result.map(|()| String::new()).map_err(|e| e.to_string()))
-            }));
-        }
-    }
+    let nodes = leaders_first(deployment, &leaders);
+    steps.extend(client::try_client(subject, &nodes, round, events).await);
     steps
+}
+
+/// Returns the nodes that serve clients. Some stores accept writes only on a leader, so those come first.
+fn leaders_first(deployment: &Deployment, leaders: &[Primary]) -> Vec<Node> {
+    let mut nodes = deployment.client_nodes();
+    nodes.sort_by_key(|node| leaders.iter().all(|leader| leader.node != *node));
+    nodes
 }
 
 /// Tries `[state]` and the administrative operations.

@@ -3,25 +3,19 @@
 //! A validation blames the store for whatever goes wrong then, so a mistake in `start`, `rejoin` or
 //! `[membership]` has to show here, where nothing else disturbs the cluster.
 
-use std::collections::BTreeSet;
-
-use deposed_core::ServiceAction;
 use deposed_core::{
-    ClusterView, DamageOutcome, Effect, Evidence, FaultContext, FaultError, MEMBERSHIP_FAULT,
-    Remote, Service, excerpt,
+    DamageOutcome, FaultContext, FaultError, MEMBERSHIP_FAULT, Remote, Service, ServiceAction,
+    excerpt,
 };
-use deposed_nemeses::{MemberList, Nemeses, SharedState};
-use rand::SeedableRng;
-use rand_chacha::ChaCha8Rng;
+use deposed_nemeses::MemberList;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
+use super::faults::{Proven, context, under_fault};
 use super::{RETRY_PAUSE, Steps, election_limit};
 use crate::event::Events;
 use crate::runner::deployment::Deployment;
 
-/// The attempts, of about 15 s each, to bring a removed node back.
-const JOIN_ATTEMPTS: usize = 3;
 /// The size of the smallest cluster in which a majority remains without one node.
 const REPLICAS_MIN: usize = 3;
 
@@ -36,9 +30,10 @@ enum Return {
 pub(super) async fn try_all(deployment: &Deployment, may_wipe: bool, events: &Events) -> Steps {
     let Deployment { cluster, system } = deployment.clone();
     if system.info().attached {
-        events.warn("doctor stops no service of a store that may be in use; use `run`".to_owned());
         return Steps::new();
     }
+    let allows = |kind: &str| !system.info().declined_faults.contains_key(kind);
+    let may_wipe = may_wipe && allows("wipe");
     let primaries = match system.primaries() {
         Some(discovery) => discovery.primaries(&cluster).await.unwrap_or_default(),
         None => Vec::new(),
@@ -59,15 +54,14 @@ pub(super) async fn try_all(deployment: &Deployment, may_wipe: bool, events: &Ev
     } else if declares_return {
         ways.extend(may_wipe.then_some(("wipe", Return::Wipe)));
         match system.membership() {
-            Some(membership) if membership.can_remove() => ways.push(("membership", Return::Membership)),
+            Some(membership) if membership.can_remove() && allows(MEMBERSHIP_FAULT) => ways.push(("membership", Return::Membership)),
             None if may_wipe => events.warn(
                 "doctor cannot see whether `rejoin` leaves a dead member behind: add [membership] with `list`".to_owned(),
             ),
             _ => {}
         }
     }
-    let cx =
-        FaultContext { cluster, system, own_clocks: BTreeSet::new(), has_clients_on_nodes: false };
+    let cx = context(deployment);
     let mut steps = Steps::new();
     for (name, way) in ways {
         events.working(format!("trying the step `{name}` on {}", remote.node().name));
@@ -91,11 +85,11 @@ async fn try_return(
     let (node, before) = (&remote.node().name, members(cx, None).await?);
     let story = match way {
         Return::Restart => restart(remote, cx).await?,
-        Return::Wipe => wipe(remote, cx).await?,
+        Return::Wipe => wipe(remote, deployment).await?,
         Return::Membership => {
-            let (removal, healing) =
-                inject_and_heal(&format!("{MEMBERSHIP_FAULT}:{node}"), cx).await?;
-            format!("{}; then {}", removal.summary, healing.summary)
+            let ((), Proven { injection, healing }) =
+                under_fault(&format!("{MEMBERSHIP_FAULT}:{node}"), deployment, async {}).await?;
+            format!("{}; then {}", injection.summary, healing.summary)
         }
     };
     if let Some(error) = deployment.await_recovery().await.into_values().next() {
@@ -145,11 +139,13 @@ async fn restart(remote: &dyn Remote, cx: &FaultContext) -> Result<String, Fault
     Ok(format!("{} was killed and started again", remote.node().name))
 }
 
-async fn wipe(remote: &dyn Remote, cx: &FaultContext) -> Result<String, FaultError> {
+async fn wipe(remote: &dyn Remote, deployment: &Deployment) -> Result<String, FaultError> {
     let node = &*remote.node().name;
     // Without load, the fault would wait in vain for writes.
-    let (_, healing) = inject_and_heal(&format!("wipe:at-once:{node}"), cx).await?;
-    let has_rejoin = cx.system.services(remote.node()).iter().any(|one| one.rejoin.is_some());
+    let ((), Proven { healing, .. }) =
+        under_fault(&format!("wipe:at-once:{node}"), deployment, async {}).await?;
+    let has_rejoin =
+        deployment.system.services(remote.node()).iter().any(|one| one.rejoin.is_some());
     if has_rejoin && DamageOutcome::deserialize(&healing.figures[node])? == DamageOutcome::Refused {
         return Err(FaultError::Contradicted(format!(
             "{node} did not become ready without its data: check `rejoin`, and whether a peer has to \
@@ -157,33 +153,4 @@ async fn wipe(remote: &dyn Remote, cx: &FaultContext) -> Result<String, FaultErr
         )));
     }
     Ok(healing.summary)
-}
-
-/// Injects a fault once, and returns the evidence of that and of its healing if both are proven.
-async fn inject_and_heal(
-    spec: &str,
-    cx: &FaultContext,
-) -> Result<(Evidence, Evidence), FaultError> {
-    let spec = spec.parse().expect("a fault without a trigger always parses");
-    let mut fault = Nemeses::builtin().prepare(&spec, cx, &SharedState::default()).await?;
-    fault.baseline(cx).await?;
-    let (nodes, name) = (cx.node_names(), "doctor");
-    let view = ClusterView { available: nodes.clone(), nodes, ..ClusterView::default() };
-    let choice = &fault.choose(&view, &mut ChaCha8Rng::seed_from_u64(0))?;
-    let injection = match fault.inject(cx, choice, name).await {
-        Ok(()) => fault.verify(cx, choice, name).await,
-        Err(error) => Err(error),
-    };
-    let mut healing = fault.heal(cx, choice, name).await;
-    for _ in 1..JOIN_ATTEMPTS {
-        if healing.as_ref().is_ok_and(|evidence| evidence.effect != Effect::Proven) {
-            healing = fault.heal(cx, choice, name).await;
-        }
-    }
-    let (injection, healing) = (injection?, healing?);
-    if [&injection, &healing].iter().any(|evidence| evidence.effect != Effect::Proven) {
-        let story = format!("{}; then {}", injection.summary, healing.summary);
-        return Err(FaultError::Contradicted(story));
-    }
-    Ok((injection, healing))
 }

@@ -59,7 +59,8 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
         sandbox.write("results/notes/status", "mine"),
         sandbox.write("results/notes/plan.json", "{}"),
     ];
-    sandbox.run("prune --older-than 1d --max-size 1G --yes").exits(0);
+    // The limit also counts the cached builds of the machine, whatever their size.
+    sandbox.run("prune --older-than 1d --max-size 1T --yes").exits(0);
     sandbox
         .run("prune --max-size 1K")
         .exits(0)

@@ -17,9 +17,11 @@ use crate::{Observation, Process};
 
 /// The unit of [`Process::start_ticks`], which is the same on all supported architectures.
 const TICK: Duration = Duration::from_millis(10);
+/// The time after a restart in which a store is taken to be starting.
+const START_UP: Duration = Duration::from_secs(2);
 
-/// A search for a file of the store: one that it has open, or that has changed since it started.
-/// A configuration file that was only read is neither.
+/// A search for a file of the store: one that it has open, or that has changed while it was serving.
+/// A configuration file that was only read is neither, nor is a pid file that was written at the start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Footprint {
     /// All processes of the store.
@@ -28,16 +30,26 @@ pub struct Footprint {
     pub data: PathBuf,
     /// More directories to search, as far as they are on the file system of `data`.
     pub others: Vec<PathBuf>,
+    /// The time since the clients began, if there are any.
+    pub load_time: Option<Duration>,
 }
 
 impl Footprint {
+    /// Returns the time from which a change of a file is due to the clients.
+    fn serving_since(&self) -> Option<SystemTime> {
+        let started = start_time(&self.processes)?;
+        let Some(load_time) = self.load_time else { return Some(started) };
+        let load_began = SystemTime::now().checked_sub(load_time)?;
+        Some(if started < load_began { load_began } else { started + START_UP })
+    }
+
     /// Searches the directories. The observation holds if the store has a file there.
     pub(crate) fn observe(&self) -> Observation {
         let open: BTreeSet<_> = descriptors(&self.processes)
             .filter_map(|link| fs::metadata(link).ok())
             .map(|file| (file.dev(), file.ino()))
             .collect();
-        let started = start_time(&self.processes);
+        let started = self.serving_since();
         let is_used = |_: &Path, file: &Metadata| {
             open.contains(&(file.dev(), file.ino()))
                 || file.modified().ok().zip(started).is_some_and(|(at, started)| at > started)
@@ -104,6 +116,7 @@ mod tests {
             processes: Vec::from_iter(Process::of(std::process::id())),
             data: data.path().into(),
             others: Vec::new(),
+            load_time: None,
         };
         fs::create_dir(data.path().join("sub")).unwrap();
         let create = |name: &str, modified| {
@@ -118,6 +131,11 @@ mod tests {
         assert!(footprint.observe().summary.ends_with("sub/wal"));
         drop(open);
         assert!(!footprint.observe().holds);
+        drop(create("pid", SystemTime::now() + TICK * 2));
+        std::thread::sleep(TICK * 3);
+        let under_load = Footprint { load_time: Some(Duration::ZERO), ..footprint.clone() };
+        assert!(!under_load.observe().holds);
+        fs::remove_file(data.path().join("pid")).unwrap();
         drop(create("snapshot", after));
         assert!(footprint.observe().summary.ends_with("snapshot"));
     }

@@ -1,13 +1,18 @@
-//! The client for Redis with Sentinel.
+//! The clients for the protocol of Redis: one server, Sentinel, and Cluster.
 //!
-//! A client asks its own node's Sentinel for the master, and the others only if that one does not
-//! answer. It sends each command once.
+//! They share their [operations], and differ in the [`Route`](operations::Route) by which a command finds its
+//! server. A read always fails definitely. For a write:
+//!
+//! | Error | Outcome |
+//! |---|---|
+//! | failure to find the server or to connect | fail |
+//! | a code with which Redis refuses a command, or one under `certain_errors` | fail |
+//! | a timeout, a lost connection, an unexpected reply, any other code | **info** |
 
-mod client;
+pub(super) mod cluster;
 mod connection;
-mod errors;
-mod sentinel;
+mod operations;
+pub(super) mod sentinel;
+pub(super) mod single;
 #[cfg(test)]
 mod tests;
-
-pub(super) use client::KIND;

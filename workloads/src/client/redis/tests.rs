@@ -10,7 +10,7 @@ use deposed_history::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::client::{KIND, REFRESH_INTERVAL};
+use super::sentinel::{KIND, REFRESH_INTERVAL};
 
 /// A server's reply to a command; `None` closes the connection.
 type Script = Arc<dyn Fn(&[String]) -> Option<String> + Send + Sync>;

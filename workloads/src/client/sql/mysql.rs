@@ -1,32 +1,23 @@
-//! The client for MySQL and MariaDB. Each client stays on its own node, as suits Galera.
-//!
-//! | Error | Outcome |
-//! |---|---|
-//! | any error before `COMMIT` is sent | fail |
-//! | `COMMIT` returns 1213 (deadlock, or a certification conflict in Galera) | fail |
-//! | `COMMIT` times out, loses its connection or returns anything else | **info** |
+//! The wire protocol of MySQL and MariaDB.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use deposed_core::{
-    ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, SettingError,
-};
+use deposed_core::{ClientKind, Endpoint, EndpointConfig, SettingError};
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, Error, Opts, OptsBuilder};
-use serde_json::json;
+use mysql_async::{Conn, Error, OptsBuilder, SslOpts, Value};
 
-use super::table::{OPERATIONS, Session, Table};
-use crate::client::driver::{Connection, Driver, DriverEndpoint, DriverError, probe};
+use super::dialect::Dialect;
+use super::servers::{self, Protocol, Row, SETTINGS, SqlError, Wire};
+use super::tables::OPERATIONS;
+use crate::client::tls::Tls;
 
-const ER_LOCK_DEADLOCK: u16 = 1213;
-
-/// The client selected by `kind = "mysql"`. Its table must exist, because in Galera even a redundant
-/// `CREATE TABLE` aborts concurrent transactions on all nodes. Its `v` must hold a megabyte.
+/// The client selected by `kind = "mysql"`.
 pub(crate) const KIND: ClientKind = ClientKind {
     name: "mysql",
-    supports: OPERATIONS.split_at(1).1,
-    settings: &["database", "table", "isolation", "user", "password"],
+    supports: OPERATIONS,
+    settings: SETTINGS,
     namespace: Some("table"),
     endpoint,
     records: None,
@@ -34,73 +25,73 @@ pub(crate) const KIND: ClientKind = ClientKind {
 
 fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
     let login = OptsBuilder::default()
-        .ip_or_hostname(config.addr.ip().to_string())
-        .tcp_port(config.addr.port())
         // The driver would otherwise try the server's socket path on the client's machine.
         .prefer_socket(false)
+        // It would also ask for these two variables, which not every such store has.
+        .max_allowed_packet(Some(16 << 20))
+        .wait_timeout(Some(28_800))
         .db_name(Some(config.required::<String>("database")?))
         .user(Some(config.required::<String>("user")?))
         .pass(config.optional("password"));
-    Ok(DriverEndpoint::shared(MySql { login: login.into(), table: Table::new(&config)? }, &config))
+    servers::endpoint(MySql { login, tls: Tls::of(&config)? }, &config)
 }
 
-impl From<Error> for DriverError {
+struct MySql {
+    login: OptsBuilder,
+    tls: Option<Tls>,
+}
+
+#[async_trait]
+impl Protocol for MySql {
+    const DIALECT: Dialect<&'static str> = Dialect {
+        begin: "SET TRANSACTION ISOLATION LEVEL {isolation}; BEGIN",
+        create_table: "CREATE TABLE IF NOT EXISTS {table} (k varchar(100) PRIMARY KEY, v mediumtext NOT NULL)",
+        create_list_table: "CREATE TABLE IF NOT EXISTS {table} (id bigint PRIMARY KEY, sk bigint NOT NULL, \
+                            v mediumtext NOT NULL, KEY (sk))",
+        upsert: "INSERT INTO {table} ({columns}) VALUES ({values}) ON DUPLICATE KEY UPDATE v = {new}",
+        concat: "CONCAT({table}.v, {suffix})",
+        for_update: "FOR UPDATE",
+    };
+    /// A deadlock, which is also how Galera reports a conflict between nodes.
+    const CERTAIN_ERRORS: &'static [&'static str] = &["1213"];
+
+    async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError> {
+        let tls = self.tls.as_ref().map(|tls| {
+            SslOpts::default()
+                .with_disable_built_in_roots(true)
+                .with_root_certs(vec![tls.ca_pem.clone().into()])
+                .with_danger_tls_hostname_override(Some(tls.name_of(addr)))
+        });
+        let login = self.login.clone().ip_or_hostname(addr.ip().to_string()).tcp_port(addr.port());
+        Ok(Box::new(Conn::new(login.ssl_opts(tls)).await?))
+    }
+}
+
+impl From<Error> for SqlError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Server(reply) => Self::new(reply.code == ER_LOCK_DEADLOCK, reply),
-            Error::Io(cause) => Self::Unknown(cause.to_string()),
-            other => Self::Unknown(other.to_string()),
+            Error::Server(reply) => {
+                Self { code: Some(reply.code.to_string()), message: reply.to_string() }
+            }
+            Error::Io(cause) => Self { code: None, message: cause.to_string() },
+            other => Self { code: None, message: other.to_string() },
         }
     }
 }
 
-struct MySql {
-    login: Opts,
-    table: Table,
-}
-
-impl MySql {
-    async fn query(&self, sql: &str) -> Result<Vec<String>, ProbeError> {
-        probe(async { Conn::new(self.login.clone()).await?.execute(sql).await }).await
-    }
-}
-
 #[async_trait]
-impl Driver for MySql {
-    async fn open(&self) -> Result<Box<dyn Connection>, DriverError> {
-        Ok(self.table.through(Conn::new(self.login.clone()).await?))
-    }
-}
-
-#[async_trait]
-impl Probe for MySql {
-    /// Galera refuses to read tables on a node outside the primary component.
-    async fn ready(&self) -> Result<(), ProbeError> {
-        self.query(&format!("SELECT k FROM {} LIMIT 1", self.table.name)).await.map(drop)
-    }
-
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
-        Ok(PrimaryClaim::own(self.query("SELECT @@read_only").await? == ["0"], None))
-    }
-}
-
-#[async_trait]
-impl Session for Conn {
-    const ON_CONFLICT: &'static str = "ON DUPLICATE KEY UPDATE";
-
-    fn begin(isolation: &str) -> Vec<String> {
-        vec![format!("SET TRANSACTION ISOLATION LEVEL {isolation}"), "BEGIN".into()]
-    }
-
-    fn is_usable(&self) -> bool {
+impl Wire for Conn {
+    fn is_open(&self) -> bool {
         !self.is_disconnected()
     }
 
-    fn served_by(&self) -> serde_json::Value {
-        json!({})
-    }
-
-    async fn execute(&mut self, sql: &str) -> Result<Vec<String>, DriverError> {
-        Ok(self.query(sql).await?)
+    async fn execute(&mut self, sql: &str) -> Result<Vec<Row>, SqlError> {
+        // In the text protocol, every value but NULL arrives as bytes.
+        let text = |value| match value {
+            Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            _ => String::new(),
+        };
+        let rows: Vec<mysql_async::Row> = self.query(sql).await?;
+        Ok(rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect())
     }
 }

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::probe::{PRIMARIES, ProgramProbe, READY};
-use super::process_tree::{new_marker, signal_marked};
-use super::protocol::{NoReply, Program, handshake};
+use super::process_tree::{list_leader, new_marker, signal_marked};
+use super::protocol::{NoReply, Program, handshake, shown_command};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The time a program gets to exit once its input or output is closed.
@@ -61,10 +61,7 @@ struct ProgramEndpoint {
 #[async_trait]
 impl Endpoint for ProgramEndpoint {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
-        // An argument may be a whole script.
-        let words =
-            self.argv.iter().map(|word| if word.contains('\n') { "..." } else { word.as_str() });
-        let command = Vec::from_iter(words).join(" ");
+        let command = shown_command(&self.argv);
         let program = self.spawn(process);
         let program =
             program.map_err(|e| ClientError::Definite(format!("cannot start `{command}`: {e}")))?;
@@ -93,6 +90,9 @@ impl ProgramEndpoint {
             // This also shields the program from Ctrl-C: the controller still needs its clients.
             .process_group(0)
             .spawn()?;
+        if let Some(Err(error)) = child.id().map(list_leader) {
+            tracing::warn!("cannot tell the watchdog of a client program: {error}");
+        }
         let (tail, stderr_tail) = watch::channel(VecDeque::new());
         let stderr = child.stderr.take().expect("stderr is piped");
         tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process));

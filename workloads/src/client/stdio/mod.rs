@@ -13,6 +13,7 @@ mod spec;
 
 pub use on_nodes::OnNodes;
 pub(crate) use probe::{PRIMARIES, READY};
-pub use process_tree::marker_prefix;
+pub use process_tree::{marker_prefix, program_leaders};
 pub use serve::serve_client;
+pub(crate) use spec::own_timeout;
 pub use spec::{ClientSource, ClientSpec};

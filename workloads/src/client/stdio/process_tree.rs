@@ -4,11 +4,14 @@
 //! its environment, which its descendants inherit, and a process group of its own. A process escapes
 //! only if it leaves the group and also clears its environment.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use deposed_agent::Process;
 use deposed_agent::session::CLIENT_MARKER;
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
@@ -19,6 +22,22 @@ pub fn marker_prefix() -> &'static str {
         format!("{}-{now}-", std::process::id())
     });
     &PREFIX
+}
+
+/// Returns an unnamed file that lists the group leader of every client program of this process, as lines of JSON.
+///
+/// # Errors
+/// If the file cannot be created.
+pub fn program_leaders() -> io::Result<File> {
+    static LEADERS: LazyLock<io::Result<File>> =
+        LazyLock::new(|| Ok(memfd_create("deposed-clients", MFdFlags::MFD_CLOEXEC)?.into()));
+    LEADERS.as_ref().map_err(io::Error::kind)?.try_clone()
+}
+
+/// Adds a program that has just been started to the [`program_leaders`].
+pub(super) fn list_leader(pid: u32) -> io::Result<()> {
+    let line = Process::of(pid).map(|leader| format!("{}\n", serde_json::json!(leader)));
+    program_leaders()?.write_all(line.unwrap_or_default().as_bytes())
 }
 
 /// Returns a marker that no other client has, on this or another controller.

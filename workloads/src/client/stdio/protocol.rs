@@ -118,6 +118,12 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Value>, D::Erro
     serde_json::Value::deserialize(field).map(|json| Some(json.into()))
 }
 
+/// Returns a command for messages. An argument may be a whole script.
+pub(super) fn shown_command(argv: &[String]) -> String {
+    let words = argv.iter().map(|word| if word.contains('\n') { "..." } else { word.as_str() });
+    Vec::from_iter(words).join(" ")
+}
+
 /// Performs the handshake with a program that was started as `command`.
 pub(super) async fn handshake(
     mut program: Box<dyn Program>,

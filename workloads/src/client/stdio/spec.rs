@@ -49,8 +49,12 @@ pub enum ClientSource {
 }
 
 impl ClientSpec {
-    /// The timeout of a built-in client, which leaves it time to classify the failure itself.
     pub(super) fn built_in_timeout(&self) -> Duration {
-        self.op_timeout * 4 / 5
+        own_timeout(self.op_timeout)
     }
+}
+
+/// Returns the timeout of one of deposed's clients, which leaves it time to classify the failure itself.
+pub(crate) fn own_timeout(op_timeout: Duration) -> Duration {
+    op_timeout * 4 / 5
 }

@@ -1,28 +1,92 @@
 //! Rendering of the `[client]` section for one node.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use deposed_core::{ClientKind, Endpoint, Node, OpSet, SystemSource, quote};
+use deposed_core::{
+    ClientKind, Endpoint, Node, OpSet, Package, RETRIES_SETTING, ReadRecords, SystemSource, quote,
+};
 
 use super::options::SystemOptions;
 use super::template::Renderer;
-use crate::client::{ClientSource, ClientSpec, FEATURES, KINDS, PRIMARIES, READY};
+use crate::client::{
+    BundledProgram, ClientSource, ClientSpec, FEATURES, KINDS, PRIMARIES, PROGRAMS, READY,
+    own_timeout,
+};
 use crate::system::schema::SystemFile;
+use crate::system::spanned::Spanned;
 
-/// Looks up the client that `client.kind` names.
-pub(super) fn kind(file: &SystemFile, extra: &[ClientKind]) -> Option<ClientKind> {
-    let name = file.client.get_ref().kind.as_ref()?.get_ref();
-    extra.iter().chain(KINDS).find(|kind| kind.name == name).copied()
+/// A client that `client.kind` can name.
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    BuiltIn(ClientKind),
+    Program(&'static BundledProgram),
 }
 
-/// The operations that the file declares, or else all those of its built-in client.
+impl Kind {
+    fn all(extra: &[ClientKind]) -> impl Iterator<Item = Self> {
+        let built_in = extra.iter().chain(KINDS).copied().map(Self::BuiltIn);
+        built_in.chain(PROGRAMS.iter().map(Self::Program))
+    }
+
+    /// Looks up the client that a description names.
+    pub(super) fn of(file: &SystemFile, extra: &[ClientKind]) -> Option<Self> {
+        let name = file.client.get_ref().kind.as_ref()?.get_ref();
+        Self::all(extra).find(|kind| kind.name() == name)
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::BuiltIn(kind) => kind.name,
+            Self::Program(program) => program.name,
+        }
+    }
+
+    const fn supports(self) -> &'static [&'static str] {
+        match self {
+            Self::BuiltIn(kind) => kind.supports,
+            Self::Program(program) => program.supports,
+        }
+    }
+
+    const fn settings(self) -> &'static [&'static str] {
+        match self {
+            Self::BuiltIn(kind) => kind.settings,
+            Self::Program(program) => program.settings,
+        }
+    }
+
+    const fn namespace(self) -> Option<&'static str> {
+        match self {
+            Self::BuiltIn(kind) => kind.namespace,
+            Self::Program(program) => Some(program.namespace),
+        }
+    }
+
+    pub(super) const fn records(self) -> Option<ReadRecords> {
+        match self {
+            Self::BuiltIn(kind) => kind.records,
+            Self::Program(_) => None,
+        }
+    }
+
+    /// The package that the machine of the clients needs.
+    pub(super) fn package(self) -> Option<Package> {
+        match self {
+            Self::BuiltIn(_) => None,
+            Self::Program(program) => Some(Package { name: program.package.into(), program: None }),
+        }
+    }
+}
+
+/// The operations that the file declares, or else all those of its `kind`.
 pub(super) fn supports(file: &SystemFile, extra: &[ClientKind]) -> OpSet {
     match &file.supports {
         Some(declared) => declared.get_ref().clone(),
-        None => kind(file, extra)
+        None => Kind::of(file, extra)
             .iter()
-            .flat_map(|kind| kind.supports)
+            .flat_map(|kind| kind.supports())
             .map(|&op| op.to_owned())
             .collect(),
     }
@@ -44,13 +108,30 @@ pub(super) fn render(
         .settings
         .iter()
         .map(|(name, value)| (name.clone(), r.text(&format!("client.settings.{name}"), value)));
-    let settings = settings.collect();
+    let mut settings: BTreeMap<String, String> = settings.collect();
     if section.kind.is_some() != section.run.is_empty() {
         r.error("client", at, "needs exactly one of `kind` and `run`");
         return None;
     }
+    let op_timeout = section.op_timeout.unwrap_or(options.op_limit);
     let source = if section.kind.is_some() {
-        built_in(file, &options.client_kinds, r)?
+        let kind = checked_kind(file, &options.client_kinds, r)?;
+        let addr = address(file, r)?;
+        if file.is_attached() && !options.allow_data_loss {
+            r.check("client", at, confined_to_run(kind, &settings, &options.run_id));
+        }
+        if kind.settings().contains(&"nodes") {
+            let servers = r.nodes_with_role(section.role.as_ref());
+            settings.entry("nodes".into()).or_insert_with(|| node_list(&servers, r.node, addr));
+        }
+        match kind {
+            Kind::BuiltIn(kind) => ClientSource::BuiltIn { kind, addr },
+            Kind::Program(program) => {
+                supports.extend(probes(file).map(str::to_owned));
+                let argv = program.command(addr, own_timeout(op_timeout).as_millis(), &supports);
+                ClientSource::Program { on_node: argv.clone(), argv, dir: None, log }
+            }
+        }
     } else {
         if supports.is_empty() {
             r.error("client", at, "a client program needs the top-level list `supports`");
@@ -72,13 +153,6 @@ pub(super) fn render(
             log,
         }
     };
-    if let ClientSource::BuiltIn { kind, .. } = &source
-        && file.is_attached()
-        && !options.allow_data_loss
-    {
-        r.check("client", at, confined_to_run(kind, &settings, &options.run_id));
-    }
-    let op_timeout = section.op_timeout.unwrap_or(options.op_limit);
     let spec = ClientSpec {
         source,
         node: r.node.clone(),
@@ -117,49 +191,78 @@ fn probes(file: &SystemFile) -> impl Iterator<Item = &'static str> {
 
 /// Fails unless the client's writes cannot touch the data that an attached store already has.
 fn confined_to_run(
-    kind: &ClientKind,
+    kind: Kind,
     settings: &BTreeMap<String, String>,
     run_id: &str,
 ) -> Result<(), String> {
-    let remedy = match kind.namespace {
+    let remedy = match kind.namespace() {
         Some(name) if settings.get(name).is_some_and(|value| value.contains(run_id)) => {
             return Ok(());
         }
         Some(name) => format!("put {{{{ run_id }}}} into the setting `{name}`, or pass"),
         None => "it has no key prefix, so use it only on data that you can spare, and pass".into(),
     };
-    let name = kind.name;
+    let name = kind.name();
     Err(format!("`{name}` could overwrite the attached store's data; {remedy} --allow-data-loss"))
 }
 
-fn built_in(file: &SystemFile, extra: &[ClientKind], r: &mut Renderer<'_>) -> Option<ClientSource> {
+/// Looks up the client that `client.kind` names, and checks that it has the settings and operations of the file.
+fn checked_kind(file: &SystemFile, extra: &[ClientKind], r: &mut Renderer<'_>) -> Option<Kind> {
     let section = file.client.get_ref();
     let name = section.kind.as_ref()?;
-    let kind = kind(file, extra).ok_or_else(|| {
+    let kind = Kind::of(file, extra).ok_or_else(|| {
         if let Some((kind, feature)) = FEATURES.iter().find(|(kind, _)| kind == name.get_ref()) {
             return format!("this build lacks the client `{kind}`: add the feature `{feature}`");
         }
-        let known: OpSet = extra.iter().chain(KINDS).map(|kind| kind.name.to_owned()).collect();
+        let known: OpSet = Kind::all(extra).map(|kind| kind.name().to_owned()).collect();
         format!("unknown client `{}`; use {}", name.get_ref(), Vec::from_iter(known).join(", "))
     });
     let kind = r.check("client.kind", name, kind)?;
     for (setting, value) in &section.settings {
-        if !kind.settings.contains(&setting.as_str()) {
-            let message = format!("unknown setting `{setting}`; use {}", kind.settings.join(", "));
+        if !kind.settings().contains(&setting.as_str()) {
+            let message = match setting.as_str() {
+                RETRIES_SETTING => {
+                    format!("the driver of `{}` has no retries to leave on", kind.name())
+                }
+                _ => format!("unknown setting `{setting}`; use {}", kind.settings().join(", ")),
+            };
             r.error("client.settings", value, message);
         }
     }
     if let Some(declared) = &file.supports {
-        for op in declared.get_ref().iter().filter(|op| !kind.supports.contains(&op.as_str())) {
+        for op in declared.get_ref().iter().filter(|op| !kind.supports().contains(&op.as_str())) {
             r.error("supports", declared, format!("the client does not implement `{op}`"));
         }
     }
-    let endpoint =
-        section.endpoint.as_ref().ok_or("needs `endpoint`, the address to connect to".into());
-    let endpoint = r.check("client", &file.client, endpoint)?;
+    Some(kind)
+}
+
+/// Renders `client.endpoint`. The default is the node's port `client`.
+fn address(file: &SystemFile, r: &mut Renderer<'_>) -> Option<SocketAddr> {
+    let services = file.services();
+    let has_port =
+        services.iter().any(|(.., service)| service.get_ref().ports.contains_key("client"));
+    let default = Spanned::new(
+        file.client.span(),
+        "{{ node.client_addr | host }}:{{ ports.client }}".to_owned(),
+    );
+    let endpoint = file.client.get_ref().endpoint.as_ref().or(has_port.then_some(&default));
+    let missing =
+        "needs `endpoint`, the address to connect to, or a service with a port named `client`";
+    let endpoint = r.check("client", &file.client, endpoint.ok_or(missing.into()))?;
     let text = r.text("client.endpoint", endpoint);
     let addr = text
         .parse()
         .map_err(|_| format!("`{text}` is not an address with a port, such as 10.0.0.1:2379"));
-    Some(ClientSource::BuiltIn { kind, addr: r.check("client.endpoint", endpoint, addr)? })
+    r.check("client.endpoint", endpoint, addr)
+}
+
+/// Returns the default of the setting `nodes`: all `servers`, reached as `own` is at `endpoint`.
+fn node_list(servers: &[Node], own: &Node, endpoint: SocketAddr) -> String {
+    let is_peer_address = endpoint.ip() == own.addr;
+    let entry = |node: &Node| {
+        let ip = node.client_addr.filter(|_| !is_peer_address).unwrap_or(node.addr);
+        format!("{}={}", node.name, SocketAddr::new(ip, endpoint.port()))
+    };
+    Vec::from_iter(servers.iter().map(entry)).join(",")
 }

@@ -13,7 +13,7 @@ mod template;
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantees;
-use deposed_core::{Node, NodeState, SystemInfo, SystemSource};
+use deposed_core::{Node, NodeState, RETRIES_SETTING, SystemInfo, SystemSource};
 
 use super::described::{DescribedSystem, SystemSummary};
 use super::node_config::{Contents, HostNames, NodeConfig, PrimaryQuery, StateCommands};
@@ -104,6 +104,9 @@ pub fn load_source(
         return Err(LoadError::Invalid(errors));
     }
     summary.info.secrets = options::secrets(&file, &values, &configs);
+    let mut retries =
+        configs.iter().filter_map(|config| config.client.settings.get(RETRIES_SETTING));
+    summary.info.has_client_retries = retries.any(|value| value == "true");
     let files = configs.iter().flat_map(|config| &config.files).filter(|_| source.dir.is_some());
     summary.info.uploads.extend(files.filter_map(|file| match &file.contents {
         Contents::Upload(from) => Some(from.clone()),
@@ -124,7 +127,7 @@ pub fn load_source(
         other_images: options.other_images.clone(),
         upgrade: options.upgrade.clone(),
         image_programs: image::programs(&file),
-        records: client::kind(&file, &options.client_kinds).and_then(|kind| kind.records),
+        records: client::Kind::of(&file, &options.client_kinds).and_then(client::Kind::records),
     })
 }
 
@@ -138,6 +141,10 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         about: file.about.clone(),
         supports: client::supports(file, &options.client_kinds),
         packages: file.install.packages.clone(),
+        client_package: client::Kind::of(file, &options.client_kinds)
+            .and_then(client::Kind::package),
+        has_client_retries: false,
+        declined_faults: file.declines.clone(),
         uploads: BTreeSet::new(),
         client_files: file.client.get_ref().files.clone(),
         crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),

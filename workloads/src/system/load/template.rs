@@ -23,11 +23,9 @@ pub(super) struct Renderer<'a> {
     /// miss one.
     pub(super) commands: Vec<(String, String)>,
     variables: BTreeMap<&'static str, Value>,
-    /// All nodes, and the position of this one among them.
     pub(super) nodes: &'a [Node],
-    index: usize,
-    /// The position of the node among those of each role, if it has that.
-    roles: BTreeMap<String, Option<usize>>,
+    /// The nodes of each role.
+    roles: BTreeMap<String, Vec<Node>>,
     text: Environment<'static>,
     shell: Environment<'static>,
     /// The commands that precede every script.
@@ -62,7 +60,6 @@ impl<'a> Renderer<'a> {
         let mut renderer = Self {
             node,
             nodes,
-            index,
             uses_power_switch,
             errors: BTreeSet::new(),
             commands: Vec::new(),
@@ -93,7 +90,8 @@ impl<'a> Renderer<'a> {
                 renderer.text(&format!("roles.{name}"), &Spanned::new(condition.span(), test))
                     == "yes"
             });
-            renderer.roles.insert(name.clone(), members.iter().position(|one| *one == all[index]));
+            let selected = nodes.iter().zip(&all).filter(|(_, value)| members.contains(value));
+            renderer.roles.insert(name.clone(), selected.map(|(node, _)| node.clone()).collect());
             roles.insert(name.clone(), Value::from(members));
             renderer.define("roles", roles.clone());
         }
@@ -151,10 +149,15 @@ impl<'a> Renderer<'a> {
 
     /// Returns the position of the node among those that have `role`.
     pub(super) fn position_in(&mut self, role: Option<&Spanned<String>>) -> Option<usize> {
-        let Some(role) = role else { return Some(self.index) };
-        let known = self.roles.get(role.get_ref()).copied();
+        self.nodes_with_role(role).iter().position(|node| node == self.node)
+    }
+
+    /// Returns the nodes that have `role`, or all if there is none.
+    pub(super) fn nodes_with_role(&mut self, role: Option<&Spanned<String>>) -> Vec<Node> {
+        let Some(role) = role else { return self.nodes.to_vec() };
+        let known = self.roles.get(role.get_ref()).cloned();
         let known = known.ok_or_else(|| format!("`{}` is not defined in [roles]", role.get_ref()));
-        self.check("role", role, known).unwrap_or(Some(0))
+        self.check("role", role, known).unwrap_or_else(|| vec![self.node.clone()])
     }
 
     pub(super) fn text(&mut self, field: &str, template: &Template) -> String {

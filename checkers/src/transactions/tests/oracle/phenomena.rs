@@ -16,6 +16,12 @@ pub(crate) enum Forbids {
     Vanishing,
     /// A fractured read: the same, in either order.
     Fractured,
+    /// A read misses, or a write does not follow, an earlier write of the same process to its key.
+    MissedSessionWrite,
+    /// A read misses a write that an earlier transaction of the same process has read.
+    NonMonotonicRead,
+    /// A read misses a write that leads to it, or the commits contradict the order of a process.
+    CausalityViolation,
     /// G2-item: a cycle with a rw.
     Any,
 }
@@ -43,6 +49,12 @@ impl SmallHistory {
     pub(crate) fn avoids(&self, forbids: Forbids) -> Option<bool> {
         let acknowledged = |txn: &&Txn| txn.kind == OpType::Ok;
         if self.misses_own_write() {
+            return Some(false);
+        }
+        let is_consistent = |txn| agrees_with_itself(self.append, txn);
+        if forbids == Forbids::CausalityViolation
+            && !self.txns.iter().filter(acknowledged).all(is_consistent)
+        {
             return Some(false);
         }
         let itself = |txn: &Txn| match self.append {
@@ -191,6 +203,7 @@ fn written_before(txn: &Txn, number: usize) -> Vec<i64> {
 
 /// Adya's direct serialization graph.
 struct Graph<'a> {
+    append: bool,
     txns: &'a [&'a Txn],
     edges: Vec<Edge>,
     /// The reader, the index of its read, and the writer of each version that the read shows.
@@ -227,26 +240,40 @@ impl<'a> Graph<'a> {
                 }
             }
         }
-        Self { txns, edges, seen }
+        Self { append, txns, edges, seen }
     }
 
     /// The transitive closure, as a bit set per transaction.
     fn reach(&self, keep: impl Fn(&Edge) -> bool) -> Vec<u32> {
         let count = self.txns.len();
-        let mut reach: Vec<u32> = (0..count)
-            .map(|from| {
-                let edges = self.edges.iter().filter(|edge| edge.from == from && keep(edge));
-                edges.map(|edge| edge.to).fold(0, |set, to| set | 1 << to)
+        closure(count, |from, to| {
+            self.edges.iter().any(|edge| (edge.from, edge.to) == (from, to) && keep(edge))
+        })
+    }
+
+    /// Whether one process completed `from` and then ran `to`.
+    fn is_session(&self, from: usize, to: usize) -> bool {
+        let (from, to) = (self.txns[from], self.txns[to]);
+        from.process == to.process && from.kind == OpType::Ok && from.ret < to.inv
+    }
+
+    /// Whether a read of a key misses a write that `must_see(writer, reader, key)`.
+    fn misses(
+        &self,
+        orders: &[Vec<usize>],
+        must_see: impl Fn(usize, usize, usize) -> bool,
+    ) -> bool {
+        let version = if self.append { list_version } else { register_version };
+        orders.iter().enumerate().any(|(key, order)| {
+            reads(self.txns, key).any(|(reader, mop)| {
+                let is_own = !self.append && !written_before(self.txns[reader], mop).is_empty();
+                let unseen = &order[version(self.txns, order, reader, mop).unwrap()..];
+                !is_own
+                    && unseen
+                        .iter()
+                        .any(|&writer| writer != reader && must_see(writer, reader, key))
             })
-            .collect();
-        for via in 0..count {
-            for from in 0..count {
-                if reach[from] >> via & 1 == 1 {
-                    reach[from] |= reach[via];
-                }
-            }
-        }
-        reach
+        })
     }
 
     /// Whether the graph has G1c or the forbidden phenomenon.
@@ -268,10 +295,53 @@ impl<'a> Graph<'a> {
                         && place(missed.key, writer) >= place(missed.key, missed.to)
                 })
             }),
+            Forbids::MissedSessionWrite => {
+                let is_reversed = |order: &Vec<usize>| {
+                    (0..order.len()).any(|at| {
+                        order[at..].iter().any(|&later| self.is_session(later, order[at]))
+                    })
+                };
+                orders.iter().any(is_reversed)
+                    || self.misses(orders, |writer, reader, _| self.is_session(writer, reader))
+            }
+            Forbids::NonMonotonicRead => self.misses(orders, |writer, reader, key| {
+                self.seen.iter().any(|&(earlier, mop, seen)| {
+                    seen == writer
+                        && self.txns[earlier].mops[mop].key == key
+                        && self.is_session(earlier, reader)
+                })
+            }),
+            Forbids::CausalityViolation => {
+                let count = self.txns.len();
+                let commits = closure(count, |from, to| {
+                    flow[from] >> to & 1 == 1 || self.is_session(from, to)
+                });
+                let is_seen = |from, to| {
+                    self.seen.iter().any(|&(reader, _, writer)| (writer, reader) == (from, to))
+                };
+                let leads =
+                    closure(count, |from, to| is_seen(from, to) || self.is_session(from, to));
+                (0..count).any(|txn| commits[txn] >> txn & 1 == 1)
+                    || self.misses(orders, |writer, reader, _| leads[writer] >> reader & 1 == 1)
+            }
             Forbids::Any => {
                 let all = self.reach(|_| true);
                 rw.any(|edge| comes_back(&all, edge))
             }
         }
     }
+}
+
+/// The transitive closure of a relation, as a bit set per transaction.
+fn closure(count: usize, has_edge: impl Fn(usize, usize) -> bool) -> Vec<u32> {
+    let successors = |from| (0..count).filter(|&to| has_edge(from, to)).map(|to| 1 << to).sum();
+    let mut reach: Vec<u32> = (0..count).map(successors).collect();
+    for via in 0..count {
+        for from in 0..count {
+            if reach[from] >> via & 1 == 1 {
+                reach[from] |= reach[via];
+            }
+        }
+    }
+    reach
 }

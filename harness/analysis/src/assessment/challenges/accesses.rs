@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_checkers::READ_RANGE;
 use deposed_core::{Answer, Function};
 use deposed_history::{Call, History, Outcome, Position, Server, ValueRef};
 
 use super::window::{FaultWindow, State};
 use crate::{Interval, split};
+
+/// The number of keys of a range that count as read. More would only add challenges.
+const RANGE_KEYS_MAX: usize = 64;
 
 /// The effect of an operation on a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +93,15 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
                 for step in steps.filter_map(ValueRef::as_list) {
                     match step.get(0).and_then(ValueRef::as_str) {
                         Some("r") => add(step.get(1), Role::Reads),
+                        Some(READ_RANGE) => {
+                            if let Some((ValueRef::Int(first), ValueRef::Int(last))) =
+                                step.get(1).and_then(ValueRef::as_pair)
+                            {
+                                (first..=last)
+                                    .take(RANGE_KEYS_MAX)
+                                    .for_each(|key| add(Some(ValueRef::Int(key)), Role::Reads));
+                            }
+                        }
                         Some("append") => add(step.get(1), Role::Adds),
                         _ => add(step.get(1), Role::Replaces),
                     }

@@ -14,6 +14,7 @@ mod accesses;
 mod checkpoint;
 mod data;
 mod exclusion;
+mod instruments;
 mod liveness;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use deposed_history::{Disturbance, Effect, Injection, Position};
 
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
+use self::instruments::FailedInstruments;
 use self::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use super::status::GuaranteeStatus;
 use crate::column::Column;
@@ -44,6 +46,7 @@ pub(crate) struct Scene<'a> {
     assessment: &'a Assessment<'a>,
     accesses: Vec<Access<'a>>,
     windows: Vec<FaultWindow<'a>>,
+    failed_instruments: FailedInstruments,
 }
 
 impl<'a> Scene<'a> {
@@ -52,8 +55,9 @@ impl<'a> Scene<'a> {
         // What the store does to itself is a part of its answer to a fault, and so is a repair.
         let proven = proven.filter(|fault| fault.caused_by().is_none());
         let accesses = accesses::decode(assessment.run.history);
-        let windows = proven.map(|fault| FaultWindow::new(assessment, fault)).collect();
-        Self { assessment, accesses, windows }
+        let windows = Vec::from_iter(proven.map(|fault| FaultWindow::new(assessment, fault)));
+        let failed_instruments = FailedInstruments::of(assessment, &accesses, &windows);
+        Self { assessment, accesses, windows, failed_instruments }
     }
 
     /// Decides whether a guarantee that no anomaly breaks held, or was not challenged.
@@ -202,6 +206,7 @@ impl<'a> Scene<'a> {
         window: &FaultWindow<'_>,
         fault: &Injection,
     ) -> Challenged {
+        self.failed_instruments.allow(guarantee, window)?;
         let until = self.assessment.waivers.judged_until(guarantee);
         let mut decided = fault.healed.map_or(u64::MAX, |healed| healed.time);
         if matches!(guarantee, Guarantee::Recovery | Guarantee::Convergence) {

@@ -1,6 +1,6 @@
 //! One injection as the definitions of challenges see it: whom it hit, how, and when.
 
-use deposed_core::FaultFamily;
+use deposed_core::{FaultFamily, Instrument};
 use deposed_history::Injection;
 use deposed_history::disturbance::Disk;
 
@@ -112,8 +112,9 @@ impl<'a> FaultWindow<'a> {
         let hit_majority =
             2 * hit.len() > plan.cluster.nodes.len() || 2 * hit_clients > clients.len();
         let terms = &assessment.timeline.terms;
-        let hit_leader =
-            terms.iter().any(|it| it.time.overlaps(before) && hit.contains(&&*it.node));
+        let knows_leader = !plan.system.failed_instruments.contains(&Instrument::Primaries);
+        let hit_leader = knows_leader
+            && terms.iter().any(|it| it.time.overlaps(before) && hit.contains(&&*it.node));
         // These change the cluster as a whole, whichever node they begin with.
         let is_general = matches!(family, Membership | Damage | Operation | Upgrade | Other);
         let is_crash_point = stops && !fault.hits().is_empty();

@@ -1,0 +1,96 @@
+//! Withholds the challenges that rely on an [`Instrument`] which does not work.
+//!
+//! A validation learns of such an instrument from its controls. A plain run adds no faults for that, but its
+//! own evidence may contradict the client. Say that a client's driver sends everything to the primary, and
+//! its replies name no server. Its reads then seem to come from a replica that is cut off, and to be fresh.
+
+use std::collections::BTreeSet;
+
+use deposed_checkers::Guarantee;
+use deposed_core::{FaultFamily, Instrument};
+use deposed_history::{Call, Server};
+
+use super::accesses::Access;
+use super::window::{Challenged, FaultWindow, State, require};
+use crate::Assessment;
+
+/// The instruments that are known not to work.
+pub(super) struct FailedInstruments(BTreeSet<Instrument>);
+
+impl FailedInstruments {
+    pub(super) fn of(
+        assessment: &Assessment<'_>,
+        accesses: &[Access<'_>],
+        windows: &[FaultWindow<'_>],
+    ) -> Self {
+        let mut failed = assessment.run.plan.system.failed_instruments.clone();
+        if client_leaves_its_node(assessment, accesses, windows) {
+            failed.insert(Instrument::Client);
+        }
+        Self(failed)
+    }
+
+    /// Fails if a fault can challenge a guarantee only through one of these instruments.
+    pub(super) fn allow(&self, guarantee: Guarantee, window: &FaultWindow<'_>) -> Challenged {
+        use Guarantee::{
+            ChangeEvents, Convergence, CounterBounds, Integrity, Isolation, Linearizability,
+            LinearizableReads, OneLeader,
+        };
+        let asks_node_that_was_hit = matches!(
+            guarantee,
+            LinearizableReads
+                | Linearizability
+                | Isolation
+                | CounterBounds
+                | Integrity
+                | ChangeEvents
+                | OneLeader
+        );
+        let acts_on_data = window.family == FaultFamily::Damage
+            || window.strikes_storage
+                && matches!(window.family, FaultFamily::Disk | FaultFamily::PowerLoss);
+        for instrument in &self.0 {
+            match instrument {
+                Instrument::Client => require(
+                    !asks_node_that_was_hit,
+                    "the client cannot be trusted to stay with its node or to name its server",
+                )?,
+                Instrument::Data => require(!acts_on_data, "`data` has not passed its control")?,
+                Instrument::Digest => {
+                    require(guarantee != Convergence, "the digest has not passed its control")?
+                }
+                Instrument::Primaries => {
+                    require(guarantee != OneLeader, "[primaries] has not passed its control")?
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether an operation that names no server has succeeded although its own node cannot have served it.
+fn client_leaves_its_node(
+    assessment: &Assessment<'_>,
+    accesses: &[Access<'_>],
+    windows: &[FaultWindow<'_>],
+) -> bool {
+    let history = assessment.run.history;
+    let names_no_server = |call: &Call| Server::of(history.op(call.last_event())).is_none();
+    // A store that allows stale reads may well commit on a node that is alone.
+    let needs_peers = assessment.run.plan.system.guarantees.linearizable_reads;
+    if needs_peers && assessment.isolated_writes().iter().any(|(_, call)| names_no_server(call)) {
+        return true;
+    }
+    let mut pauses = windows.iter().filter(|window| window.state == State::Paused);
+    pauses.any(|pause| {
+        let paused = pause.fault.map(|fault| fault.absent_nodes()).unwrap_or_default();
+        let later =
+            &accesses[accesses.partition_point(|access| access.time.from <= pause.during.from)..];
+        later.iter().take_while(|access| access.time.from < pause.during.to).any(|access| {
+            access.succeeded()
+                && access.time.to < pause.during.to
+                && paused.contains(&access.node)
+                && names_no_server(&access.call)
+        })
+    })
+}

@@ -1,0 +1,136 @@
+//! A trial of the client: its start, each of its operations, and its replacement.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node};
+use deposed_history::{Server, Value};
+use deposed_workloads::client::{Marker, exercise};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{RETRY_PAUSE, Steps, Subject};
+use crate::event::Events;
+use crate::interpreter::RunSpec;
+use crate::runner::clients::StartedClients;
+
+/// A client that is replaced as in a run: after an operation with an unknown outcome, a new one is started
+/// under a new process number.
+pub(super) struct ReplacedClient {
+    factory: Arc<dyn ClientFactory>,
+    node: Node,
+    process: u32,
+    op_timeout: Duration,
+    client: Option<Box<dyn Client>>,
+}
+
+impl ReplacedClient {
+    pub(super) fn new(factory: Arc<dyn ClientFactory>, node: &Node, op_timeout: Duration) -> Self {
+        Self { factory, node: node.clone(), process: 0, op_timeout, client: None }
+    }
+
+    /// Kills the client, as a run does with one that has not answered.
+    fn abandon(&mut self) {
+        self.client = None;
+    }
+
+    /// Repeats an operation until it succeeds, or returns its last error after `limit`.
+    pub(super) async fn insist(
+        &mut self,
+        op: &Invocation,
+        limit: Duration,
+    ) -> Result<Value, ClientError> {
+        let deadline = Instant::now() + limit;
+        loop {
+            let result = self.invoke(op).await;
+            if result.is_ok() || Instant::now() >= deadline {
+                return result;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Client for ReplacedClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let mut client = match self.client.take() {
+            Some(client) => client,
+            None => {
+                let process = self.process;
+                self.process += FIRST_CLIENTS;
+                let started =
+                    timeout(RunSpec::START_LIMIT, self.factory.connect(&self.node, process)).await;
+                started.map_err(|_| ClientError::Definite("the client does not start".into()))??
+            }
+        };
+        let result = timeout(self.op_timeout, client.invoke(op)).await;
+        let result = result.unwrap_or_else(|_| {
+            Err(ClientError::Indefinite(format!("no reply in {:?}", self.op_timeout)))
+        });
+        if matches!(result, Ok(_) | Err(ClientError::Definite(_) | ClientError::Precondition)) {
+            self.client = Some(client);
+        }
+        result
+    }
+
+    fn server(&self) -> Option<Server<'_>> {
+        self.client.as_ref()?.server()
+    }
+
+    async fn close(&mut self) {
+        if let Some(mut client) = self.client.take() {
+            client.close().await;
+        }
+    }
+}
+
+/// More than the number of clients that are started at first, so that a replacement has a number of its own.
+const FIRST_CLIENTS: u32 = 100;
+
+/// Starts a client for each of `nodes`, and tries the operations on the first. `round` is as for [`exercise`].
+pub(super) async fn try_client(
+    subject: &Subject,
+    nodes: &[Node],
+    round: u16,
+    events: &Events,
+) -> Steps {
+    let system = &subject.deployment.system;
+    let op_timeout = subject.op_timeout;
+    events.working("trying the client");
+    let started =
+        match StartedClients::start(Arc::clone(&subject.clients), nodes, nodes.len()).await {
+            Ok(started) => started,
+            Err(error) => return vec![("client".into(), Err(error))],
+        };
+    started.slow_start(&**system, &nodes[0]).into_iter().for_each(|warning| events.warn(warning));
+    let mut steps: Steps = vec![(
+        "client".into(),
+        Ok(format!("starts for every node; operations go to {}", nodes[0].name)),
+    )];
+    let mut client = ReplacedClient::new(Arc::new(started), &nodes[0], op_timeout);
+    let results = exercise(&mut client, system.supports(), op_timeout, round).await;
+    let untried = system.supports().iter().filter(|op| results.iter().all(|(name, _)| name != op));
+    let reason = "not tried: it is not in the client protocol, or builds on an operation that `supports` lacks";
+    steps.extend(untried.map(|op| (op.clone(), Err(reason.to_owned()))));
+    let works = results.iter().all(|(_, result)| result.is_ok());
+    for (op, result) in results {
+        steps.push((
+            op.to_owned(),
+            result.map(|()| String::new()).map_err(|error| error.to_string()),
+        ));
+    }
+    if works && let Some(marker) = Marker::new(system.supports(), 0) {
+        client.abandon();
+        let began = Instant::now();
+        let result = match client.invoke(&marker.read).await {
+            Ok(_) => Ok(format!(
+                "a client that replaces a killed one answers after {:.1?}",
+                began.elapsed()
+            )),
+            Err(error) => Err(format!("a client that replaces a killed one fails: {error}")),
+        };
+        steps.push(("replacement".into(), result));
+    }
+    client.close().await;
+    steps
+}

@@ -1,0 +1,303 @@
+//! The controls, in which each [`Instrument`] must be seen to respond.
+//!
+//! A control that does not apply is skipped. One that cannot be carried out, for example because its fault is
+//! not proven, counts as failed: its instrument has not been seen to work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use deposed_core::{Client, Instrument, Node, Primary, Remote, ServiceAction, StateDetail};
+use deposed_workloads::client::Marker;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::client::ReplacedClient;
+use super::faults::under_fault;
+use super::{RETRY_PAUSE, Subject, election_limit};
+use crate::event::Events;
+use crate::runner::deployment::{Deployment, all, on_each};
+
+/// The time for which a successor is awaited if the description has no `failover_time`.
+const UNKNOWN_FAILOVER_LIMIT: Duration = Duration::from_secs(60);
+/// The time for which a store is taken to need to do without a node, in the same case.
+const USUAL_FAILOVER_TIME: Duration = Duration::from_secs(2);
+/// The time that a service gets to stop.
+const STOP_TIME: Duration = Duration::from_secs(5);
+/// The size of the smallest cluster that can tell a paused leader from a cut link.
+const FAILOVER_NODES_MIN: usize = 3;
+
+/// What a control has seen, or why it has failed. `None` if it does not apply.
+type Outcome = Option<Result<String, String>>;
+
+/// A store that is set up and healthy.
+pub(super) struct Controls<'a> {
+    pub(super) subject: &'a Subject,
+    /// The time that the store took to set up.
+    pub(super) setup_time: Duration,
+    /// Whether nodes may be killed and paused.
+    pub(super) may_inject: bool,
+    /// Whether the store promises to replace a leader by itself.
+    pub(super) promises_failover: bool,
+    pub(super) events: &'a Events,
+}
+
+impl Controls<'_> {
+    /// Carries out one control. That of [`Instrument::Data`] destroys the store.
+    pub(super) async fn run(&self, instrument: Instrument) -> Outcome {
+        self.events.working(format!("trying the control of {}", instrument.name()));
+        match instrument {
+            Instrument::Digest => self.digest().await,
+            Instrument::Client => self.client().await,
+            Instrument::Primaries => self.primaries().await,
+            Instrument::Data => self.data().await,
+        }
+    }
+
+    /// A write must change the digest.
+    async fn digest(&self) -> Outcome {
+        let before = self.digests().await;
+        let marker = self.marker(1).filter(|_| !before.is_empty())?;
+        Some(self.write_changes_digest(&marker, &before).await)
+    }
+
+    async fn write_changes_digest(
+        &self,
+        marker: &Marker,
+        before: &[(u64, String)],
+    ) -> Result<String, String> {
+        for (position, digest) in self.digests().await {
+            if let Some((_, other)) =
+                before.iter().find(|(at, other)| *at == position && *other != digest)
+            {
+                return Err(format!(
+                    "the digests `{other}` and `{digest}` differ at one position, without any fault"
+                ));
+            }
+        }
+        self.write(marker).await?;
+        let deadline = Instant::now() + self.limit();
+        let is_known =
+            |(_, digest): &(u64, String)| before.iter().any(|(_, known)| known == digest);
+        while self.digests().await.iter().all(is_known) {
+            if Instant::now() >= deadline {
+                return Err(format!(
+                    "a write has not changed the digest `{}`, so it would hide replicas that differ: make it \
+                     cover the data that the client writes",
+                    before[0].1
+                ));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok("a write changes the digest".into())
+    }
+
+    /// Returns the position and the digest of each replica that gives them.
+    async fn digests(&self) -> Vec<(u64, String)> {
+        let Deployment { cluster, system } = self.deployment();
+        let Some(probe) = system.state_probe() else { return Vec::new() };
+        let states = on_each(cluster, |remote| probe.state(remote, StateDetail::Digest)).await;
+        states
+            .into_values()
+            .flatten()
+            .filter_map(|(position, digest)| Some((position, digest?)))
+            .collect()
+    }
+
+    /// With a node down, its client must fail or name another server.
+    async fn client(&self) -> Outcome {
+        let system = &self.deployment().system;
+        let marker = self.marker(2).filter(|_| self.may_inject("kill"))?;
+        // Without a failover, a driver that routes goes on at once.
+        let node = self.leaders_first().await.into_iter().rfind(|node| system.is_replica(node))?;
+        let name = &node.name;
+        let mut client = self.client_of(&node);
+        // Such a driver finds the other nodes while its own still answers.
+        let _ = client.invoke(&marker.read).await;
+        let is_served_unnamed = async {
+            for op in [&marker.read, &marker.write] {
+                let is_served = client.invoke(op).await.is_ok();
+                if is_served && client.server().is_none_or(|server| server.node == &**name) {
+                    return true;
+                }
+            }
+            false
+        };
+        Some(match self.during(&format!("kill:{name}"), is_served_unnamed).await {
+            Ok(false) => {
+                Ok(format!("while {name} is down, its client fails or names another server"))
+            }
+            Ok(true) => Err(format!(
+                "while {name} was down, its client was served and named no other node, so stale reads on a node \
+                 that is cut off would go unseen: turn off the driver's discovery, or put `node` into every reply"
+            )),
+            Err(error) => Err(error),
+        })
+    }
+
+    /// With the leader paused, the probe must name a successor.
+    async fn primaries(&self) -> Outcome {
+        let Deployment { cluster, system } = self.deployment();
+        let info = system.info();
+        let replicas = cluster.nodes().filter(|node| system.is_replica(node)).count();
+        // A store that fences has to wait for a power switch, which only a run operates.
+        let can_fail_over = replicas > 1
+            && cluster.nodes().count() >= FAILOVER_NODES_MIN
+            && !info.uses_power_switch;
+        if !can_fail_over || !self.promises_failover || !self.may_inject("pause") {
+            return None;
+        }
+        let discovery = system.primaries()?;
+        let Some(leader) = self.leaders().await.into_iter().next() else {
+            return Some(Err("no node reports a primary".into()));
+        };
+        let name = &leader.node.name;
+        let limit =
+            info.failover_time.map_or(UNKNOWN_FAILOVER_LIMIT, |time| self.limit().max(time * 3));
+        let others =
+            Vec::from_iter(cluster.remotes().iter().filter(|remote| *remote.node() != leader.node));
+        let is_successor =
+            |primary: &Primary| primary.group == leader.group && primary.node != leader.node;
+        let failover = async {
+            let began = Instant::now();
+            while began.elapsed() < limit {
+                let answers =
+                    join_all(others.iter().map(|remote| discovery.ask(cluster, &***remote))).await;
+                if let Some(successor) = answers.into_iter().flatten().flatten().find(is_successor)
+                {
+                    return Some((successor.node.name, began.elapsed()));
+                }
+                sleep(RETRY_PAUSE / 2).await;
+            }
+            None
+        };
+        Some(match self.during(&format!("pause:{name}"), failover).await {
+            Ok(Some((successor, took))) => Ok(format!(
+                "{successor} succeeded the paused {name} after {:.1} s{}",
+                took.as_secs_f64(),
+                failover_advice(took, info.failover_time)
+            )),
+            Ok(None) => Err(format!(
+                "while {name} was paused, no node named a successor within {limit:?}: make [primaries] ask each \
+                 node for its present view, or raise `failover_time`"
+            )),
+            Err(error) => Err(error),
+        })
+    }
+
+    /// With every `data` emptied, the data must be gone.
+    async fn data(&self) -> Outcome {
+        let marker = self.marker(3).filter(|_| !self.deployment().system.info().attached)?;
+        Some(self.emptying_loses(&marker).await)
+    }
+
+    async fn emptying_loses(&self, marker: &Marker) -> Result<String, String> {
+        let Deployment { cluster, system } = self.deployment();
+        let node = self.write(marker).await?;
+        let emptied = on_each(cluster, |remote| self.stop_and_empty(remote)).await;
+        all(emptied.into_values()).map_err(|error| error.to_string())?;
+        let start = async |remote: &dyn Remote| {
+            for service in system.services(remote.node()) {
+                // Many stores cannot start without their data.
+                let _ = service.control(remote, ServiceAction::TryStart).await;
+            }
+        };
+        on_each(cluster, start).await;
+        // A store that still had its data would serve it by then.
+        let limit =
+            self.setup_time * 2 + system.info().failover_time.unwrap_or(USUAL_FAILOVER_TIME);
+        match self.client_of(&node).insist(&marker.read, limit).await {
+            Ok(result) if marker.is_in(&result) => Err(
+                "the data was still there after every `data` directory had been emptied, so disk faults would \
+                 miss it: make the store keep its data in {{ data }}, or set `data` or `image_data`"
+                    .into(),
+            ),
+            Ok(_) => Ok("with every `data` directory emptied, the data is gone".into()),
+            Err(_) => Ok("with every `data` directory emptied, the store no longer answers reads".into()),
+        }
+    }
+
+    async fn stop_and_empty(&self, remote: &dyn Remote) -> Result<(), deposed_core::SystemError> {
+        let services = self.deployment().system.services(remote.node());
+        for service in services.iter().rev() {
+            // A kill could lose the last write, wherever the store keeps it.
+            service.terminate(remote, STOP_TIME).await?;
+        }
+        for service in services.iter().filter(|service| service.data.is_some()) {
+            service.control(remote, ServiceAction::Wipe).await?;
+        }
+        Ok(())
+    }
+
+    /// Observes something under a fault, and waits until the store has recovered from that.
+    async fn during<T>(
+        &self,
+        fault: &str,
+        observation: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let observed = under_fault(fault, self.deployment(), observation).await;
+        let (seen, _) = observed.map_err(|error| format!("{fault}: {error}"))?;
+        match self.deployment().await_recovery().await.into_values().next() {
+            Some(error) => Err(format!("after {fault}, {error}")),
+            None => Ok(seen),
+        }
+    }
+
+    /// Writes a marker through any node that takes it, and returns that node.
+    async fn write(&self, marker: &Marker) -> Result<Node, String> {
+        let deadline = Instant::now() + self.limit();
+        loop {
+            for node in self.leaders_first().await {
+                match self.client_of(&node).invoke(&marker.write).await {
+                    Ok(_) => return Ok(node),
+                    Err(error) if Instant::now() >= deadline => {
+                        return Err(format!("cannot write: {error}"));
+                    }
+                    Err(_) => sleep(RETRY_PAUSE).await,
+                }
+            }
+        }
+    }
+
+    async fn leaders(&self) -> Vec<Primary> {
+        let Deployment { cluster, system } = self.deployment();
+        let Some(discovery) = system.primaries() else { return Vec::new() };
+        super::await_election(discovery, cluster, self.limit()).await.unwrap_or_default()
+    }
+
+    async fn leaders_first(&self) -> Vec<Node> {
+        super::leaders_first(self.deployment(), &self.leaders().await)
+    }
+
+    fn may_inject(&self, kind: &str) -> bool {
+        self.may_inject && !self.deployment().system.info().declined_faults.contains_key(kind)
+    }
+
+    fn marker(&self, number: u16) -> Option<Marker> {
+        Marker::new(self.deployment().system.supports(), number)
+    }
+
+    fn client_of(&self, node: &Node) -> ReplacedClient {
+        ReplacedClient::new(Arc::clone(&self.subject.clients), node, self.subject.op_timeout)
+    }
+
+    const fn deployment(&self) -> &Deployment {
+        &self.subject.deployment
+    }
+
+    fn limit(&self) -> Duration {
+        election_limit(&*self.deployment().system)
+    }
+}
+
+/// Says what `failover_time` should be, unless the declared one covers a failover that `took` so long.
+fn failover_advice(took: Duration, declared: Option<Duration>) -> String {
+    // One measurement is rarely the longest.
+    let ample = (took.as_secs_f64() * 1.5).ceil().max(1.0);
+    match declared {
+        Some(declared) if took <= declared => String::new(),
+        Some(declared) => format!(
+            ", which is more than the declared {declared:?}: set failover_time = \"{ample}s\""
+        ),
+        None => format!(": set failover_time = \"{ample}s\""),
+    }
+}

@@ -1,0 +1,115 @@
+//! Descriptions whose instruments do not work, and the other things that `doctor` does for their author.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::processes::signal;
+use crate::sandbox::{Finished, Sandbox};
+use crate::toy;
+use crate::waiting::until;
+
+fn extend_description(sandbox: &Sandbox, change: impl Fn(String) -> String) {
+    let path = sandbox.dir.path().join("toy/system.toml");
+    fs::write(&path, change(fs::read_to_string(&path).unwrap())).unwrap();
+}
+
+fn result_of(sandbox: &Sandbox, guarantee: &str) -> Value {
+    let results = sandbox.json("results.json");
+    let mut rows = results["guarantees"].as_array().unwrap().iter();
+    rows.find(|row| row["guarantee"] == guarantee).unwrap().clone()
+}
+
+/// The toy's data is on the controller, so its client never needs its node.
+#[test]
+fn doctor_sees_each_instrument_that_does_not_respond() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, "echo ERROR: no such table", "");
+    let constants =
+        "[state]\nposition = 'echo 1'\ndigest = 'echo 1 same'\n[primaries]\nrun = 'echo n1'";
+    extend_description(&sandbox, |text| format!("failover_time = '1s'\n{text}{constants}"));
+    let mut doctor = sandbox.deposed("doctor toy --lab-nodes 3");
+    Finished::of(doctor.env("TMPDIR", sandbox.dir.path()).output().unwrap()).exits(3).prints(&[
+        "n1: ERROR: no such table",
+        "ok    replacement",
+        "FAIL  digest changes",
+        "FAIL  node down",
+        "FAIL  failover",
+        "FAIL  data emptied",
+    ]);
+}
+
+#[test]
+fn doctor_passes_the_instruments_of_etcd_and_measures_its_failover() {
+    Sandbox::new().run("doctor etcd --lab-nodes 3").exits(0).prints(&[
+        "ok    digest changes",
+        "ok    node down",
+        "succeeded the paused",
+        "ok    data emptied",
+    ]);
+}
+
+#[test]
+fn a_client_that_does_without_its_node_gives_no_challenge() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, ":", "");
+    let steps = json!([{ "wait": "writes:10" }, { "inject": "pause:n3" }, { "wait": "writes:60" }, { "heal": "pause:n3" }]);
+    sandbox
+        .run(&format!(
+            "run toy --lab-nodes 3 --rate 200 --time 5m --scenario {}",
+            json!({ "steps": steps })
+        ))
+        .exits(0);
+    let row = result_of(&sandbox, "linearizable_reads").to_string();
+    assert!(row.contains("not-challenged") && row.contains("name its server"), "{row}");
+}
+
+#[test]
+fn an_edit_of_the_client_is_tried_on_the_store_that_is_running() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, ":", toy::FORGETS_WRITES);
+    // The client's own files would pass for edits.
+    let client = sandbox.dir.path().join("toy/client.pl");
+    let broken = fs::read_to_string(&client).unwrap().replace("\"key-", "\".key-");
+    fs::write(&client, &broken).unwrap();
+    let output = sandbox.dir.path().join("output");
+    let mut doctor = sandbox.deposed("doctor toy --watch");
+    doctor.env("TMPDIR", sandbox.dir.path()).stdout(fs::File::create(&output).unwrap());
+    let mut doctor = doctor.spawn().unwrap();
+    let printed = || fs::read_to_string(&output).unwrap();
+    until("the first attempt", || printed().contains("FAIL  read"));
+    fs::write(&client, broken.replace(toy::FORGETS_WRITES, "")).unwrap();
+    until("the second attempt", || printed().contains("ok    replacement"));
+    signal(&doctor, "INT");
+    assert_eq!(doctor.wait().unwrap().code(), Some(130));
+    assert_eq!(printed().matches("ok    setup").count(), 1, "{}", printed());
+}
+
+#[test]
+fn a_fault_that_is_declined_is_left_out_and_listed_as_assumed() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, ":", "");
+    let plans_pauses = || sandbox.run("validate toy --dry-run").exits(0).text.contains("  pause: ");
+    assert!(plans_pauses());
+    extend_description(&sandbox, |text| text + "[declines]\npause = 'the manual rules it out'");
+    assert!(!plans_pauses());
+    sandbox.run("validate toy --budget 1s --jobs 1").exits(2);
+    let page = fs::read_to_string(sandbox.results().join("validations/toy/latest/scorecard.html"))
+        .unwrap();
+    assert!(page.contains("The fault pause does not happen (the manual rules it out)"));
+    extend_description(&sandbox, |text| text.replace("pause =", "paws ="));
+    sandbox.run("validate toy --dry-run").exits(64).prints(&["unknown fault `paws`"]);
+}
+
+#[test]
+fn a_report_says_that_the_driver_has_retried() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, ":", "");
+    extend_description(&sandbox, |text| {
+        text.replace("settings = { ", "settings = { retries = 'true', ")
+    });
+    sandbox
+        .run(&format!("run toy {}", crate::sandbox::until_writes(10)))
+        .exits(0)
+        .prints(&["driver's own retries"]);
+}

@@ -1,0 +1,76 @@
+//! A write whose effect can be looked for later, made of whatever operations a client has.
+
+use deposed_core::{Invocation, OpSet};
+use deposed_history::Value;
+use serde_json::json;
+
+use super::operation::split_key;
+
+/// A number that no workload uses as a key or as an element.
+const UNUSED: i64 = 900_000_000;
+
+/// A write of something new, and the read that shows it.
+#[derive(Debug, Clone)]
+pub struct Marker {
+    /// The write.
+    pub write: Invocation,
+    /// The read. For a queue it removes what it finds.
+    pub read: Invocation,
+    /// What the result of the read contains.
+    trace: Value,
+}
+
+impl Marker {
+    /// Returns a marker that differs from those of any other `number`, unless the operations allow none.
+    pub fn new(supports: &OpSet, number: u16) -> Option<Self> {
+        let n = UNUSED + i64::from(number);
+        let (key, log, id) = (format!("k{n}"), format!("log-{n}"), format!("m{n}"));
+        let choices = [
+            ("write", json!([key, n]), "read", json!([key, null]), json!(n)),
+            (
+                "append",
+                json!([log, { "id": id, "value": n }]),
+                "read",
+                json!([log, null]),
+                json!(id),
+            ),
+            ("set-add", json!(n), "set-read", json!(null), json!(n)),
+            (
+                "list-txn",
+                json!([["append", n, -n]]),
+                "list-txn",
+                json!([["r", n, null]]),
+                json!(-n),
+            ),
+            (
+                "register-txn",
+                json!([["w", n, -n]]),
+                "register-txn",
+                json!([["r", n, null]]),
+                json!(-n),
+            ),
+            ("enqueue", json!(n), "dequeue", json!(null), json!(n)),
+        ];
+        let mut choices = choices.into_iter();
+        let (write, argument, read, query, trace) = choices
+            .find(|(write, _, read, ..)| supports.contains(*write) && supports.contains(*read))?;
+        Some(Self {
+            write: Invocation::new(write, argument.into()),
+            read: Invocation::new(read, query.into()),
+            trace: trace.into(),
+        })
+    }
+
+    /// Returns whether the result of the read shows the write.
+    pub fn is_in(&self, result: &Value) -> bool {
+        contains(split_key(result).map_or(result, |(_, found)| found), &self.trace)
+    }
+}
+
+fn contains(value: &Value, part: &Value) -> bool {
+    match value {
+        Value::List(items) => items.iter().any(|item| contains(item, part)),
+        Value::Map(fields) => fields.iter().any(|(_, field)| contains(field, part)),
+        _ => value == part,
+    }
+}

@@ -1,0 +1,316 @@
+# The client for the protocol of MongoDB.
+#
+# It connects to one server at a time: to its own node if that takes writes, and otherwise to the primary that
+# its node names. With `retries`, the driver finds the primary and repeats reads and writes, as by default.
+import time
+
+# The driver does without these, which would double the time that a client takes to start.
+sys.modules.update(dns=None, OpenSSL=None, requests=None)
+try:
+    import pymongo
+    from pymongo import errors, monitoring
+    from pymongo.read_concern import ReadConcern
+    from pymongo.write_concern import WriteConcern
+except ImportError:
+    exit_without_driver("python3-pymongo")
+
+session = Session(OPERATIONS)
+HAS_RETRIES = flag("retries")
+# NotWritablePrimary, NotPrimaryNoSecondaryOk, NotPrimaryOrSecondary and DuplicateKey, which precede any change.
+CERTAIN_ERRORS = {"10107", "13435", "13436", "11000"} | certain_errors()
+# The seconds after which a client looks at its own node again. Otherwise it would never find a second primary.
+REMOTE_LIFETIME = 3
+# The lists of transactions are spread over so many collections.
+LIST_COLLECTIONS = 3
+WRITERS = setting("write_concern", "majority")
+WRITE_CONCERN = WriteConcern(w=int(WRITERS) if WRITERS.isdigit() else WRITERS, j=flag("journal"))
+READ_CONCERN = ReadConcern(setting("read_concern", "linearizable"))
+TRANSACTION_READ_CONCERN = ReadConcern(setting("transaction_read_concern", "snapshot"))
+
+
+class LastReply(monitoring.CommandListener):
+    """Remembers which server has answered last, and in which term if that was a write."""
+
+    host = term = None
+
+    def succeeded(self, event):
+        time_of_write = event.reply.get("opTime")
+        self.host = event.connection_id[0]
+        self.term = time_of_write.get("t") if isinstance(time_of_write, dict) else None
+
+    def started(self, event):
+        pass
+
+    failed = started
+
+
+class Servers:
+    """The driver's clients, and the one that operations go to."""
+
+    def __init__(self):
+        self.clients, self.current, self.expires, self.has_collections = {}, None, 0, False
+
+    def client(self, *addresses, **options):
+        if addresses not in self.clients:
+            if setting("user"):
+                options.update(username=setting("user"), password=setting("password"))
+                options.update(authSource=setting("auth_database", "admin"))
+            if setting("ca_file"):
+                options.update(tls=True, tlsCAFile=setting("ca_file"))
+            self.clients[addresses] = pymongo.MongoClient(list(addresses), event_listeners=[last_reply], **options)
+        return self.clients[addresses]
+
+    def direct(self, address):
+        timeouts = dict(serverSelectionTimeoutMS=1000, connectTimeoutMS=1000)
+        return self.client(address, directConnection=True, retryWrites=False, retryReads=False, **timeouts)
+
+    def own(self):
+        return self.direct(f"{bracketed(HOST)}:{PORT}")
+
+    def primary(self):
+        if HAS_RETRIES:
+            self.current = self.current or self.discovering()
+        elif self.current is None or time.monotonic() > self.expires:
+            status = self.own().admin.command("isMaster")
+            if status["ismaster"]:
+                self.current, self.expires = self.own(), float("inf")
+            elif "primary" in status:
+                self.current, self.expires = self.direct(status["primary"]), time.monotonic() + REMOTE_LIFETIME
+                self.current.admin.command("ping")
+            else:
+                raise Fail("no primary")
+        return self.current
+
+    def discovering(self):
+        seeds = [f"{bracketed(node.get('client_addr', node['addr']))}:{PORT}" for node in session.nodes]
+        return self.client(*seeds, retryWrites=True, retryReads=True)
+
+    def forget(self):
+        """Makes the next operation look for the primary again."""
+        if not HAS_RETRIES:
+            self.current = None
+
+
+last_reply, servers = LastReply(), Servers()
+
+
+def database(client):
+    return client.get_database(setting("database", "deposed"), write_concern=WRITE_CONCERN, read_concern=READ_CONCERN)
+
+
+def list_collection(db, key):
+    return db[f"lists{key % LIST_COLLECTIONS}"]
+
+
+def create_collections(db):
+    """Creates what transactions use, since they cannot at every read concern."""
+    if not servers.has_collections:
+        for collection in [db.registers, db.accounts] + [list_collection(db, key) for key in range(LIST_COLLECTIONS)]:
+            collection.create_index("sk")
+        servers.has_collections = True
+
+
+session_times = {}
+
+
+@contextlib.contextmanager
+def causal_session(client):
+    """Continues this client's one causally consistent session, whichever server it is connected to by now."""
+    with client.start_session(causal_consistency=True) as current:
+        if session_times:
+            current.advance_cluster_time(session_times["cluster"])
+            current.advance_operation_time(session_times["operation"])
+        yield current
+        if current.cluster_time and current.operation_time:
+            session_times.update(cluster=current.cluster_time, operation=current.operation_time)
+
+
+class Operation:
+    """One operation. Until it calls `write`, it has certainly had no effect."""
+
+    def __init__(self):
+        self.may_have_written = False
+        self.is_on_replica = False
+
+    def write(self, request, *arguments, **options):
+        self.may_have_written = True
+        return request(*arguments, **options)
+
+    def update(self, collection, key, change):
+        # An update that changes nothing is not replicated, so a primary that has been replaced would confirm it.
+        change = {**change, "$inc": {"version": 1, **change.get("$inc", {})}}
+        self.write(collection.update_one, {"_id": key}, change, upsert=True)
+
+    def confirm_unchanged(self, collection, key, expected):
+        """After a write that matched nothing, which for the same reason proves nothing, reads what it met."""
+        self.may_have_written = False
+        if not expected(stored(collection, key)):
+            raise Fail("the document has changed meanwhile")
+
+    def perform(self, name, value):
+        if name == "ready":
+            status = servers.own().admin.command("isMaster")
+            # A server that is in no replica set yet is ready to be put into one.
+            if "setName" in status and not status["ismaster"] and not status["secondary"]:
+                raise Fail("neither primary nor secondary")
+            return None
+        if name == "primaries":
+            status = servers.own().admin.command("isMaster")
+            # The last eight bytes of an election's id are its term.
+            term = {"epoch": int(str(status["electionId"])[8:], 16)} if "electionId" in status else {}
+            return [term] if status["ismaster"] else []
+        if name == "replica-txn":
+            return self.snapshot(value)
+        db = database(servers.primary())
+        if name in ("list-txn", "range-txn", "rollback-txn", "register-txn", "bank-transfer", "bank-read"):
+            return self.transact(db, name, value)
+        if name in ("set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue"):
+            return self.on_collection(db, name, value)
+        return self.on_key(db.values, name, *value)
+
+    def on_key(self, values, name, key, argument):
+        if name == "read" and key.startswith("log-"):
+            return [key, {"values": stored(values, key) or []}]
+        if name in ("read", "read-text"):
+            return [key, stored(values, key)]
+        if name in ("write", "write-text"):
+            self.update(values, key, {"$set": {"v": argument}})
+        elif name == "append":
+            self.update(values, key, {"$push": {"v": argument["id"]}})
+        elif name == "delete":
+            if not self.write(values.delete_one, {"_id": key}).deleted_count:
+                self.confirm_unchanged(values, key, lambda found: found is None)
+        else:
+            old, new = argument
+            change = {"$set": {"v": new}, "$inc": {"version": 1}}
+            if not self.write(values.update_one, {"_id": key, "v": old}, change).matched_count:
+                self.confirm_unchanged(values, key, lambda found: found != old)
+                raise Fail("precondition")
+        return None
+
+    def on_collection(self, db, name, value):
+        if name == "set-read":
+            return [document["_id"] for document in db.set.find(batch_size=1_000_000)]
+        if name == "counter-read":
+            return stored(db.values, "counter") or 0
+        if name == "dequeue":
+            head = self.write(db.queue.find_one_and_delete, {}, sort=[("_id", 1)])
+            return Ok(value=head and head["_id"])
+        if name == "counter-add":
+            self.update(db.values, "counter", {"$inc": {"v": value}})
+        else:
+            self.write((db.set if name == "set-add" else db.queue).insert_one, {"_id": value})
+        return None
+
+    def snapshot(self, steps):
+        """Reads lists on the own node, in one command and so from one snapshot."""
+        self.is_on_replica = True
+        match = [{"$match": {"_id": {"$in": [key for _, key, _ in steps]}}}]
+        others = [{"$unionWith": {"coll": f"lists{key}", "pipeline": match}} for key in range(1, LIST_COLLECTIONS)]
+        db = database(servers.own())
+        lists = db.get_collection(
+            "lists0", read_concern=ReadConcern("snapshot"), read_preference=pymongo.ReadPreference.NEAREST
+        )
+        with causal_session(db.client) as current:
+            found = {row["_id"]: row["v"] for row in lists.aggregate(match + others, session=current)}
+        return [["r", key, found.get(key, [])] for _, key, _ in steps]
+
+    def transact(self, db, name, value):
+        create_collections(db)
+        with causal_session(db.client) as txn:
+            concerns = dict(read_concern=TRANSACTION_READ_CONCERN, write_concern=WRITE_CONCERN)
+            if HAS_RETRIES and name != "rollback-txn":
+                return self.write(txn.with_transaction, lambda txn: run_steps(db, txn, name, value), **concerns)
+            txn.start_transaction(**concerns)
+            result = run_steps(db, txn, name, value)
+            if name == "rollback-txn":
+                txn.abort_transaction()
+                raise Fail("rolled-back")
+            self.write(txn.commit_transaction)
+            return result
+
+
+def stored(collection, key, **options):
+    return (collection.find_one({"_id": key}, **options) or {}).get("v")
+
+
+def run_steps(db, txn, name, value):
+    def put(collection, key, change):
+        collection.update_one({"_id": key}, {**change, "$setOnInsert": {"sk": key}}, upsert=True, session=txn)
+
+    def balance(account):
+        return stored(db.accounts, account, session=txn) or 0
+
+    if name == "bank-read":
+        return [balance(account) for account in range(value["accounts"])]
+    if name == "bank-transfer":
+        source, target = balance(value["from"]), balance(value["to"])
+        put(db.accounts, value["from"], {"$set": {"v": source - value["amount"]}})
+        put(db.accounts, value["to"], {"$set": {"v": target + value["amount"]}})
+        return None
+    done = []
+    for number, (function, key, argument) in enumerate(value):
+        if function == "w":
+            put(db.registers, key, {"$set": {"v": argument}})
+        elif function == "append":
+            put(list_collection(db, key), key, {"$push": {"v": argument}})
+        elif function == "rp":
+            match = {"sk": {"$gte": key[0], "$lte": key[1]}}
+            found = [list_collection(db, part).find(match, session=txn) for part in range(LIST_COLLECTIONS)]
+            argument = sorted([row["_id"], row["v"]] for rows in found for row in rows)
+        elif name == "register-txn":
+            argument = stored(db.registers, key, session=txn)
+        else:
+            # Every other step reads through the secondary index.
+            rows = list_collection(db, key).find({"sk" if number % 2 else "_id": key}, session=txn)
+            argument = [element for row in rows for element in row["v"]]
+        done.append([function, key, argument])
+    return done
+
+
+def is_certain(error):
+    """Returns whether the error of a write says that it has had no effect."""
+    if HAS_RETRIES or not isinstance(error, errors.PyMongoError) or isinstance(error, errors.WriteConcernError):
+        return False
+    if error.has_error_label("UnknownTransactionCommitResult"):
+        return False
+    details = getattr(error, "details", None)
+    details = details if isinstance(details, dict) else {}
+    # The driver also raises its error for "not primary" if only the wait for the replicas has met that.
+    is_refusal = str(details.get("code")) in CERTAIN_ERRORS and ("ok" in details or "index" in details)
+    return "writeConcernError" not in details and (is_refusal or error.has_error_label("TransientTransactionError"))
+
+
+def served(result, is_on_replica):
+    """Adds the server that has answered last to the result of an operation."""
+    reply = result if isinstance(result, Ok) else Ok() if result is None else Ok(value=result)
+    known = [node["name"] for node in session.nodes if last_reply.host in node.values()]
+    if known and not is_on_replica:
+        reply["node"] = known[0]
+        if last_reply.term is not None and last_reply.term >= 0:
+            reply["epoch"] = last_reply.term
+    return reply
+
+
+@classified
+def perform(session, name, value):
+    operation = Operation()
+    try:
+        with deadline(session, name):
+            result = operation.perform(name, value)
+    except (errors.PyMongoError, TimedOut) as error:
+        is_conflict = isinstance(error, errors.OperationFailure) and error.code == 112
+        if not is_conflict:
+            servers.forget()
+        message = str(error).partition(", full error")[0][:200]
+        if operation.may_have_written and not is_certain(error):
+            raise Unknown(message) from None
+        time.sleep(0 if is_conflict else 0.1)
+        raise Fail(message) from None
+    except Fail as error:
+        time.sleep(0.1 if str(error) == "no primary" else 0)
+        raise
+    return result if name in ("ready", "primaries") else served(result, operation.is_on_replica)
+
+
+session.serve(perform)

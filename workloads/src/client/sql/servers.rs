@@ -1,0 +1,204 @@
+//! The choice of a server for a SQL client, and the status probes.
+//!
+//! A client stays on its own node, unless the description has a `primary_query`. Then, like libpq with
+//! `target_session_attrs=primary`, it uses the first server that answers that query with a row, starting
+//! with its own node. Only `replica-txn` stays on the own node if that is a standby.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use deposed_core::{Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, SettingError};
+use deposed_history::Server;
+
+use super::dialect::{Dialect, statements};
+use super::tables::{TableConnection, Tables};
+use crate::client::driver::{Connection, Driver, DriverEndpoint, DriverError, nodes, probe};
+
+/// The age at which a connection to another node is replaced, as a pool would. Otherwise no client
+/// would find a second primary while the first still answers.
+const REMOTE_LIFETIME: Duration = Duration::from_secs(3);
+
+/// The settings of both clients.
+#[rustfmt::skip]
+pub(super) const SETTINGS: &[&str] = &[
+    "database", "user", "password", "ca_file", "server_name", "table", "isolation", "nodes", "primary_query",
+    "ready_query", "replica_reads", "certain_errors", "on_connect", "begin", "create_table", "create_list_table",
+    "upsert", "concat", "for_update",
+];
+
+/// A row as text. `NULL` is empty.
+pub(super) type Row = Vec<String>;
+
+/// The way to connect to the servers of one wire protocol.
+#[async_trait]
+pub(super) trait Protocol: Send + Sync + 'static {
+    const DIALECT: Dialect<&'static str>;
+    /// The codes of the errors with which every such server refuses a `COMMIT`.
+    const CERTAIN_ERRORS: &'static [&'static str];
+
+    async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError>;
+}
+
+/// A driver's connection.
+#[async_trait]
+pub(super) trait Wire: Send {
+    fn is_open(&self) -> bool;
+
+    /// Runs one statement.
+    async fn execute(&mut self, sql: &str) -> Result<Vec<Row>, SqlError>;
+}
+
+/// The failure of a statement.
+pub(super) struct SqlError {
+    /// The code, if it is the server's answer.
+    pub(super) code: Option<String>,
+    pub(super) message: String,
+}
+
+/// A connection to one server, with what is known of that server.
+pub(super) struct Session {
+    wire: Box<dyn Wire>,
+    certain_errors: Arc<[String]>,
+    /// The server's answer to `primary_query`, if the description has one.
+    role: Option<Role>,
+    expires: Option<Instant>,
+}
+
+/// A server's role when a session began. It holds for the session, since a demotion closes connections.
+struct Role {
+    node: String,
+    is_primary: bool,
+    epoch: Option<u64>,
+}
+
+impl Session {
+    pub(super) fn is_usable(&self) -> bool {
+        self.wire.is_open() && self.expires.is_none_or(|end| Instant::now() < end)
+    }
+
+    pub(super) fn server(&self) -> Option<Server<'_>> {
+        let role = self.role.as_ref()?;
+        Some(Server { node: &role.node, epoch: role.epoch, leader: role.is_primary })
+    }
+
+    pub(super) async fn execute(&mut self, sql: &str) -> Result<Vec<Row>, DriverError> {
+        self.wire.execute(sql).await.map_err(|error| {
+            let is_certain = error.code.is_some_and(|code| self.certain_errors.contains(&code));
+            DriverError::new(is_certain, error.message)
+        })
+    }
+}
+
+struct Servers<P> {
+    protocol: P,
+    /// The names and addresses of the servers, starting with the client's own.
+    nodes: Vec<(String, SocketAddr)>,
+    own: SocketAddr,
+    on_connect: String,
+    primary_query: Option<String>,
+    ready_query: String,
+    certain_errors: Arc<[String]>,
+    /// Whether `replica-txn` goes to the own node, rather than to the primary.
+    reads_standbys: bool,
+    tables: Arc<Tables>,
+}
+
+pub(super) fn endpoint<P: Protocol>(
+    protocol: P,
+    config: &EndpointConfig,
+) -> Result<Arc<dyn Endpoint>, SettingError> {
+    let usual_errors = P::CERTAIN_ERRORS.iter().map(|&code| code.to_owned());
+    let servers = Servers {
+        protocol,
+        nodes: nodes(config)?,
+        own: config.addr,
+        on_connect: config.optional("on_connect").unwrap_or_default().into(),
+        primary_query: config.optional("primary_query").map(String::from),
+        ready_query: config.optional("ready_query").unwrap_or("SELECT 1").into(),
+        certain_errors: usual_errors.chain(config.words("certain_errors")).collect(),
+        reads_standbys: config
+            .choice("replica_reads", &[("own-node", true), ("primary", false)])?,
+        tables: Arc::new(Tables::new(config, Dialect::new(config, &P::DIALECT)?)?),
+    };
+    Ok(DriverEndpoint::shared(servers, config))
+}
+
+impl<P: Protocol> Servers<P> {
+    async fn connect(&self, addr: SocketAddr) -> Result<Session, DriverError> {
+        let wire = self.protocol.connect(addr).await;
+        let mut session = Session {
+            wire: wire.map_err(|error| DriverError::Unknown(error.message))?,
+            certain_errors: Arc::clone(&self.certain_errors),
+            role: None,
+            expires: (addr != self.own).then(|| Instant::now() + REMOTE_LIFETIME),
+        };
+        for statement in statements(&self.on_connect) {
+            session.execute(statement).await?;
+        }
+        if let Some(query) = &self.primary_query {
+            let row = session.execute(query).await?.pop();
+            let node = self.nodes.iter().find(|(_, known)| *known == addr);
+            session.role = Some(Role {
+                node: node.map_or_else(|| addr.ip().to_string(), |(name, _)| name.clone()),
+                is_primary: row.is_some(),
+                epoch: row.and_then(|row| row.first()?.parse().ok()),
+            });
+        }
+        Ok(session)
+    }
+
+    async fn find_primary(&self) -> Result<Session, DriverError> {
+        let mut reasons = Vec::new();
+        for (node, addr) in &self.nodes {
+            match probe(self.connect(*addr)).await {
+                Ok(session) if session.server().is_some_and(|server| server.leader) => {
+                    return Ok(session);
+                }
+                Ok(_) => reasons.push(format!("{node}: standby")),
+                Err(reason) => reasons.push(format!("{node}: {reason}")),
+            }
+        }
+        reasons.sort();
+        Err(DriverError::Rejected(format!("no primary ({})", reasons.join("; "))))
+    }
+}
+
+#[async_trait]
+impl<P: Protocol> Driver for Servers<P> {
+    async fn open(&self) -> Result<Box<dyn Connection>, DriverError> {
+        let mut session = match self.primary_query {
+            Some(_) => self.find_primary().await?,
+            None => self.connect(self.own).await?,
+        };
+        self.tables.create_missing(&mut session).await?;
+        Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), session)))
+    }
+
+    async fn open_replica(&self) -> Result<Box<dyn Connection>, DriverError> {
+        if !self.reads_standbys {
+            return self.open().await;
+        }
+        Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), self.connect(self.own).await?)))
+    }
+}
+
+#[async_trait]
+impl<P: Protocol> Probe for Servers<P> {
+    async fn ready(&self) -> Result<(), ProbeError> {
+        let query = async { self.connect(self.own).await?.execute(&self.ready_query).await };
+        probe(query).await.map(drop)
+    }
+
+    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+        if self.primary_query.is_none() {
+            return Err(ProbeError::Broken(
+                "[primaries] asks the client, which needs the setting `primary_query` for that"
+                    .into(),
+            ));
+        }
+        let role = probe(self.connect(self.own)).await?.role;
+        Ok(role.map_or_else(Vec::new, |role| PrimaryClaim::own(role.is_primary, role.epoch)))
+    }
+}
