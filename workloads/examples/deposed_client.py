@@ -5,6 +5,9 @@ The protocol and all operations are described in harness/docs/client-protocol.md
 
 import functools
 import json
+import os
+import select
+import signal
 import socket
 import sys
 
@@ -44,23 +47,42 @@ class _Connection(socket.socket):
         return count
 
 
+def _fork_for_each_client():
+    """Returns in a child. Each time that deposed ends one with SIGUSR1, it returns in another."""
+    signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+    while child := os.fork():
+        status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        if status != -signal.SIGUSR1:
+            os._exit(status if status >= 0 else 128 - status)
+        # The child may have left a request unread, and a reply unfinished.
+        while select.select([0], [], [], 0)[0] and os.read(0, 1 << 16):
+            pass
+        os.write(1, b'\n{"ended":true}\n')
+    signal.signal(signal.SIGUSR1, signal.SIG_DFL)
+
+
 class Session:
     """The conversation with deposed. Iterating over it yields the requests, each of which needs a reply.
 
     `host` is the address of this client's node, `nodes` lists all nodes, `process` is the client's
     number, and `settings` holds the strings of `[client] settings`. `patience` is 0, or the seconds
     for which the present request should wait, beyond any usual timeout.
+
+    With `forks`, this returns in a new child process for each client, so that modules are loaded only once.
+    The program must not have started a thread or opened a connection by then.
     """
 
-    def __init__(self, supports):
-        hello = json.loads(sys.stdin.readline())
+    def __init__(self, supports, forks=False):
+        if forks:
+            _fork_for_each_client()
+        hello = json.loads(sys.stdin.readline() or sys.exit())
         self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
         self.host = self.node.get("client_addr", self.node["addr"])
         self.process = hello.get("process")
         self._has_connected, self._connection, self.patience = False, None, 0
         # Whatever else the program prints goes to the log, where it cannot be taken for a reply.
         self._replies, sys.stdout = sys.stdout, sys.stderr
-        self._send({"hello": 1, "supports": supports})
+        self._send({"hello": 1, "supports": supports, "forks": forks})
 
     def __iter__(self):
         for line in sys.stdin:

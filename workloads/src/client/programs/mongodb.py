@@ -14,7 +14,7 @@ try:
 except ImportError:
     exit_without_driver("python3-pymongo")
 
-session = Session(OPERATIONS)
+session = Session(OPERATIONS, forks=True)
 HAS_RETRIES = flag("retries")
 # NotWritablePrimary, NotPrimaryNoSecondaryOk, NotPrimaryOrSecondary and DuplicateKey, which precede any change.
 CERTAIN_ERRORS = {"10107", "13435", "13436", "11000"} | certain_errors()

@@ -16,7 +16,7 @@ driver = botocore.session.get_session()
 driver.get_service_model("s3")
 driver.get_data("endpoints")
 
-session = Session(OPERATIONS)
+session = Session(OPERATIONS, forks=True)
 HAS_RETRIES = flag("retries")
 BUCKET, PREFIX = setting("bucket", "deposed"), setting("prefix", "")
 CONFLICTS = {"PreconditionFailed", "ConditionalRequestConflict"}

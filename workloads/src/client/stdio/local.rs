@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,9 +15,10 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
+use super::forking::{BorrowedProgram, IdlePrograms};
 use super::probe::{PRIMARIES, ProgramProbe, READY};
 use super::process_tree::{list_leader, new_marker, signal_marked};
 use super::protocol::{NoReply, Program, handshake, shown_command};
@@ -23,6 +26,8 @@ use super::spec::{ClientSource, ClientSpec};
 
 /// The time a program gets to exit once its input or output is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for which a starting program keeps others waiting. It may itself be waiting for a node.
+const START_TURN: Duration = Duration::from_secs(1);
 const MAX_REPLY_BYTES: u64 = 16 << 20;
 const MAX_STDERR_LINE_BYTES: u64 = 4096;
 const STDERR_TAIL_LINES: usize = 20;
@@ -41,7 +46,8 @@ impl ClientSpec {
                 (kind.endpoint)(EndpointConfig { addr, settings, timeout })
             }
             ClientSource::Program { argv, dir, .. } => {
-                let endpoint = ProgramEndpoint { argv, dir, spec: self.clone(), probe: None };
+                let idle = Arc::default();
+                let endpoint = ProgramEndpoint { argv, dir, spec: self.clone(), probe: None, idle };
                 let is_probed = [READY, PRIMARIES].iter().any(|&op| self.supports.contains(op));
                 let probe = is_probed.then(|| ProgramProbe::new(Arc::new(endpoint.clone())));
                 Ok(Arc::new(ProgramEndpoint { probe, ..endpoint }))
@@ -56,21 +62,45 @@ struct ProgramEndpoint {
     dir: Option<PathBuf>,
     spec: ClientSpec,
     probe: Option<ProgramProbe>,
+    idle: Arc<IdlePrograms>,
 }
 
 #[async_trait]
 impl Endpoint for ProgramEndpoint {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
         let command = shown_command(&self.argv);
-        let program = self.spawn(process);
-        let program =
-            program.map_err(|e| ClientError::Definite(format!("cannot start `{command}`: {e}")))?;
-        handshake(Box::new(program), &command, &self.spec, process).await
+        let cannot_start =
+            |error| ClientError::Definite(format!("cannot start `{command}`: {error}"));
+        let greet = async |program: ChildProgram| {
+            program.process.store(process, Ordering::Relaxed);
+            let program = BorrowedProgram::new(program, Arc::downgrade(&self.idle));
+            handshake(Box::new(program), &command, &self.spec, process).await
+        };
+        if let Some(program) = self.idle.take().await {
+            return greet(program).await;
+        }
+        in_turn(async { greet(self.spawn(process).map_err(cannot_start)?).await }).await
     }
 
     fn probe(&self) -> Option<&dyn Probe> {
         self.probe.as_ref().map(|probe| probe as _)
     }
+}
+
+/// Lets only a few programs start at a time. Hundreds of interpreters at once would starve the store, and the
+/// controller too, until none of them answered in time.
+async fn in_turn<T>(start: impl Future<Output = T>) -> T {
+    static TURNS: LazyLock<Semaphore> = LazyLock::new(|| {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Semaphore::new(cores * 2)
+    });
+    let turn = TURNS.acquire().await;
+    let mut start = pin!(start);
+    if let Ok(started) = timeout(START_TURN, &mut start).await {
+        return started;
+    }
+    drop(turn);
+    start.await
 }
 
 impl ProgramEndpoint {
@@ -95,9 +125,10 @@ impl ProgramEndpoint {
         }
         let (tail, stderr_tail) = watch::channel(VecDeque::new());
         let stderr = child.stderr.take().expect("stderr is piped");
-        tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process));
+        let process = Arc::new(AtomicU32::new(process));
+        tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process.clone()));
         let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        Ok(ChildProgram { stdin: child.stdin.take(), stdout, stderr_tail, child, marker })
+        Ok(ChildProgram { stdin: child.stdin.take(), stdout, stderr_tail, child, marker, process })
     }
 }
 
@@ -117,9 +148,11 @@ fn no_proxy(inherited: &str, nodes: &[Node]) -> String {
     hosts.join(",")
 }
 
-struct ChildProgram {
+pub(super) struct ChildProgram {
     child: Child,
     marker: String,
+    /// The number of its present client, for the log.
+    process: Arc<AtomicU32>,
     stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
     stderr_tail: watch::Receiver<VecDeque<String>>,
@@ -144,13 +177,31 @@ impl ChildProgram {
         }
     }
 
+    /// Discards output up to and including a line. Returns false if the output ends first.
+    pub(super) async fn skip_through(&mut self, last: &str) -> bool {
+        let mut line = Vec::new();
+        while let Ok(1..) =
+            (&mut self.stdout).take(MAX_REPLY_BYTES).read_until(b'\n', &mut line).await
+        {
+            if line.trim_ascii_end() == last.as_bytes() {
+                return true;
+            }
+            line.clear();
+        }
+        false
+    }
+
+    pub(super) fn signal_group(&self, signal: Signal) {
+        // The pid is known only until the child is reaped, so it cannot have been reused.
+        if let Some(pid) = self.child.id() {
+            let _ = killpg(Pid::from_raw(pid.cast_signed()), signal);
+        }
+    }
+
     /// Signals the program's process group, and returns the work of signalling the rest of its tree.
     fn signal(&self, signal: Signal) -> impl FnOnce() + Send + use<> {
         let (leader, marker) = (self.child.id(), self.marker.clone());
-        // The pid is known only until the child is reaped, so it cannot have been reused.
-        if let Some(pid) = leader {
-            let _ = killpg(Pid::from_raw(pid.cast_signed()), signal);
-        }
+        self.signal_group(signal);
         move || signal_marked(&marker, leader, signal)
     }
 }
@@ -198,13 +249,14 @@ async fn log_stderr(
     stderr: ChildStderr,
     tail: watch::Sender<VecDeque<String>>,
     node: Arc<str>,
-    process: u32,
+    process: Arc<AtomicU32>,
 ) {
     let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
     while let Ok(1..) =
         (&mut stderr).take(MAX_STDERR_LINE_BYTES).read_until(b'\n', &mut bytes).await
     {
         let line = String::from_utf8_lossy(&std::mem::take(&mut bytes)).into_owned();
+        let process = process.load(Ordering::Relaxed);
         tracing::info!(%node, process, "client: {}", line.trim_end());
         tail.send_modify(|tail| {
             if tail.len() == STDERR_TAIL_LINES {

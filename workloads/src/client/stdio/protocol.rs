@@ -41,6 +41,9 @@ pub(super) trait Program: Send {
 
     /// Closes standard input and gives the program a moment to exit.
     async fn close(&mut self);
+
+    /// Notes that the program [forks its clients](super::forking). It may be killed as a whole all the same.
+    fn allow_forks(&mut self) {}
 }
 
 /// The first line sent to a program.
@@ -64,6 +67,8 @@ impl Hello {
 struct HelloReply {
     hello: u32,
     supports: OpSet,
+    #[serde(default)]
+    forks: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,7 +149,9 @@ pub(super) async fn handshake(
             return Err(ClientError::Definite(why));
         }
     };
-    let problem = match serde_json::from_str::<HelloReply>(&line) {
+    let reply = serde_json::from_str::<HelloReply>(&line);
+    let forks = reply.as_ref().is_ok_and(|reply| reply.forks);
+    let problem = match reply {
         Err(error) => Some(error.to_string()),
         Ok(reply) if reply.hello != VERSION => Some("unknown protocol version".into()),
         Ok(reply) => (supports.difference(&reply.supports).next())
@@ -154,6 +161,9 @@ pub(super) async fn handshake(
         let (line, expected) = (excerpt(&line), json!({ "hello": VERSION, "supports": supports }));
         let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
         return Err(ClientError::Protocol(with_stderr(why, &mut *program).await));
+    }
+    if forks {
+        program.allow_forks();
     }
     Ok(Box::new(ProgramClient {
         program: Some(program),
