@@ -6,7 +6,6 @@ The protocol and all operations are described in harness/docs/client-protocol.md
 import functools
 import json
 import os
-import select
 import signal
 import socket
 import sys
@@ -47,18 +46,22 @@ class _Connection(socket.socket):
         return count
 
 
-def _fork_for_each_client():
-    """Returns in a child. Each time that deposed ends one with SIGUSR1, it returns in another."""
-    signal.signal(signal.SIGUSR1, signal.SIG_IGN)
-    while child := os.fork():
-        status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-        if status != -signal.SIGUSR1:
-            os._exit(status if status >= 0 else 128 - status)
-        # The child may have left a request unread, and a reply unfinished.
-        while select.select([0], [], [], 0)[0] and os.read(0, 1 << 16):
-            pass
-        os.write(1, b'\n{"ended":true}\n')
-    signal.signal(signal.SIGUSR1, signal.SIG_DFL)
+def _await_hello():
+    """Returns the first message. A request to fork is answered here, and this then returns in the child."""
+    while "fork" in (message := json.loads(sys.stdin.readline() or sys.exit())):
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+        streams = [os.open(path, os.O_WRONLY if number else os.O_RDONLY) for number, path in enumerate(message["fork"])]
+        child = os.fork()
+        for number, stream in enumerate(streams):
+            if not child:
+                os.dup2(stream, number)
+            os.close(stream)
+        if child:
+            os.setpgid(child, child)
+            print(json.dumps({"pid": child}), flush=True)
+        else:
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    return message
 
 
 class Session:
@@ -68,14 +71,12 @@ class Session:
     number, and `settings` holds the strings of `[client] settings`. `patience` is 0, or the seconds
     for which the present request should wait, beyond any usual timeout.
 
-    With `forks`, this returns in a new child process for each client, so that modules are loaded only once.
-    The program must not have started a thread or opened a connection by then.
+    With `forks`, deposed may start further clients as forks from this point, so that modules are loaded only
+    once. The program must not have started a thread or opened a connection by then.
     """
 
     def __init__(self, supports, forks=False):
-        if forks:
-            _fork_for_each_client()
-        hello = json.loads(sys.stdin.readline() or sys.exit())
+        hello = _await_hello()
         self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
         self.host = self.node.get("client_addr", self.node["addr"])
         self.process = hello.get("process")

@@ -151,42 +151,43 @@ async fn an_abandoned_operation_kills_the_process_tree() {
     }
 }
 
-/// A client that says which process it is and which is its parent, or misbehaves if it is asked to.
+/// A client that names its parent and itself, or misbehaves if it is asked to.
 const FORKING_CLIENT: &str = r#"
-import time
 session = Session(["read", "write"], forks=True)
 for request in session:
-    if request["value"][0] == "hang":
-        os.write(1, b'{"id":')
-        time.sleep(60)
     if request["value"][0] == "exit":
-        sys.exit(3)
-    session.reply(request, {"type": "fail", "error": f"{os.getppid()} {os.getpid()}"})
+        sys.exit("last words")
+    kind = "info" if request["value"][0] == "doubt" else "fail"
+    session.reply(request, {"type": kind, "error": f"{os.getppid()} {os.getpid()}"})
 "#;
 
 #[tokio::test]
-async fn a_program_that_forks_outlives_its_clients_unless_one_exits() {
+async fn later_clients_of_a_program_that_forks_share_a_parent_and_end_one_by_one() {
     let source = format!("{}{FORKING_CLIENT}", deposed_workloads::PYTHON_CLIENT);
     let argv = vec!["python3".into(), "-c".into(), source];
     let source = ClientSource::Program { argv, dir: None, on_node: Vec::new(), log: String::new() };
     let endpoint = spec(source).endpoint().unwrap();
-    let mut programs = Vec::new();
-    for (process, last_request) in (0..).zip(["hang", "hang", "exit", "hang"]) {
+    let mut clients = Vec::new();
+    let mut pids = Vec::new();
+    for process in 0..4 {
         let mut client = endpoint.connect(process).await.unwrap();
-        let Err(ClientError::Definite(pids)) = client.invoke(&write("who")).await else {
+        let Err(ClientError::Definite(reply)) = client.invoke(&write("who")).await else {
             panic!("the client has not answered");
         };
-        let (program, child) = pids.split_once(' ').unwrap();
-        programs.push(program.to_owned());
-        let result = client.invoke(&write(last_request)).await;
-        assert!(matches!(result, Err(ClientError::Indefinite(_))), "{result:?}");
-        let child_ends = async {
-            while std::path::Path::new("/proc").join(child).exists() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), child_ends).await.unwrap();
+        pids.push(Vec::from_iter(reply.split(' ').map(str::to_owned)));
+        clients.push(client);
     }
-    assert!(programs[0] == programs[1] && programs[1] == programs[2], "{programs:?}");
-    assert_ne!(programs[2], programs[3]);
+    drop(endpoint);
+    assert!(pids[0][0] != pids[1][0] && pids[1][0] == pids[3][0], "{pids:?}");
+
+    assert!(matches!(clients[1].invoke(&write("doubt")).await, Err(ClientError::Indefinite(_))));
+    let is_killed = async {
+        while std::path::Path::new("/proc").join(&pids[1][1]).exists() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), is_killed).await.unwrap();
+    let exited = clients[2].invoke(&write("exit")).await.unwrap_err().to_string();
+    assert!(exited.contains("unparsed") && exited.contains("last words"), "{exited}");
+    assert!(matches!(clients[3].invoke(&write("who")).await, Err(ClientError::Definite(_))));
 }

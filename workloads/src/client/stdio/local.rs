@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use deposed_agent::Process;
 use deposed_agent::session::CLIENT_MARKER;
 use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError};
 use nix::sys::signal::{Signal, killpg};
@@ -18,7 +18,7 @@ use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-use super::forking::{BorrowedProgram, IdlePrograms};
+use super::fork_server::{Fork, ForkServer};
 use super::probe::{PRIMARIES, ProgramProbe, READY};
 use super::process_tree::{list_leader, new_marker, signal_marked};
 use super::protocol::{NoReply, Program, handshake, shown_command};
@@ -46,8 +46,9 @@ impl ClientSpec {
                 (kind.endpoint)(EndpointConfig { addr, settings, timeout })
             }
             ClientSource::Program { argv, dir, .. } => {
-                let idle = Arc::default();
-                let endpoint = ProgramEndpoint { argv, dir, spec: self.clone(), probe: None, idle };
+                let fork_server = Arc::default();
+                let endpoint =
+                    ProgramEndpoint { argv, dir, spec: self.clone(), probe: None, fork_server };
                 let is_probed = [READY, PRIMARIES].iter().any(|&op| self.supports.contains(op));
                 let probe = is_probed.then(|| ProgramProbe::new(Arc::new(endpoint.clone())));
                 Ok(Arc::new(ProgramEndpoint { probe, ..endpoint }))
@@ -62,24 +63,14 @@ struct ProgramEndpoint {
     dir: Option<PathBuf>,
     spec: ClientSpec,
     probe: Option<ProgramProbe>,
-    idle: Arc<IdlePrograms>,
+    fork_server: Arc<ForkServer>,
 }
 
 #[async_trait]
 impl Endpoint for ProgramEndpoint {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
-        let command = shown_command(&self.argv);
-        let cannot_start =
-            |error| ClientError::Definite(format!("cannot start `{command}`: {error}"));
-        let greet = async |program: ChildProgram| {
-            program.process.store(process, Ordering::Relaxed);
-            let program = BorrowedProgram::new(program, Arc::downgrade(&self.idle));
-            handshake(Box::new(program), &command, &self.spec, process).await
-        };
-        if let Some(program) = self.idle.take().await {
-            return greet(program).await;
-        }
-        in_turn(async { greet(self.spawn(process).map_err(cannot_start)?).await }).await
+        let start = self.start(process);
+        if self.fork_server.is_offered() { start.await } else { in_turn(start).await }
     }
 
     fn probe(&self) -> Option<&dyn Probe> {
@@ -104,6 +95,27 @@ async fn in_turn<T>(start: impl Future<Output = T>) -> T {
 }
 
 impl ProgramEndpoint {
+    async fn start(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let command = shown_command(&self.argv);
+        let program = if self.fork_server.is_offered() {
+            self.fork(process).await
+        } else {
+            self.spawn(process)
+        };
+        let mut program =
+            program.map_err(|e| ClientError::Definite(format!("cannot start `{command}`: {e}")))?;
+        program.fork_server = Some(Arc::clone(&self.fork_server));
+        handshake(Box::new(program), &command, &self.spec, process).await
+    }
+
+    async fn fork(&self, process: u32) -> std::io::Result<ChildProgram> {
+        let endpoint = self.clone();
+        let spawn_server = move || Ok(Box::new(endpoint.spawn(0)?) as Box<dyn Program>);
+        let Fork { process: leader, stdin, stdout, stderr } =
+            Arc::clone(&self.fork_server).fork(spawn_server).await?;
+        Ok(self.attach(Origin::Forked(leader), stdin, stdout, stderr, process))
+    }
+
     fn spawn(&self, process: u32) -> std::io::Result<ChildProgram> {
         let (program, arguments) = self.argv.split_first().ok_or(std::io::ErrorKind::NotFound)?;
         let marker = new_marker();
@@ -120,15 +132,31 @@ impl ProgramEndpoint {
             // This also shields the program from Ctrl-C: the controller still needs its clients.
             .process_group(0)
             .spawn()?;
-        if let Some(Err(error)) = child.id().map(list_leader) {
+        let stdin = child.stdin.take().expect("stdin is piped");
+        let stdout = child.stdout.take().expect("stdout is piped");
+        let stderr = child.stderr.take().expect("stderr is piped");
+        Ok(self.attach(Origin::Spawned { child, marker }, stdin, stdout, stderr, process))
+    }
+
+    fn attach(
+        &self,
+        origin: Origin,
+        stdin: ChildStdin,
+        stdout: ChildStdout,
+        stderr: ChildStderr,
+        process: u32,
+    ) -> ChildProgram {
+        let leader = match &origin {
+            Origin::Spawned { child, .. } => child.id(),
+            Origin::Forked(leader) => Some(leader.pid),
+        };
+        if let Some(Err(error)) = leader.map(list_leader) {
             tracing::warn!("cannot tell the watchdog of a client program: {error}");
         }
         let (tail, stderr_tail) = watch::channel(VecDeque::new());
-        let stderr = child.stderr.take().expect("stderr is piped");
-        let process = Arc::new(AtomicU32::new(process));
-        tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process.clone()));
-        let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        Ok(ChildProgram { stdin: child.stdin.take(), stdout, stderr_tail, child, marker, process })
+        tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process));
+        let stdout = BufReader::new(stdout);
+        ChildProgram { origin, stdin: Some(stdin), stdout, stderr_tail, fork_server: None }
     }
 }
 
@@ -148,11 +176,20 @@ fn no_proxy(inherited: &str, nodes: &[Node]) -> String {
     hosts.join(",")
 }
 
-pub(super) struct ChildProgram {
-    child: Child,
-    marker: String,
-    /// The number of its present client, for the log.
-    process: Arc<AtomicU32>,
+/// The way in which a copy of a program has come about.
+enum Origin {
+    Spawned {
+        child: Child,
+        marker: String,
+    },
+    /// It shares the marker of its fork server, so only its process group can be signalled.
+    Forked(Process),
+}
+
+struct ChildProgram {
+    origin: Origin,
+    /// That of its endpoint, which has to outlive it. `None` in the server itself.
+    fork_server: Option<Arc<ForkServer>>,
     stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
     stderr_tail: watch::Receiver<VecDeque<String>>,
@@ -171,38 +208,33 @@ impl ChildProgram {
         if reply.ends_with(b"\n") {
             return Ok(String::from_utf8_lossy(&reply).into_owned());
         }
-        match timeout(EXIT_TIMEOUT, self.child.wait()).await {
+        let Origin::Spawned { child, .. } = &mut self.origin else {
+            return Err(NoReply::Ended("the program ended without a complete reply".into()));
+        };
+        match timeout(EXIT_TIMEOUT, child.wait()).await {
             Ok(Ok(status)) => Err(NoReply::Ended(format!("the program ended with {status}"))),
             _ => Err(NoReply::Ended("the reply is not a complete line".into())),
         }
     }
 
-    /// Discards output up to and including a line. Returns false if the output ends first.
-    pub(super) async fn skip_through(&mut self, last: &str) -> bool {
-        let mut line = Vec::new();
-        while let Ok(1..) =
-            (&mut self.stdout).take(MAX_REPLY_BYTES).read_until(b'\n', &mut line).await
-        {
-            if line.trim_ascii_end() == last.as_bytes() {
-                return true;
-            }
-            line.clear();
-        }
-        false
-    }
-
-    pub(super) fn signal_group(&self, signal: Signal) {
-        // The pid is known only until the child is reaped, so it cannot have been reused.
-        if let Some(pid) = self.child.id() {
-            let _ = killpg(Pid::from_raw(pid.cast_signed()), signal);
-        }
-    }
-
     /// Signals the program's process group, and returns the work of signalling the rest of its tree.
     fn signal(&self, signal: Signal) -> impl FnOnce() + Send + use<> {
-        let (leader, marker) = (self.child.id(), self.marker.clone());
-        self.signal_group(signal);
-        move || signal_marked(&marker, leader, signal)
+        let mut tree = None;
+        match &self.origin {
+            Origin::Spawned { child, marker } => {
+                // The pid is known only until the child is reaped, so it cannot have been reused.
+                if let Some(pid) = child.id() {
+                    let _ = killpg(Pid::from_raw(pid.cast_signed()), signal);
+                }
+                tree = Some((marker.clone(), child.id()));
+            }
+            Origin::Forked(leader) => drop(leader.signal(signal)),
+        }
+        move || {
+            if let Some((marker, leader)) = tree {
+                signal_marked(&marker, leader, signal);
+            }
+        }
     }
 }
 
@@ -233,6 +265,12 @@ impl Program for ChildProgram {
         let _ =
             timeout(EXIT_TIMEOUT, tokio::io::copy(&mut self.stdout, &mut tokio::io::sink())).await;
     }
+
+    fn offer_forks(&self) {
+        if let Some(server) = &self.fork_server {
+            server.offer();
+        }
+    }
 }
 
 impl Drop for ChildProgram {
@@ -249,14 +287,13 @@ async fn log_stderr(
     stderr: ChildStderr,
     tail: watch::Sender<VecDeque<String>>,
     node: Arc<str>,
-    process: Arc<AtomicU32>,
+    process: u32,
 ) {
     let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
     while let Ok(1..) =
         (&mut stderr).take(MAX_STDERR_LINE_BYTES).read_until(b'\n', &mut bytes).await
     {
         let line = String::from_utf8_lossy(&std::mem::take(&mut bytes)).into_owned();
-        let process = process.load(Ordering::Relaxed);
         tracing::info!(%node, process, "client: {}", line.trim_end());
         tail.send_modify(|tail| {
             if tail.len() == STDERR_TAIL_LINES {

@@ -3,7 +3,7 @@
 //! They exchange one JSON object per line over standard input and output, as documented in
 //! `harness/docs/client-protocol.md`.
 
-mod forking;
+mod fork_server;
 mod local;
 mod on_nodes;
 mod probe;

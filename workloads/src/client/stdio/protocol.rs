@@ -14,7 +14,7 @@ use crate::client::shapes::{check_reply, with_server};
 
 pub(super) const VERSION: u32 = 1;
 /// The time allowed for the handshake. Interpreters start slowly on a busy machine.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The reason why a program gave no reply.
 #[derive(Debug, thiserror::Error)]
@@ -42,8 +42,8 @@ pub(super) trait Program: Send {
     /// Closes standard input and gives the program a moment to exit.
     async fn close(&mut self);
 
-    /// Notes that the program [forks its clients](super::forking). It may be killed as a whole all the same.
-    fn allow_forks(&mut self) {}
+    /// Notes that a copy of this program can be a [fork server](super::fork_server), where that is of use.
+    fn offer_forks(&self) {}
 }
 
 /// The first line sent to a program.
@@ -150,7 +150,9 @@ pub(super) async fn handshake(
         }
     };
     let reply = serde_json::from_str::<HelloReply>(&line);
-    let forks = reply.as_ref().is_ok_and(|reply| reply.forks);
+    if reply.as_ref().is_ok_and(|reply| reply.forks) {
+        program.offer_forks();
+    }
     let problem = match reply {
         Err(error) => Some(error.to_string()),
         Ok(reply) if reply.hello != VERSION => Some("unknown protocol version".into()),
@@ -161,9 +163,6 @@ pub(super) async fn handshake(
         let (line, expected) = (excerpt(&line), json!({ "hello": VERSION, "supports": supports }));
         let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
         return Err(ClientError::Protocol(with_stderr(why, &mut *program).await));
-    }
-    if forks {
-        program.allow_forks();
     }
     Ok(Box::new(ProgramClient {
         program: Some(program),
