@@ -39,6 +39,8 @@ pub struct Metrics {
     pub latency_p50_ns: Option<u64>,
     /// The 99th percentile of that latency.
     pub latency_p99_ns: Option<u64>,
+    /// The median latency of the writes before the first fault, in nanoseconds.
+    pub healthy_write_latency_ns: Option<u64>,
     /// Successful operations per second of the load phase.
     pub throughput: Option<f64>,
     /// The time in which the controller was stalled or all clients were restarting, in nanoseconds.
@@ -96,6 +98,7 @@ impl Metrics {
                 .any(|loss| missing == 0 || loss.analysis.figures.may_miss_losses),
             latency_p50_ns: percentile(&service.latencies, 50),
             latency_p99_ns: percentile(&service.latencies, 99),
+            healthy_write_latency_ns: service.healthy_write_latency,
             throughput: (tested > 0)
                 .then(|| round(service.latencies.len() as f64 * 1e9 / tested as f64, 2)),
             stalled_ns: service.stalled,

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use deposed_core::plan::Plan;
 use deposed_core::{Answer, Function};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, Outcome, Position, stalls};
+use deposed_history::{Call, History, Outcome, Position, injections, stalls};
 
 use crate::checker_result::Check;
 use crate::interval::{Interval, SECOND};
@@ -37,6 +37,8 @@ pub(crate) struct Service {
     pub(crate) outages: Vec<Interval>,
     /// The latencies of successful operations in nanoseconds, ascending.
     pub(crate) latencies: Vec<u64>,
+    /// The median latency of the writes that were served before the first fault, in nanoseconds.
+    pub(crate) healthy_write_latency: Option<u64>,
     /// The time in the load phase for which deposed itself could not test, in nanoseconds.
     pub(crate) stalled: u64,
     /// The fraction of the time in which clients tried to write that lies outside outages,
@@ -80,6 +82,11 @@ impl Service {
         let typical = percentile(&write_latencies, 50).unwrap_or(0);
         let shortest = typical.saturating_mul(OUTAGE_LATENCIES).max(OUTAGE_MIN);
 
+        let first_fault = injections(history).first().map_or(u64::MAX, |fault| fault.begin.time);
+        let healthy = served.iter().filter(|time| time.to < first_fault && !is_stalled(**time));
+        let mut healthy_latencies = Vec::from_iter(healthy.map(|time| time.length()));
+        healthy_latencies.sort_unstable();
+
         let untested = Interval::union(idle_periods(&attempts).into_iter().chain(stalls.clone()));
         let attempts = Interval::union(attempts);
         let write_gaps: Vec<_> =
@@ -97,6 +104,7 @@ impl Service {
             outages,
             stalled: total_until(&stalls, load_end),
             latencies,
+            healthy_write_latency: percentile(&healthy_latencies, 50),
             availability: (!attempts.is_empty() && tested > 0)
                 .then(|| 1.0 - down as f64 / tested as f64),
             has_final_reads: finals.iter().any(|op| op.outcome() == Outcome::Ok),

@@ -66,6 +66,10 @@ pub struct RunSummary {
     pub failover_ns: Vec<u64>,
     /// The acknowledged writes that were lost, if the workloads can tell.
     pub lost_writes: Option<u64>,
+    /// The acknowledged writes that the checkers tracked.
+    pub acknowledged_writes: Option<u64>,
+    /// The median latency of the writes before the first fault, in nanoseconds.
+    pub healthy_write_latency_ns: Option<u64>,
     /// Successful operations per second of the load phase.
     pub throughput: Option<f64>,
     /// The longest duration of each measure and anomaly, in seconds.
@@ -135,6 +139,8 @@ impl RunSummary {
         Self {
             failover_ns: metrics.failover_ns.clone(),
             lost_writes: metrics.lost_writes,
+            acknowledged_writes: metrics.acknowledged_writes,
+            healthy_write_latency_ns: metrics.healthy_write_latency_ns,
             throughput: metrics.throughput,
             longest: windows
                 .filter_map(|(name, ns)| Some((name.to_owned(), ns? as f64 / 1e9)))

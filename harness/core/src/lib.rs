@@ -25,6 +25,7 @@ mod nemesis;
 mod node;
 mod observed;
 pub mod plan;
+mod protection;
 mod records;
 pub mod recovery;
 mod remote;

@@ -14,6 +14,7 @@ use deposed_checkers::{Guarantee, Guarantees};
 use serde::{Deserialize, Serialize};
 
 pub use crate::limits::Limits;
+pub use crate::protection::Protection;
 use crate::{
     FaultPlan, FaultSpec, Instrument, Node, StoreBuild, SystemSource, UpgradePlan, Workload,
 };
@@ -102,8 +103,11 @@ pub struct SystemPlan {
     pub failover_time: Option<Duration>,
     /// Derived: statements from the vendor's documentation.
     pub claims: Vec<Claim>,
-    /// Derived: the options that protect against anomalies.
+    /// Derived: the mechanisms that protect against anomalies, and can be switched off.
     pub protections: Vec<Protection>,
+    /// Derived: the timers on which the time of a failover depends.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub timers: Vec<Timer>,
     /// Derived: regular expressions that mark a crash in a node's log.
     pub crash_patterns: Vec<String>,
     /// Derived: regular expressions that announce a stop on purpose in a node's log.
@@ -133,17 +137,17 @@ pub struct Claim {
     pub source: String,
 }
 
-/// An option of a system that protects against an anomaly.
+/// A timer of a store, as it is set for a run and as its vendor ships it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Protection {
-    /// The name of the anomaly, guarantee or checker that the option is about.
-    pub subject: String,
-    /// The option's name.
-    pub option: String,
-    /// The value that turns the protection on.
-    pub value: String,
-    /// Its effect and its limits.
-    pub note: Option<String>,
+pub struct Timer {
+    /// Its name in the store's manual.
+    pub name: String,
+    /// Its value in the run.
+    #[serde(with = "humantime_serde")]
+    pub value: Duration,
+    /// The vendor's default.
+    #[serde(with = "humantime_serde")]
+    pub vendor: Duration,
 }
 
 /// The workload and its options.

@@ -9,10 +9,12 @@
 //! 3. `document` arranges text and plots in a model that is independent of the output format.
 //! 4. `render` writes the formats and escapes all text.
 //!
-//! [`dashboard`] reports on suites over time, and [`scorecard`] on a validation of one store.
+//! [`dashboard`] reports on suites over time, [`scorecard`] on a validation of one store, and [`comparison`] on
+//! several designs.
 //!
 //! The crate reads no file, clock or network, so the same run always gives the same bytes.
 
+pub mod comparison;
 pub mod dashboard;
 mod document;
 mod plot;

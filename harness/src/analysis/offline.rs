@@ -2,7 +2,7 @@
 
 use anyhow::anyhow;
 use deposed_analysis::{
-    Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, Signature,
+    Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Milestone, Run, Signature,
     Status as FindingStatus, checkers,
 };
 use deposed_core::Waivers;
@@ -190,6 +190,14 @@ impl Analyzed {
         self.excerpts(|_| true, &selection, &Events::new(drop))
     }
 
+    /// Extracts the lines in which the nodes tell of the failover that a report's story is about.
+    fn milestones(&self, report: &Report<'_>) -> Vec<LogExcerpt> {
+        let Some(window) = report.story_window() else { return Vec::new() };
+        let filter = &|line: &str| Milestone::of(line).is_some();
+        let selection = Selection { window, filter, fold: true, limit: EXCERPT_LINES_MAX };
+        self.excerpts(|_| true, &selection, &Events::new(drop))
+    }
+
     /// Builds the report, which has the verdict.
     pub fn report(&self) -> Report<'_> {
         let Self { plan, record, history, crashes, checks, logs, shrink, .. } = self;
@@ -199,7 +207,7 @@ impl Analyzed {
                 finding.kind.as_str() != anomaly || finding.status == FindingStatus::Permitted
             });
         }
-        Report { assessment, logs, shrink: shrink.as_ref() }
+        Report { assessment, logs, milestones: &[], shrink: shrink.as_ref() }
     }
 
     /// Extracts lines from the logs of the `wanted` nodes, and warns of logs that cannot be read.
@@ -231,7 +239,10 @@ impl Analyzed {
     /// # Errors
     /// If a file cannot be written. Each is replaced atomically, so earlier ones stay readable.
     pub fn write(&self) -> Result<Vec<Line>, Failure> {
-        let (dir, report) = (&self.dir, self.report());
+        let dir = &self.dir;
+        let report = self.report();
+        let milestones = self.milestones(&report);
+        let report = Report { milestones: &milestones, ..report };
         for file in report.files() {
             dir.write(&file.name, file.text.as_bytes())?;
         }

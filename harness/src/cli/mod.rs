@@ -2,6 +2,7 @@
 
 mod check;
 mod client;
+mod compare;
 mod doctor;
 mod doctor_system;
 mod export;
@@ -60,6 +61,7 @@ struct Cli {
 enum Command {
     Run(Box<run::Args>),
     Validate(Box<validate::Args>),
+    Compare(Box<compare::Args>),
     Check(check::Args),
     Shrink(shrink::Args),
     Export(export::Args),
@@ -106,6 +108,7 @@ pub fn main(registry: Registry) -> ExitCode {
     let done = match cli.command {
         Command::Run(args) => run::main(&args, &registry),
         Command::Validate(args) => validate::main(&args, &registry),
+        Command::Compare(args) => compare::main(&args, &registry),
         Command::Trials(args) => validate::worker::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
         Command::Shrink(args) => shrink::main(&args, &registry),

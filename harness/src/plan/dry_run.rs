@@ -146,7 +146,7 @@ fn describe(
     let subject = format!("{} on {}", plan.system.name, plan.cluster.origin);
     let (mut lines, mut faults) = (Vec::new(), registry.nemeses.kinds_for(&**system));
     if let Some(search) = search {
-        lines.push(format!("Dry run of a validation of {subject}. Each trial is a run as below."));
+        lines.push(format!("Dry run of the trials of {subject}. Each is a run as below."));
         lines.extend(search.variations.iter().map(|variation| format!("Trials {variation}.")));
         faults.retain(|kind| search.faults.contains(&kind.name));
     } else {

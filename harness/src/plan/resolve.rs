@@ -334,7 +334,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     }
 }
 
-/// Reports the keys under `[claims]` and `[prevents]` that no finding could match.
+/// Reports the keys under `[claims]` and `[protections]` that no finding could match.
 fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
     let system = &plan.system;
     let mut checkers = BTreeSet::new();
@@ -345,7 +345,8 @@ fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
     }
     let guarantees = Guarantee::ALL.map(Guarantee::name);
     let claims = system.claims.iter().map(|claim| ("claims", &claim.subject));
-    let protections = system.protections.iter().map(|protection| ("prevents", &protection.subject));
+    let prevented = system.protections.iter().flat_map(|protection| &protection.prevents);
+    let protections = prevented.map(|subject| ("protections", subject));
     let is_known = |key: &String| {
         guarantees.contains(key)
             || checkers.contains(key)
@@ -436,6 +437,7 @@ fn load_system(
     planned.guarantees.clone_from(system.guarantees());
     planned.claims = system.claims().into();
     planned.protections = system.protections().into();
+    planned.timers = system.timers().into();
     Ok(Arc::new(system))
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::path::Path;
 
 use anyhow::anyhow;
 use deposed_core::{ClockReading, CollectedLog, NodeClock, wrong_times};
@@ -11,8 +12,7 @@ use super::deployment::{Deployment, on_each};
 use crate::run_dir::{HISTORY, RunDir};
 
 /// Parses the collected logs with the system's record parser, if it has one, and appends the
-/// events to the history. Returns their number. Truncations of files that hold state are
-/// forgotten.
+/// events to the history. Returns their number. Of a file that holds state, only the last contents count.
 pub(super) async fn append(
     deployment: &Deployment,
     dir: &RunDir,
@@ -37,11 +37,12 @@ pub(super) async fn append(
             wrong: wrong.get(&*node).cloned().unwrap_or_default(),
         };
         let name = file.rsplit('/').next().unwrap_or(file);
+        let mut contents = fs::read(dir.file(file))?;
         if records.is_state(name) {
             truncations.clear();
+            contents = last_contents(deployment, node, name).await?.unwrap_or(contents);
         }
-        let parsed =
-            records.read(name, &String::from_utf8_lossy(&fs::read(dir.file(file))?), &clock);
+        let parsed = records.read(name, &String::from_utf8_lossy(&contents), &clock);
         for op in parsed.map_err(|error| anyhow!("{node}: {error}"))? {
             let index = history.len() as u64 + count;
             jsonl::write_op(
@@ -55,4 +56,20 @@ pub(super) async fn append(
     file.write_all(&bytes)?;
     file.sync_all()?;
     Ok(count)
+}
+
+/// Reads a log from its node, unless only a pattern names it. The collected copy has every line that the file
+/// has ever had, so a write that the store has rolled back would seem to have survived.
+async fn last_contents(
+    deployment: &Deployment,
+    node: &str,
+    name: &str,
+) -> anyhow::Result<Option<Vec<u8>>> {
+    let remote =
+        deployment.cluster.remote(node).ok_or_else(|| anyhow!("{node} is not connected"))?;
+    let services = deployment.system.services(remote.node());
+    let mut paths = services.iter().flat_map(|service| &service.logs).map(Path::new);
+    let Some(path) = paths.find(|path| path.ends_with(name)) else { return Ok(None) };
+    let contents = remote.download(path).await.map_err(|error| anyhow!("{node}: {error}"))?;
+    Ok(Some(contents))
 }

@@ -42,7 +42,8 @@ impl CpuTimes {
 
 /// One worker's view of whether the machine has room for its next trial.
 pub(super) struct Admission {
-    cores: usize,
+    /// The number of trials that begin without waiting.
+    at_once: usize,
     state: State,
 }
 
@@ -56,8 +57,8 @@ enum State {
 }
 
 impl Admission {
-    pub(super) const fn new(cores: usize) -> Self {
-        Self { cores, state: State::New }
+    pub(super) const fn new(at_once: usize) -> Self {
+        Self { at_once, state: State::New }
     }
 
     /// Decides whether the worker may start a trial beside those with the numbers in `running`.
@@ -69,7 +70,7 @@ impl Admission {
     ) -> bool {
         let has_room = match &self.state {
             _ if running.is_empty() => true,
-            State::New => running.len() < self.cores,
+            State::New => running.len() < self.at_once,
             State::Admitted(start) => times.idle_since(*start) >= SATURATED_BELOW,
             State::Waiting { running: watched, since, times: start } if *watched == running => {
                 if now < *since + WINDOW {

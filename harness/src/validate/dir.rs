@@ -1,4 +1,5 @@
-//! The directory of one validation: `results/validations/<system>/<UTC time>-<id>/`.
+//! The directory of one validation: `results/validations/<system>/<UTC time>-<id>/`. That of a comparison is
+//! the same, below `results/comparisons/`.
 //!
 //! Trial `N` has its run directory in `trials/N/` and its [`Record`] in `trials/N.json`. While it
 //! runs, its worker holds a lock on `trials/N.lock`, so the trials of a dead worker can be told.
@@ -17,6 +18,7 @@ use deposed_history::Effect;
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
+use super::comparison::ComparisonPlan;
 use super::controls::ControlResults;
 use super::coverage::Coverage;
 use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
@@ -29,6 +31,7 @@ use crate::suite::manifest::slug;
 
 /// The directory below the results directory that holds all validations.
 pub(crate) const VALIDATIONS_DIR: &str = "validations";
+const COMPARISONS_DIR: &str = "comparisons";
 const MANIFEST: &str = "validation.json";
 const CONTROLS: &str = "controls.json";
 
@@ -48,12 +51,39 @@ pub(crate) struct Manifest {
     pub(crate) target: Vec<String>,
     /// All that the current execution is for, unless it is a whole search.
     pub(crate) focus: Option<Focus>,
+    /// The designs and experiments, if the trials are those of a comparison instead of a search.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) comparison: Option<ComparisonPlan>,
     /// The results of the controls, once a worker has written them to a file of their own.
     #[serde(skip)]
     pub(crate) controls: Option<ControlResults>,
 }
 
 impl Manifest {
+    /// Creates the manifest of a search that starts now, and continues no other.
+    pub(super) fn new(plan: Plan, budget: Duration) -> Self {
+        Self {
+            plan,
+            budget,
+            deadline: Utc::now() + budget,
+            earlier: Coverage::default(),
+            target: Vec::new(),
+            focus: None,
+            comparison: None,
+            controls: None,
+        }
+    }
+
+    /// Sets what the workers test. A directory may come from elsewhere, so what it had there must not stay.
+    pub(crate) fn direct_workers(
+        &mut self,
+        target: Vec<String>,
+        comparison: Option<ComparisonPlan>,
+    ) {
+        self.target = target;
+        self.comparison = comparison;
+    }
+
     /// The part of the budget that is left.
     pub(crate) fn remaining(&self) -> Duration {
         (self.deadline - Utc::now()).to_std().unwrap_or_default().min(self.budget)
@@ -66,22 +96,24 @@ impl Manifest {
 
     /// Whether another plan tests the same build and configuration on as many nodes.
     pub(crate) fn tests_same_store(&self, other: &Plan) -> bool {
-        let store = |plan: &Plan| {
-            let system = &plan.system;
-            let build = system.build.as_ref().map(|build| build.sha256.clone());
-            let second = system.upgrade.iter().flat_map(|upgrade| &upgrade.build);
-            let build = (build, Vec::from_iter(second.map(|build| build.sha256.clone())));
-            let description = system.source.as_ref().map(|source| source.text.clone());
-            (
-                description,
-                (build, system.uploads_sha256.clone()),
-                system.set.clone(),
-                system.guarantees.clone(),
-                plan.cluster.nodes.len(),
-            )
-        };
-        store(&self.plan) == store(other)
+        is_same_store(&self.plan, other)
     }
+}
+
+/// Whether two plans test the same build and configuration on as many nodes.
+pub(super) fn is_same_store(a: &Plan, b: &Plan) -> bool {
+    let builds = |plan: &Plan| {
+        let second = plan.system.upgrade.iter().map(|upgrade| &upgrade.build);
+        let both = [&plan.system.build].into_iter().chain(second);
+        Vec::from_iter(both.map(|build| build.as_ref().map(|build| build.sha256.clone())))
+    };
+    let description = |plan: &Plan| plan.system.source.as_ref().map(|source| source.text.clone());
+    description(a) == description(b)
+        && builds(a) == builds(b)
+        && a.system.uploads_sha256 == b.system.uploads_sha256
+        && a.system.set == b.system.set
+        && a.system.guarantees == b.system.guarantees
+        && a.cluster.nodes.len() == b.cluster.nodes.len()
 }
 
 /// One validation on disk.
@@ -115,27 +147,41 @@ impl ValidationDir {
             Some(dir.manifest.earlier.with(&dir.records))
         };
         let earlier = Self::latest(results, &plan).and_then(coverage_of).or_else(|| {
-            let other_build = Self::all(results, &plan).max_by_key(|dir| dir.manifest.plan.created);
+            let other_build = Self::all(results, VALIDATIONS_DIR, &plan)
+                .max_by_key(|dir| dir.manifest.plan.created);
             other_build.and_then(coverage_of).map(Coverage::for_new_build)
         });
-        let parent = results.join(VALIDATIONS_DIR).join(slug(&plan.system.name));
+        let manifest =
+            Manifest { earlier: earlier.unwrap_or_default(), ..Manifest::new(plan, budget) };
+        Self::create_in(results, VALIDATIONS_DIR, exact_path, &manifest)
+    }
+
+    /// Starts a comparison, in a new directory below `results`. `plan` is that of its first design.
+    pub(crate) fn create_comparison(
+        results: &Path,
+        plan: Plan,
+        comparison: ComparisonPlan,
+        budget: Duration,
+    ) -> Result<Self, Failure> {
+        let manifest = Manifest { comparison: Some(comparison), ..Manifest::new(plan, budget) };
+        Self::create_in(results, COMPARISONS_DIR, None, &manifest)
+    }
+
+    fn create_in(
+        results: &Path,
+        kind: &str,
+        exact_path: Option<&Path>,
+        manifest: &Manifest,
+    ) -> Result<Self, Failure> {
+        let plan = &manifest.plan;
+        let parent = results.join(kind).join(slug(&plan.system.name));
         let name = format!("{}-{}", plan.created.format("%Y-%m-%dT%H-%M-%SZ"), plan.id);
         let path = exact_path.map_or_else(|| parent.join(&name), Path::to_owned);
         if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
             return Err(Failure::usage(anyhow!("{} is not empty", path.display())));
         }
         fs::create_dir_all(path.join("trials")).map_err(io_failure("create", &path))?;
-        let (deadline, earlier) = (Utc::now() + budget, earlier.unwrap_or_default());
-        let manifest = Manifest {
-            plan,
-            budget,
-            deadline,
-            earlier,
-            target: Vec::new(),
-            focus: None,
-            controls: None,
-        };
-        write_json(&path.join(MANIFEST), &manifest)?;
+        write_json(&path.join(MANIFEST), manifest)?;
         if exact_path.is_none() {
             link_latest(&parent, name.as_ref())?;
         } else if let Ok(within) = path.strip_prefix(results) {
@@ -156,13 +202,23 @@ impl ValidationDir {
 
     /// Finds the newest validation below `results` of the store that a resolved plan tests.
     pub(crate) fn latest(results: &Path, plan: &Plan) -> Option<Self> {
-        let same = Self::all(results, plan).filter(|dir| dir.manifest.tests_same_store(plan));
+        let same = Self::all(results, VALIDATIONS_DIR, plan)
+            .filter(|dir| dir.manifest.tests_same_store(plan));
         same.max_by_key(|dir| dir.manifest.plan.created)
     }
 
-    /// Opens the validations below `results` of a plan's system, whatever their builds and settings.
-    fn all(results: &Path, plan: &Plan) -> impl Iterator<Item = Self> + use<> {
-        let entries = fs::read_dir(results.join(VALIDATIONS_DIR).join(slug(&plan.system.name)));
+    /// Finds the newest comparison below `results` that has the same designs and experiments.
+    pub(crate) fn latest_comparison(results: &Path, comparison: &ComparisonPlan) -> Option<Self> {
+        let all = Self::all(results, COMPARISONS_DIR, &comparison.plans[0]);
+        let is_same = |dir: &Self| {
+            dir.manifest.comparison.as_ref().is_some_and(|earlier| earlier.is_same_as(comparison))
+        };
+        all.filter(is_same).max_by_key(|dir| dir.manifest.plan.created)
+    }
+
+    /// Opens the directories of one kind for a plan's system, whatever their builds and settings.
+    fn all(results: &Path, kind: &str, plan: &Plan) -> impl Iterator<Item = Self> + use<> {
+        let entries = fs::read_dir(results.join(kind).join(slug(&plan.system.name)));
         entries.into_iter().flatten().flatten().filter_map(|entry| Self::open(&entry.path()).ok())
     }
 
@@ -274,7 +330,9 @@ impl ValidationDir {
         let mut outcome = checked.unwrap_or(Outcome { end, ..Outcome::default() });
         // Packages are known only once they run, and may have been upgraded since the first trial.
         let only_build = |run: &RunSummary| run.build.clone().filter(|_| run.upgraded_to.is_none());
-        let first = self.records.iter().filter_map(Record::checked_run).find_map(only_build);
+        let design = claim.record.trial.purpose.design();
+        let alike = self.records.iter().filter(|record| record.trial.purpose.design() == design);
+        let first = alike.filter_map(Record::checked_run).find_map(only_build);
         if first.zip(only_build(&outcome.run)).is_some_and(|(first, own)| first != own) {
             outcome = Outcome { end: End::OtherBuild, ..Outcome::default() };
         }

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use deposed_analysis::validation::{Column, FaultsNeeded, Injected};
-use deposed_analysis::{FindingRecord, Impact, Recurrence, Signature};
+use deposed_analysis::{FindingRecord, Impact, Recurrence, RunSummary, Signature};
 
 use super::store::Store;
 use super::trial::{FindingKey, Purpose, Record};
@@ -170,7 +170,12 @@ impl<'a> FindingGroup<'a> {
 
     /// Whether a trial has the finding's main symptom, or `None` if it cannot tell.
     pub(super) fn recurs_in(&self, record: &Record) -> Option<bool> {
-        self.recurrence.in_run(record.checked_run()?)
+        self.recurs_in_run(record.checked_run()?)
+    }
+
+    /// The same for a run.
+    pub(super) fn recurs_in_run(&self, run: &RunSummary) -> Option<bool> {
+        self.recurrence.in_run(run)
     }
 
     /// The violation of a trial that is the finding's main symptom, if it has one.

@@ -7,12 +7,15 @@
 //! [search] choose the next, and run it on a new deployment. The search, the [coverage], the
 //! [findings] and the [scorecard] are pure functions of that list, so there is no other state to
 //! resume from.
+//!
+//! A [comparison] has the same directory and the same workers. Only its choice of the next trial differs.
 
 mod admission;
 mod alternatives;
 mod avoidance;
 pub(crate) mod baseline;
 mod cluster;
+pub(crate) mod comparison;
 mod controls;
 mod coverage;
 mod crash_points;
@@ -20,6 +23,7 @@ pub(crate) mod dir;
 pub(crate) mod findings;
 mod probes;
 mod reduction;
+mod remedy;
 pub(crate) mod scorecard;
 pub(crate) mod search;
 pub(crate) mod store;

@@ -21,6 +21,7 @@ use super::crash_points::{self, Site};
 use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
 use super::reduction::{Investigation, investigate};
+use super::remedy::Remedy;
 use super::store::Store;
 use super::trial::{End, Purpose, Record, Topic};
 
@@ -75,14 +76,16 @@ impl Validation<'_> {
             has_client_retries: plan.system.has_client_retries,
             waived_anomalies: self.waived_anomalies(),
             failovers: self.failovers(),
+            timers: plan.system.timers.clone(),
             depth: self.depth(),
             left_out: self.left_out(),
         }
     }
 
     fn describe(&self, finding: &FindingGroup<'_>) -> scorecard::ScorecardFinding {
-        let Investigation { simplest: record, reduction, .. } =
-            investigate(finding, self.records, self.store);
+        let investigation = investigate(finding, self.records, self.store);
+        let remedy = Remedy::of(finding, &investigation, self.records, self.store);
+        let Investigation { simplest: record, reduction, .. } = investigation;
         let (round, rounds) = record.round();
         let played = record.played().and_then(|played| {
             if matches!(record.trial.purpose, Purpose::Reduction { .. }) {
@@ -133,6 +136,7 @@ impl Validation<'_> {
             reduced: reduction.is_complete,
             repeats: reduction.repeats,
             with_defaults: reduction.with_defaults,
+            remedy: remedy.map(|remedy| remedy.result()),
             report: Some(format!("{run}/report.html")),
             command: format!("deposed run {}", Vec::from_iter(flags).join(" ")),
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_checkers::{Guarantee, Guarantees};
 use deposed_core::FaultFamily;
-use deposed_core::plan::{Plan, WorkloadPlan};
+use deposed_core::plan::{Plan, Protection, WorkloadPlan};
 use deposed_report::scorecard::Omission;
 
 use super::cluster::SizedCluster;
@@ -21,6 +21,15 @@ const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sizes of the smallest clusters that survive the loss of one node, and of two.
 const USUAL_SIZES: [usize; 2] = [3, 5];
 
+/// The user's choices on one cluster.
+pub(crate) struct Target {
+    /// The plan that trials start from. It is unresolved and has secrets, but names the build.
+    pub(crate) base: Plan,
+    /// The same plan resolved, without faults other than an upgrade.
+    pub(crate) test: Test,
+    pub(crate) store: Store,
+}
+
 /// A store on a given set of nodes, as its description presents it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Store {
@@ -34,6 +43,9 @@ pub(crate) struct Store {
     pub(super) stress: BTreeMap<String, String>,
     /// The alternative values of those options.
     pub(super) alternatives: BTreeMap<String, Vec<String>>,
+    /// The protections that its options can switch on, and the values of those options.
+    pub(super) protections: Vec<Protection>,
+    pub(super) options: BTreeMap<String, String>,
     /// The clusters to test, that of the user's size first.
     pub(super) clusters: Vec<SizedCluster>,
     pub(super) timers: Timers,
@@ -155,7 +167,20 @@ impl Store {
         let tested = workloads.iter().flat_map(|workload| workload.guarantees.clone()).collect();
         let shows_lag = system.primaries().is_some() || system.state_probe().is_some();
         let probes = Probes::new(settings, &clusters[0], timers, &tested, shows_lag);
-        Self { workloads, waived, probes, stress, alternatives, clusters, timers, left_out }
+        let protections = if info.attached { Vec::new() } else { plan.system.protections.clone() };
+        let options = plan.system.options.clone();
+        Self {
+            workloads,
+            waived,
+            probes,
+            stress,
+            alternatives,
+            protections,
+            options,
+            clusters,
+            timers,
+            left_out,
+        }
     }
 
     /// Returns the guarantees that the workloads exist to test.

@@ -319,16 +319,7 @@ fn any_walk() -> Record {
 
 fn scorecard(records: &[Record]) -> Scorecard {
     let (plan, store) = (test_of("toy").plan, &*TOY_STORE);
-    let (deadline, earlier) = (plan.created, Coverage::default());
-    let manifest = &Manifest {
-        plan,
-        budget: MINUTE,
-        deadline,
-        earlier,
-        target: Vec::new(),
-        focus: None,
-        controls: None,
-    };
+    let manifest = &Manifest::new(plan, MINUTE);
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
         .scorecard(MINUTE, None)
 }
@@ -1125,5 +1116,43 @@ fn a_fault_that_cannot_work_is_not_planned_again() {
         // The trials that run at the same time do not know of each other's results.
         assert!((1..=TOY_STORE.clusters.len() * JOBS).contains(&planned), "{planned}");
         assert!(scorecard(&records).left_out.iter().any(|omission| omission.why == "no vDSO"));
+    });
+}
+
+#[test]
+fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_else() {
+    let protection = deposed_core::plan::Protection {
+        name: "sync".into(),
+        prevents: vec!["durability".into()],
+        on: [("sync".into(), "always".into())].into(),
+        off: [("sync".into(), "never".into())].into(),
+        ..Default::default()
+    };
+    let store = &Store { protections: vec![protection], ..TOY_STORE.clone() };
+    for_each_seed(|seed| {
+        let records = simulate_with(seed, store, &Coverage::default(), |trial, outcome| {
+            let syncs = trial.config.settings.contains_key("sync");
+            outcome.run.throughput = Some(if syncs { 400.0 } else { 900.0 });
+            if !syncs {
+                violate(outcome, "lost-acked-write", |injection| injection.fault == "kill");
+            }
+        });
+        let manifest = &Manifest::new(test_of("toy").plan, MINUTE);
+        let validation =
+            Validation { store, manifest, records: &records, path: "".as_ref(), run_flags: &[] };
+        let card = validation.scorecard(MINUTE, None);
+        let text = Vec::from_iter(card.terminal().split_whitespace()).join(" ");
+        assert!(
+            text.contains("With sync (sync=always) it recurred in 0 of 5 runs, and without it in"),
+            "{text}"
+        );
+        assert!(
+            text.contains(
+                "is 400/s (in all 5 runs) with it and 900/s (in all 5 runs) without: worse"
+            ),
+            "{text}"
+        );
+        let has_remedy = |record: &&Record| record.trial.config.settings.contains_key("sync");
+        assert!(records.iter().filter(has_remedy).all(|record| record.verdict().is_none()));
     });
 }

@@ -94,6 +94,19 @@ pub(crate) enum Purpose {
     Stall { trial: usize },
     /// Does a finding recur with this trial's configuration?
     Reduction { finding: FindingKey },
+    /// Does it recur with the protection that the description names for it?
+    Remedy { finding: FindingKey },
+    /// How fast is the store without faults, with that protection or without it?
+    Price { finding: FindingKey, has_remedy: bool },
+    /// What does one design of a comparison do in an experiment? All designs get the same seed in a round.
+    Comparison { design: usize, experiment: usize, round: usize },
+}
+
+impl Purpose {
+    /// Returns the position of the design that the trial tests. A validation has only one.
+    pub(super) const fn design(self) -> usize {
+        if let Self::Comparison { design, .. } = self { design } else { 0 }
+    }
 }
 
 /// The violation that started a finding.
@@ -151,8 +164,12 @@ impl Record {
         self.outcome.as_ref().map(|outcome| &outcome.end)
     }
 
-    /// The trial's verdict, if it ran to its end or found a violation.
+    /// The trial's verdict, if it ran to its end or found a violation. The trials of a remedy have none,
+    /// since what holds or breaks with other settings is no result for the store that the user named.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
+        if matches!(self.trial.purpose, Purpose::Remedy { .. } | Purpose::Price { .. }) {
+            return None;
+        }
         match self.end()? {
             End::Checked { verdict } => Some(*verdict),
             _ => None,

@@ -1,4 +1,4 @@
-//! Runs the trials of a validation one after another, on one set of nodes.
+//! Runs the trials of a validation or a comparison one after another, on one set of nodes.
 
 use std::future::pending;
 use std::path::PathBuf;
@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use deposed_analysis::Ending;
-use deposed_core::plan::Plan;
 use deposed_core::scenario::{ExperimentEvent, ExperimentRecord, Place};
 use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Op, Position};
 
@@ -16,7 +15,7 @@ use super::admission::{Admission, CpuTimes};
 use super::controls::ControlResults;
 use super::dir::ValidationDir;
 use super::search::Search;
-use super::store::Store;
+use super::store::Target;
 use super::trial::{End, Purpose, Record, TrialCounts};
 use crate::cluster::inventory::NodeSpec;
 use crate::event::{Event, Events};
@@ -35,19 +34,22 @@ const CONTROL_ATTEMPTS: u32 = 2;
 /// The pause of a worker that has nothing to do until another's trial has ended.
 const IDLE: Duration = Duration::from_secs(1);
 
+/// The trials for each core with which a comparison begins. Its trials mostly wait for the store's timers, and
+/// are too short to be watched before the next one starts.
+pub(crate) const COMPARED_PER_CORE: usize = 2;
+
 /// The context in which trials run.
 pub(crate) struct Worker<'a> {
-    pub(crate) store: &'a Store,
-    /// The user's choices, with secrets, and with the build of the store already fetched.
-    pub(crate) base: &'a Plan,
+    /// The store of a validation, or one for each design of a comparison.
+    pub(crate) targets: &'a [Target],
     pub(crate) registry: &'a Registry,
     pub(crate) consent: Consent,
     pub(crate) events: &'a Events,
     pub(crate) interrupt: &'a Interrupt,
     /// Whether the worker shares a machine with others, and starts a trial only if that has room for it.
     pub(crate) yields: bool,
-    /// Called with each trial's run directory before the trial starts.
-    pub(crate) on_start: &'a dyn Fn(&RunDir),
+    /// Called with each trial's run directory and test before the trial starts.
+    pub(crate) on_start: &'a dyn Fn(&RunDir, &Test),
 }
 
 impl Worker<'_> {
@@ -57,12 +59,15 @@ impl Worker<'_> {
         dir: &mut ValidationDir,
         nodes: &[NodeSpec],
     ) -> Result<(), Failure> {
-        if !self.await_controls(dir, nodes).await? {
+        let is_comparison = dir.manifest.comparison.is_some();
+        // The trials of a comparison are judged as plain runs are, by their own evidence.
+        if !is_comparison && !self.await_controls(dir, nodes).await? {
             return Ok(());
         }
         let mut failures = 0;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut admission =
-            Admission::new(std::thread::available_parallelism().map_or(1, usize::from));
+            Admission::new(if is_comparison { cores * COMPARED_PER_CORE } else { cores });
         while self.interrupt.level() == InterruptLevel::None {
             let claim = dir.claim(|ValidationDir { manifest, records, .. }| {
                 let running = records
@@ -74,8 +79,11 @@ impl Worker<'_> {
                 {
                     return None;
                 }
+                if let Some(comparison) = &manifest.comparison {
+                    return comparison.next(records, manifest.remaining());
+                }
                 let search = Search {
-                    store: self.store,
+                    store: &self.targets[0].store,
                     seed: manifest.plan.seed,
                     records,
                     earlier: &manifest.earlier,
@@ -99,7 +107,7 @@ impl Worker<'_> {
                 Some(End::OtherBuild) => {
                     return Err(Failure::usage(anyhow!(
                         "the nodes now run another build of the store than the earlier trials did; \
-                         start a new validation, without --resume"
+                         start again, without --resume"
                     )));
                 }
                 Some(End::Failed { reason } | End::Unsupported { reason })
@@ -155,7 +163,7 @@ impl Worker<'_> {
         limit: Duration,
         nodes: &[NodeSpec],
     ) -> Result<Option<Conformance>, Failure> {
-        let mut plan = self.base.clone();
+        let mut plan = self.targets[0].base.clone();
         // No one workload has to check what the user asks for, and the controls check none of it.
         plan.system.guarantee_overrides.clear();
         plan.system.upgrade = None;
@@ -181,8 +189,13 @@ impl Worker<'_> {
         Record { number, trial, .. }: &Record,
         nodes: &[NodeSpec],
     ) -> Result<End, Failure> {
-        let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
-        let mut plan = self.store.plan(&trial.config, self.base, seed);
+        let Target { base, store, .. } = &self.targets[trial.purpose.design()];
+        let offset = match trial.purpose {
+            Purpose::Comparison { round, .. } => round,
+            _ => *number,
+        };
+        let seed = dir.manifest.plan.seed.wrapping_add(offset as u64);
+        let mut plan = store.plan(&trial.config, base, seed);
         plan.fail_fast &= !trial.goes_on;
         let failed = dir.manifest.controls.iter().flat_map(|controls| controls.failed.keys());
         plan.system.failed_instruments = failed.copied().collect();
@@ -191,19 +204,22 @@ impl Worker<'_> {
             Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),
         };
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
-        (self.on_start)(&run_dir);
+        (self.on_start)(&run_dir, &test);
         let has_finished_any = Arc::new(AtomicBool::new(false));
         let events =
             counting(self.events.clone(), dir.counts_path(*number), has_finished_any.clone());
-        // A part of a reduction trial would pass for a miss.
-        let is_reduction = matches!(trial.purpose, Purpose::Reduction { .. });
-        let is_worth_finishing = || !is_reduction && has_finished_any.load(Ordering::Relaxed);
+        // A part of a trial that is counted would pass for a miss.
+        let is_counted = matches!(
+            trial.purpose,
+            Purpose::Reduction { .. } | Purpose::Remedy { .. } | Purpose::Comparison { .. }
+        );
+        let is_worth_finishing = || !is_counted && has_finished_any.load(Ordering::Relaxed);
         let own_interrupt = Interrupt::new();
         let result = tokio::select! {
             result = run(&test, nodes, &run_dir, &events, &own_interrupt) => result,
             never = self.pass_on_interrupts(&own_interrupt, is_worth_finishing) => never,
         };
-        let is_own_size = trial.config.nodes == self.store.clusters[0].nodes;
+        let is_own_size = trial.config.nodes == store.clusters[0].nodes;
         Ok(match result.ending {
             // The signal that ends a worker may reach its lab first.
             _ if self.interrupt.level() != InterruptLevel::None => End::CutOff,

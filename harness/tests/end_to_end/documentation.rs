@@ -87,7 +87,22 @@ fn the_readmes_redis_example_shows_its_violation() {
 #[test]
 fn the_other_commands_of_the_readme_run() {
     let commands = shell_commands(README);
-    let [run, tests, _, _, _, validate, new, doctor, suite, upgrade, hosts, foreign] = commands[..]
+    let [
+        run,
+        tests,
+        _,
+        _,
+        _,
+        validate,
+        compare,
+        protections,
+        new,
+        doctor,
+        suite,
+        upgrade,
+        hosts,
+        foreign,
+    ] = commands[..]
     else {
         panic!("the tests must run each of {commands:#?}");
     };
@@ -96,6 +111,8 @@ fn the_other_commands_of_the_readme_run() {
     let run_with = |command, flags: &str| sandbox.run(&format!("{} {flags}", arguments(command)));
     run_with(run, &until_writes(100)).exits(0);
     run_with(validate, "--budget 1s --jobs 1").exits(2).prints(&["scorecard.html"]);
+    run_with(compare, "--dry-run").exits(0).prints(&["min-replicas-to-write 1"]);
+    run_with(protections, "--dry-run").exits(0).prints(&["without quorum"]);
     run_with(new, "").exits(0);
     run_with(doctor, "--lab-nodes 1").exits(0);
     run_with(suite, "--only canary").exits(0).prints(&["1 passed"]);
@@ -120,7 +137,7 @@ fn the_worked_examples_have_the_documented_anomalies() {
 
 #[test]
 fn the_short_help_of_the_main_commands_fits_on_a_screen() {
-    for name in ["run", "validate"] {
+    for name in ["run", "validate", "compare"] {
         let command = deposed::cli::command().find_subcommand(name).unwrap().clone();
         let help = command.term_width(100).render_help().to_string();
         assert!(help.lines().count() <= 45, "{help}");

@@ -71,3 +71,22 @@ fn a_leader_that_is_cut_off_is_powered_off_and_comes_back() {
     let report = std::fs::read_to_string(sandbox.latest().join("report.html")).unwrap();
     assert!(report.contains(" by n4"));
 }
+
+/// The old leader's log file has had those writes, until it was cut back to that of its successor.
+#[test]
+fn writes_that_an_old_leader_has_rolled_back_are_lost() {
+    let sandbox = Sandbox::new();
+    let steps = json!([
+        { "wait": "writes:10" },
+        { "victim": "leader" },
+        { "inject": "partition:victim" },
+        { "wait": "failover" },
+        { "wait": "writes:100" },
+        { "heal": "partition:victim" },
+        { "wait": "writes:200" },
+    ]);
+    let run = "run standby --workload failover-log --set failover=timeout --set acks=local \
+               --guarantee durability=true --recovery-time 5s --time 5m";
+    let finished = sandbox.run(&format!("{run} --scenario {}", json!({ "steps": steps })));
+    finished.exits(1).prints(&["acknowledged writes lost"]);
+}

@@ -18,6 +18,7 @@ mod checkpoints;
 mod claims;
 mod clocks;
 mod clusters;
+mod comparisons;
 mod documentation;
 mod errors;
 mod faults;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use deposed_agent::files::{ChangeFile, FileChange, InspectPath, PathKind};
 use deposed_agent::host::UserExists;
 use deposed_checkers::Guarantees;
-use deposed_core::plan::{Claim, Protection};
+use deposed_core::plan::{Claim, Protection, Timer};
 use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
     Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
@@ -49,6 +49,7 @@ pub struct DescribedSystem {
     pub(super) guarantees: Guarantees,
     pub(super) claims: Vec<Claim>,
     pub(super) protections: Vec<Protection>,
+    pub(super) timers: Vec<Timer>,
     /// Whether a start command runs the program of `[builds]` by name, or refers to `store`.
     pub(super) starts_build: bool,
     /// The file names under `[logs] audit`.
@@ -72,9 +73,14 @@ impl DescribedSystem {
         &self.claims
     }
 
-    /// The system's own options that protect against anomalies.
+    /// The store's protections against anomalies, in the order of the description.
     pub fn protections(&self) -> &[Protection] {
         &self.protections
+    }
+
+    /// The timers on which the time of a failover depends, as the chosen options set them.
+    pub fn timers(&self) -> &[Timer] {
+        &self.timers
     }
 
     /// The part of the description that is the same on every node.

@@ -123,9 +123,12 @@ pub(super) struct SystemFile {
     /// The vendor's statement on an anomaly, a guarantee or a checker, followed by `(URL)`.
     #[serde(default)]
     pub(super) claims: IndexMap<String, Template>,
-    /// The option that prevents an anomaly, or a violation of a guarantee.
+    /// The mechanisms that prevent anomalies, by name, each with the options that switch it on and off.
     #[serde(default)]
-    pub(super) prevents: IndexMap<String, PreventsEntry>,
+    pub(super) protections: IndexMap<String, Spanned<ProtectionSection>>,
+    /// The timers on which the time of a failover depends, by their names in the store's manual.
+    #[serde(default)]
+    pub(super) timers: IndexMap<String, TimerEntry>,
     /// The faults that the store's manual rules out, each with the reason. A validation leaves them out.
     #[serde(default)]
     pub(super) declines: BTreeMap<String, String>,
@@ -134,14 +137,35 @@ pub(super) struct SystemFile {
     pub(super) guarantees: IndexMap<String, Scalar>,
 }
 
-/// An option of the system that protects against an anomaly.
+/// A mechanism that prevents anomalies, such as a quorum, a lease, a fencing token or a sync.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PreventsEntry {
-    /// `NAME=VALUE`, as for `--set`.
-    pub(super) set: Spanned<String>,
+pub(super) struct ProtectionSection {
+    /// The anomalies that it prevents, or the guarantees or checkers that rely on it.
+    pub(super) prevents: Vec<String>,
+    /// The options that switch it on.
+    pub(super) on: BTreeMap<String, String>,
+    /// The options that switch it off. They apply on top of `on`.
+    pub(super) off: BTreeMap<String, String>,
+    /// The workloads that use what it protects. By default, one is chosen by its guarantees.
+    #[serde(default)]
+    pub(super) workloads: Vec<String>,
+    /// The faults that challenge it, as for `--faults`. The default is those that depose a leader.
+    #[serde(default)]
+    #[schemars(with = "Vec<String>")]
+    pub(super) faults: Vec<deposed_core::FaultSpec>,
     /// A sentence on how it helps, or on its limits.
     pub(super) note: Option<String>,
+}
+
+/// A timer of the store.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TimerEntry {
+    /// The duration to which this description sets it, such as `{{ options.election_ms }}ms`.
+    pub(super) value: Template,
+    /// The vendor's default, such as `10s`.
+    pub(super) vendor: Template,
 }
 
 /// An option that users choose with `--set NAME=VALUE`.

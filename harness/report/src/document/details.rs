@@ -9,30 +9,33 @@ use crate::summary::journal::journal_lines;
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, fault, sentence};
 
-const LIMITS: [&str; 4] = [
-    "A run can show that a defect exists, but not that none does. The seed fixes the operations \
-     and faults, not their interleaving, so a repeat may end differently.",
-    "Operations are timed by one monotonic clock on the controller. One that times out is \
-     indeterminate: it may take effect later or never, and is never counted as lost.",
-    "Leaders are polled, so their terms can lag by a second or two, and a paused leader is not \
-     shown. No anomaly is derived from these polls.",
-    "An outage is a time of at least 250 ms in which clients tried to write and no write survived. \
-     RTO is the longest such wait around a failover, and availability is the share of the load \
-     outside outages. Both depend on the clients' rate and timeout.",
-];
+const REPEAT_LIMIT: &str = "A run can show that a defect exists, but not that none does. The seed fixes \
+    the operations and faults, not their interleaving, so a repeat may end differently.";
+const TIMING_LIMIT: &str = "Operations are timed by one monotonic clock on the controller. One that times \
+    out is indeterminate: it may take effect later or never, and is never counted as lost.";
+const POLLING_LIMIT: &str = "Leaders are polled, so their terms can lag by a second or two, and a paused \
+    leader is not shown. No anomaly is derived from these polls. RTO is the longest wait for a surviving \
+    write around a failover.";
+const UNPOLLED_LIMIT: &str =
+    "No poll found a node that leads, so if the store has one, its changes were not counted.";
+const OUTAGE_LIMIT: &str = "An outage is a time of at least 250 ms in which clients tried to write and no \
+    write survived, and availability is the share of the load outside outages. Both depend on the clients' \
+    rate and timeout.";
 
 pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     let section = |title: &str, blocks| Block::Section(title.into(), blocks);
     let collapsed = |title: &str, blocks| Block::Collapsed(title.into(), blocks);
     let checks = Block::table(
         ["Check", "Verdict", "Result", "Property"],
-        report.run.checks.iter().map(check),
+        report.run.checks.iter().map(|own| check(report, own)),
     );
     let undecided = Block::list(report.undecided().iter().map(|part| sentence(part)));
+    let leaders = if report.timeline.polled { POLLING_LIMIT } else { UNPOLLED_LIMIT };
+    let limits = [REPEAT_LIMIT, TIMING_LIMIT, leaders, OUTAGE_LIMIT];
     vec![
         section("Throughput and latency", plots(report)),
         section("Checks", vec![checks, collapsed("Undecided parts", vec![undecided])]),
-        section("Limits of this report", vec![Block::list(LIMITS.map(Into::into))]),
+        section("Limits of this report", vec![Block::list(limits.map(Into::into))]),
         collapsed("Faults and their evidence", vec![faults(report)]),
         collapsed("Measured durations", vec![durations(report)]),
         collapsed("Operation counts", vec![operations(report)]),
@@ -41,12 +44,15 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     ]
 }
 
-fn check(Check { analysis, .. }: &Check) -> [Text; 4] {
+fn check(report: &Report<'_>, Check { analysis, .. }: &Check) -> [Text; 4] {
     [
         Text::new(Style::Strong, &analysis.checker),
         Text::new(Style::Colored(analysis.verdict), analysis.verdict.as_str()),
         text::cut(&analysis.summary, 400).into(),
-        Text::new(Style::Soft, glossary::property(&analysis.checker)),
+        Text::new(
+            Style::Soft,
+            glossary::property(&analysis.checker, &report.run.plan.workload.guarantees),
+        ),
     ]
 }
 

@@ -1,13 +1,16 @@
-//! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
+//! The first page: what happened when, what broke, how badly, under which fault, how reliably, and what prevents it.
 
-use deposed_analysis::{FailoverCost, Finding, GuaranteeStatus, Impact, NEARBY, Status};
+use deposed_analysis::{
+    FailoverCost, Finding, GuaranteeResult, GuaranteeStatus, Impact, NEARBY, Status,
+};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::model::{Block, Style, Text, Tile};
 use crate::plot;
 use crate::summary::guarantees::color;
 use crate::summary::headline::{noun, phrase};
-use crate::summary::{Report, glossary, settings};
+use crate::summary::story::StoryLine;
+use crate::summary::{Report, assumptions, glossary, settings};
 use crate::text::{self, count, counted, duration, fault, percent, sentence};
 
 /// The number of failovers listed on the first page.
@@ -21,10 +24,12 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     }
     let gaps = Block::List(gaps);
     vec![
+        Block::Section(plot::timeline::title(report).into(), story(report)),
         Block::Tiles(tiles(report)),
         Block::Facts(facts(report)),
-        Block::Section("Guarantees".into(), vec![guarantees(report)]),
-        Block::Section(plot::timeline::title(report).into(), timeline(report)),
+        Block::Section("Guarantees".into(), guarantees(report)),
+        Block::Section("Failovers".into(), failovers(report)),
+        machines(report),
         Block::Section("Missing evidence".into(), vec![gaps]),
     ]
 }
@@ -81,11 +86,13 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
         );
     }
     if report.timeline.polled {
+        let is_changed = assumptions::changed_timers(&report.run.plan.system.timers).is_some();
+        let timers = if is_changed { ", with changed timers" } else { "" };
         let worst = metrics
             .failover_ns
             .iter()
             .max()
-            .map(|&ns| format!("worst RTO {at_least}{}", duration(ns)));
+            .map(|&ns| format!("worst RTO {at_least}{}{timers}", duration(ns)));
         add(
             "Failovers",
             report.timeline.failovers.len().to_string(),
@@ -175,9 +182,37 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     facts
 }
 
-fn guarantees(report: &Report<'_>) -> Block {
+/// Lists the guarantees. Those of which the run says nothing are only named, and their reasons are folded away.
+fn guarantees(report: &Report<'_>) -> Vec<Block> {
+    let mut judged = Vec::new();
+    let mut waived = Vec::new();
+    let mut untested = Vec::new();
+    for result in &report.guarantees {
+        match &result.status {
+            GuaranteeStatus::Waived { anomalies, .. } if anomalies.is_empty() => {
+                waived.push(result)
+            }
+            GuaranteeStatus::NotTested { .. } => untested.push(result),
+            _ => judged.push(result),
+        }
+    }
+    let mut blocks = vec![guarantee_table(report, &judged)];
+    for (label, results) in [("Waived", &waived), ("Not tested", &untested)] {
+        let titles = Vec::from_iter(
+            results.iter().map(|result| format!("\"{}\"", result.guarantee.title())),
+        );
+        if !titles.is_empty() {
+            blocks.push(Block::Note(format!("{label}: {}.", text::list(&titles))));
+        }
+    }
+    let folded = guarantee_table(report, &[waived, untested].concat());
+    blocks.push(Block::Collapsed("Guarantees that were waived or not tested".into(), vec![folded]));
+    blocks
+}
+
+fn guarantee_table(report: &Report<'_>, results: &[&GuaranteeResult]) -> Block {
     let mut previous = String::new();
-    let rows = report.guarantees.iter().map(|result| {
+    let rows = results.iter().map(|result| {
         let basis = match &result.status {
             // The page states each gap in full elsewhere.
             GuaranteeStatus::NotTested { reason, .. }
@@ -294,12 +329,17 @@ fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Text {
 
 fn protection(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {
     let advice = report.advice(finding)?;
-    let text = match advice.setting {
-        Some(setting) => {
-            Text::from("Try ").and(Style::Code, format!("--set {setting}")).plain(". ")
-        }
-        None => Text::default(),
-    };
+    let mut text = Text::default();
+    if let Some(protection) = &advice.untried {
+        let command = settings::protection_command(report.run.plan, &protection.name);
+        text = text
+            .plain(format!(
+                "The description names {}, which this run has not tried; ",
+                text::settings(&protection.on)
+            ))
+            .and(Style::Code, command)
+            .plain(" tries it. ");
+    }
     let text = text.plain(advice.text);
     Some(match advice.cell {
         None => text,
@@ -309,30 +349,51 @@ fn protection(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {
     })
 }
 
-fn timeline(report: &Report<'_>) -> Vec<Block> {
-    let timeline = &report.timeline;
+/// Shows the timeline, tells its most important part in dated sentences, and draws the cluster at that time.
+fn story(report: &Report<'_>) -> Vec<Block> {
     if report.counts.total.total() == 0 {
         return Vec::new();
     }
     let mut blocks = vec![Block::Figure("timeline".into(), plot::timeline::draw(report))];
-    if let Some(machines) = plot::machines::draw(report) {
-        let figure = Block::Figure("machines".into(), machines);
-        blocks.push(match report.verdict() {
-            Verdict::Valid => Block::Collapsed("The machines".into(), vec![figure]),
-            Verdict::Unknown | Verdict::Invalid => figure,
-        });
+    let Some(episode) = report.episode() else { return blocks };
+    let row = |line: StoryLine| {
+        let mut text = Text::from(line.text);
+        if let Some(quote) = line.quote {
+            text = text
+                .and(Style::Soft, format!(" {} logged: ", quote.log))
+                .and(Style::Code, quote.text);
+        }
+        [format!("{:.1}\u{a0}s", line.time as f64 / 1e9).into(), text]
+    };
+    blocks
+        .push(Block::table(["Time", "What happened"], report.story(&episode).into_iter().map(row)));
+    if let Some(picture) = plot::cluster::draw(report, &episode) {
+        blocks.push(Block::Figure("cluster".into(), picture));
     }
-    if !timeline.polled {
-        blocks.push(Block::Note(
-            "The system reported no leader, so failovers are not counted.".into(),
-        ));
+    blocks
+}
+
+fn machines(report: &Report<'_>) -> Block {
+    let picture = plot::machines::draw(report).filter(|_| report.counts.total.total() > 0);
+    let figure = Vec::from_iter(picture.map(|picture| Block::Figure("machines".into(), picture)));
+    match report.verdict() {
+        Verdict::Valid => Block::Collapsed("The machines".into(), figure),
+        Verdict::Unknown | Verdict::Invalid => Block::Section("The machines".into(), figure),
     }
+}
+
+fn failovers(report: &Report<'_>) -> Vec<Block> {
+    let timeline = &report.timeline;
+    let mut blocks = Vec::new();
     let all: Vec<_> = (1..).zip(&timeline.failovers).collect();
     let mut worst = all.clone();
     worst.sort_by_key(|(_, f)| std::cmp::Reverse((f.lost.len(), f.outage.map(|o| o.length()))));
     worst.truncate(FAILOVERS_MAX);
     worst.sort_by_key(|(number, _)| *number);
     blocks.push(failover_table(report, &worst));
+    if !all.is_empty() {
+        blocks.push(Block::Note(assumptions::timers(&report.run.plan.system.timers)));
+    }
     if all.len() > worst.len() {
         blocks.push(Block::Note(format!("These are the costliest of {} failovers.", all.len())));
         blocks.push(Block::Collapsed("All failovers".into(), vec![failover_table(report, &all)]));
@@ -347,7 +408,7 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
     }
     let others = timeline.lost.len() - all.iter().map(|(_, f)| f.lost.len()).sum::<usize>();
     if others > 0 && timeline.polled {
-        blocks.push(Block::Note(
+        blocks.push(Block::Paragraph(Text::from(
             counted(
                 others as u64,
                 if report.metrics.lost_writes_max.is_some() {
@@ -356,7 +417,7 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
                     "lost write"
                 },
             ) + " cannot be attributed to a failover.",
-        ));
+        )));
     }
     blocks
 }

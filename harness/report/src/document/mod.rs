@@ -1,6 +1,7 @@
 //! The content of reports and scorecards, in one model from which HTML and Markdown are rendered.
 
 mod anomalies;
+pub(crate) mod comparison;
 mod details;
 pub(crate) mod explorer;
 mod first_page;

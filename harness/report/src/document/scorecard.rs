@@ -182,6 +182,7 @@ fn finding(number: usize, finding: &ScorecardFinding) -> Block {
         ("Settings", finding.settings_phrase().into()),
         ("Reproduce", Text::new(Style::Code, &*finding.command)),
     ]);
+    let facts = facts.chain(finding.remedy_sentences().map(|remedy| ("Remedy", remedy.into())));
     Block::Card(
         format!("finding-{number}"),
         Color::Impact(finding.impact),

@@ -4,6 +4,7 @@ mod html;
 mod markdown;
 pub(crate) mod terminal;
 
+use crate::comparison::ComparisonReport;
 use crate::document::{self, issue::Issue, model::Document};
 use crate::scorecard::{SCORECARD_FILE, Scorecard};
 use crate::summary::Report;
@@ -53,6 +54,18 @@ impl Scorecard {
         }
         let json = OutputFile { name: SCORECARD_FILE.into(), text: format!("{value:#}\n") };
         [vec![json], pages(&document::scorecard::document(self), "scorecard")].concat()
+    }
+}
+
+impl ComparisonReport {
+    /// Renders `comparison.json`, the self-contained `comparison.html`, and `comparison.md` with its timelines
+    /// `comparison-*.svg`. `runs` are the reports of the [shown trials](Self::shown_trials), each with its number.
+    pub fn files(&self, runs: Vec<(usize, Report<'_>)>) -> Vec<OutputFile> {
+        let json = OutputFile {
+            name: "comparison.json".into(),
+            text: format!("{:#}\n", serde_json::json!(self)),
+        };
+        [vec![json], pages(&document::comparison::document(self, runs), "comparison")].concat()
     }
 }
 

@@ -13,6 +13,9 @@ use crate::text::{self, clean, sentence};
 /// The width of the column of guarantees, which fits every title but those with a level.
 const TITLE: usize = 34;
 
+/// The most sentences of a verdict. Whatever else there is to say follows under another label.
+pub(crate) const VERDICT_SENTENCES_MAX: usize = 3;
+
 /// A line with a label in its left column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
@@ -85,13 +88,11 @@ impl Report<'_> {
     /// violation, and all missing evidence.
     pub fn verdict_lines(&self) -> Vec<Line> {
         let (verdict, headline) = (self.verdict(), self.headline());
-        let line = |text: String| Line::new(text::verdict(verdict), text, Some(verdict));
         let mut lines = Vec::new();
         let findings = self.findings.iter().enumerate();
         for (index, finding) in findings.filter(|(_, f)| f.status == Status::Violation) {
-            let failovers = self.failover_sentence().filter(|_| lines.is_empty());
-            let impact = [sentence(&self.describe(finding))].into_iter().chain(failovers);
-            lines.push(line(Vec::from_iter(impact).join(" ")));
+            let label = if lines.is_empty() { text::verdict(verdict) } else { "also" };
+            lines.push(Line::new(label, sentence(&self.describe(finding)), Some(verdict)));
             if let Some(example) = finding.examples.first().filter(|_| !self.repeats_witness(index))
             {
                 let summary = sentence(&text::cut(&example.summary, 400));
@@ -111,7 +112,12 @@ impl Report<'_> {
         remarks.extend(self.fault_caveats());
         if lines.is_empty() {
             remarks.retain(|remark| !headline.contains(&sentence(remark)));
-            lines.push(line(headline));
+            let mut sentences = self.headline_sentences();
+            let further = sentences.split_off(sentences.len().min(VERDICT_SENTENCES_MAX));
+            lines.push(Line::new(text::verdict(verdict), sentences.join(" "), Some(verdict)));
+            remarks.splice(..0, further);
+        } else {
+            remarks.splice(..0, self.failover_sentence());
         }
         lines.extend(remarks.into_iter().map(|remark| Line::new("also", remark, None)));
         self.guarantees

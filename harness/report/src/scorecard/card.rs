@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
+use deposed_analysis::comparison::Row;
 use deposed_analysis::validation::{FaultsNeeded, Judgement};
 use deposed_analysis::{FailOn, Impact, Signature};
 use deposed_checkers::{Guarantees, Verdict};
+use deposed_core::plan::Timer;
 use serde::{Deserialize, Serialize};
 
 use crate::HitRate;
@@ -66,6 +68,9 @@ pub struct Scorecard {
     pub waived_anomalies: BTreeMap<String, BTreeMap<String, u64>>,
     /// The cost of its failovers, if any was measured.
     pub failovers: Option<Failovers>,
+    /// The timers on which that cost rests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timers: Vec<Timer>,
     /// The amount that was tried.
     pub depth: Depth,
     /// The parts of the search that were not carried out.
@@ -112,10 +117,30 @@ pub struct ScorecardFinding {
     pub repeats: HitRate,
     /// The repetitions without `settings`. Irrelevant if `settings` is empty.
     pub with_defaults: HitRate,
+    /// The protection that the description names for it, if that was off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<RemedyResult>,
     /// The path of its `report.html`, relative to the scorecard's directory.
     pub report: Option<String>,
     /// A shell command that reproduces it.
     pub command: String,
+}
+
+/// What came of trying a protection against a finding.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct RemedyResult {
+    /// The name of the protection.
+    pub protection: String,
+    /// The options that switch it on.
+    pub settings: BTreeMap<String, String>,
+    /// The description's remark on it.
+    pub note: Option<String>,
+    /// The repetitions of the finding's command with those options. It has no runs if it was not tried.
+    pub recurrences: HitRate,
+    /// The other violations in those runs.
+    pub other_anomalies: BTreeSet<String>,
+    /// The figures without faults, as [`deposed_analysis::comparison::price`] compares them.
+    pub price: Vec<Row>,
 }
 
 impl ScorecardFinding {

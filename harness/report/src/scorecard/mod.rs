@@ -4,13 +4,14 @@
 //! [`Scorecard`]. Every output format is a method.
 
 mod card;
+mod remedy;
 pub(crate) mod review;
-mod terminal;
+pub(crate) mod terminal;
 mod title;
 pub(crate) mod wording;
 
 pub use card::{
-    CrashPointTable, Depth, Failovers, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard,
-    ScorecardFinding,
+    CrashPointTable, Depth, Failovers, Omission, RemedyResult, SCORECARD_FILE, SCORECARD_SCHEMA,
+    Scorecard, ScorecardFinding,
 };
 use deposed_analysis::validation::CellResult;

@@ -27,9 +27,10 @@ const HARMS: [(Guarantee, &str); 6] = [
 impl Scorecard {
     /// Returns what the store survived, what its failovers cost, and what was assumed, with labels.
     pub(crate) fn answers(&self) -> Vec<(&'static str, String)> {
+        let timers = assumptions::timers(&self.timers);
         let answers = [
             ("Survived", self.survived()),
-            ("Failovers", self.failovers.as_ref().map(Failovers::describe)),
+            ("Failovers", self.failovers.as_ref().map(|failovers| failovers.describe(&timers))),
             ("Assumed", Some(self.assumed())),
             ("Tested on", Some(self.place())),
         ];
@@ -104,6 +105,7 @@ impl Scorecard {
     fn assumed(&self) -> String {
         let declared = &self.declared;
         let rows = self.judgement.guarantees.rows.iter().map(|row| row.guarantee);
+        let rows = rows.filter(|&guarantee| self.has_row(guarantee));
         let waived = rows.clone().filter(|&guarantee| declared.waives(guarantee));
         let waived = Vec::from_iter(waived.map(|it| format!("\"{}\"", it.title())));
         let mut sentences = assumptions::exceptions(declared);
@@ -144,7 +146,18 @@ impl Scorecard {
     }
 
     fn has_row(&self, guarantee: Guarantee) -> bool {
-        self.judgement.guarantees.rows.iter().any(|row| row.guarantee == guarantee)
+        // A store without a leader has this row too, but no trial can have a result in it.
+        let says_nothing = |cell: &CellResult| {
+            guarantee == Guarantee::OneLeader
+                && matches!(
+                    cell,
+                    CellResult::NotApplicable { .. }
+                        | CellResult::InDoubt { .. }
+                        | CellResult::Unsupported
+                )
+        };
+        let mut rows = self.judgement.guarantees.rows.iter();
+        rows.any(|row| row.guarantee == guarantee && !row.cells.iter().all(says_nothing))
     }
 
     /// Says whether a guarantee was seen to break under a family of faults.
@@ -182,14 +195,14 @@ impl Scorecard {
 }
 
 impl Failovers {
-    fn describe(&self) -> String {
+    fn describe(&self, timers: &str) -> String {
         let lost = match self.lost_writes {
             None => "No workload could put a number on lost writes".into(),
             Some(0) => "No lost write was seen".into(),
             Some(lost) => format!("At least {} lost", counted(lost, "acknowledged write")),
         };
         format!(
-            "In {} under long faults, writes stopped for a median of {} and at most {}. {lost} in those trials.",
+            "In {} under long faults, writes stopped for a median of {} and at most {}. {timers} {lost} in those trials.",
             counted(self.count, "failover"),
             duration(self.median_ns),
             duration(self.longest_ns),

@@ -1,7 +1,7 @@
 //! The short form of a scorecard for a terminal of 80 columns.
 
 use super::{CellResult, Scorecard};
-use crate::text::{COLUMNS, clean, cut, with_full_stop, wrap};
+use crate::text::{COLUMNS, clean, counted, cut, with_full_stop, wrap};
 
 /// The width of the column of labels.
 const LABEL: usize = 10;
@@ -24,6 +24,9 @@ impl Scorecard {
             if !finding.settings.is_empty() {
                 text += &paragraph("", &format!("settings: {}", finding.settings_phrase()));
             }
+            if let Some(remedy) = finding.remedy_sentences() {
+                text += &paragraph("", &format!("remedy: {remedy}"));
+            }
             // A command stays on one line, so that it can be copied.
             text += &format!(" {:LABEL$}{}\n\n", "", clean(&finding.command));
         }
@@ -36,7 +39,15 @@ impl Scorecard {
         for (line, label) in self.depth_lines().iter().zip(["tried", "", ""]) {
             text += &paragraph(label, &line.1);
         }
-        let sentences = [vec![with_full_stop(&self.title())], self.caveats()].concat();
+        let caveats = self.caveats();
+        let mut sentences = vec![with_full_stop(&self.title())];
+        sentences.extend(caveats.first().cloned());
+        if let more @ 1.. = caveats.len().saturating_sub(1) as u64 {
+            sentences.push(format!(
+                "The page has {} on what was not shown.",
+                counted(more, "more sentence")
+            ));
+        }
         text + &paragraph(crate::text::verdict(self.verdict()), &sentences.join(" "))
     }
 
@@ -74,7 +85,7 @@ impl Scorecard {
 }
 
 /// Wraps text to the right of a label. A word that is longer than a line is cut.
-fn paragraph(label: &str, text: &str) -> String {
+pub(crate) fn paragraph(label: &str, text: &str) -> String {
     let label = format!(" {label:0$} ", LABEL - 1);
     let words = text.split_whitespace().map(|word| cut(word, COLUMNS - label.len()));
     wrap(&label, &Vec::from_iter(words).join(" ")) + "\n"

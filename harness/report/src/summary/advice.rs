@@ -10,8 +10,8 @@ use crate::text;
 
 /// The recommendation of a report.
 pub(crate) struct Advice {
-    /// The system's own setting as `NAME=VALUE`, if it has one that was not in use.
-    pub(crate) setting: Option<String>,
+    /// The system's own protection, if it has one that was off.
+    pub(crate) untried: Option<Protection>,
     /// Whole sentences.
     pub(crate) text: String,
     /// The cell of the suite `protections` that demonstrates the mechanism.
@@ -21,7 +21,8 @@ pub(crate) struct Advice {
 impl Report<'_> {
     /// Returns the system's most specific claim about a finding.
     pub(crate) fn claim(&self, finding: &Finding<'_>) -> Option<&Claim> {
-        most_specific(self.run.plan, finding, &self.run.plan.system.claims, |claim| &claim.subject)
+        let claims = &self.run.plan.system.claims;
+        most_specific(self.run.plan, finding, claims, |claim, subject| claim.subject == subject)
     }
 
     /// Returns what prevents a finding, without recommending anything that the run already had.
@@ -56,17 +57,18 @@ impl Report<'_> {
         let mut sentences = Vec::new();
         let held = general.as_ref().and_then(|general| self.held(general.shown_by?));
         let mut general = general.filter(|_| held.is_none());
-        let mut setting = None;
-        if let Some(Protection { option, value, note, .. }) =
-            most_specific(self.run.plan, finding, &system.protections, |own| &own.subject)
+        let mut untried = None;
+        if let Some(protection) =
+            most_specific(self.run.plan, finding, &system.protections, Protection::is_about)
         {
-            if system.options.get(option) == Some(value) {
-                sentences.push(format!("The run had {option}={value}, which did not prevent it."));
+            if protection.is_on(&system.options) {
+                let settings = text::settings(&protection.on);
+                sentences.push(format!("The run had {settings}, which did not prevent it."));
                 general = None;
             } else {
-                setting = Some(format!("{option}={value}"));
+                untried = Some(protection.clone());
             }
-            sentences.extend(note.as_deref().map(text::with_full_stop));
+            sentences.extend(protection.note.as_deref().map(text::with_full_stop));
         }
         sentences.extend(held);
         sentences.extend(general.as_ref().map(|general| general.advice.to_owned()));
@@ -81,8 +83,8 @@ impl Report<'_> {
             );
         }
         let cell = general.and_then(|general| general.cell);
-        (setting.is_some() || !sentences.is_empty()).then(|| Advice {
-            setting,
+        (untried.is_some() || !sentences.is_empty()).then(|| Advice {
+            untried,
             text: sentences.join(" "),
             cell,
         })
@@ -104,7 +106,7 @@ fn most_specific<'e, T>(
     plan: &Plan,
     finding: &Finding<'_>,
     entries: &'e [T],
-    subject: impl Fn(&T) -> &String,
+    is_about: impl Fn(&T, &str) -> bool,
 ) -> Option<&'e T> {
     // On a register, a stale read is still a matter of read guarantees if those are waived.
     let tested = &plan.workload.guarantees;
@@ -114,5 +116,5 @@ fn most_specific<'e, T>(
     let checker =
         Some(finding.analysis.checker.clone()).filter(|name| *name != Guarantee::Fencing.name());
     let mut subjects = [finding.kind.to_string()].into_iter().chain(guarantees).chain(checker);
-    subjects.find_map(|name| entries.iter().find(|entry| *subject(entry) == name))
+    subjects.find_map(|name| entries.iter().find(|entry| is_about(entry, &name)))
 }

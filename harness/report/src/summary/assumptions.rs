@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use deposed_analysis::{GuaranteeResult, GuaranteeStatus, Status};
 use deposed_checkers::{Guarantee, Guarantees};
 use deposed_core::FaultFamily;
+use deposed_core::plan::Timer;
 
 use super::Report;
 use super::headline::phrase;
@@ -126,4 +127,30 @@ pub(crate) fn not_judged(waiver: Status<'_>, seen: &[String]) -> String {
 
 fn titles(guarantees: &[Guarantee]) -> String {
     list(&Vec::from_iter(guarantees.iter().map(|guarantee| format!("\"{}\"", guarantee.title()))))
+}
+
+/// Names the timers that differ from the vendor's defaults, if any do: `ttl at 20 s instead of the vendor's 30 s`.
+pub(crate) fn changed_timers(timers: &[Timer]) -> Option<String> {
+    let duration = |time: std::time::Duration| crate::text::duration(time.as_nanos() as u64);
+    let mut changes = Vec::new();
+    for Timer { name, value, vendor } in timers.iter().filter(|timer| timer.value != timer.vendor) {
+        let whose = if changes.is_empty() { "the vendor's " } else { "" };
+        changes.push(format!(
+            "{name} at {} instead of {whose}{}",
+            duration(*value),
+            duration(*vendor)
+        ));
+    }
+    (!changes.is_empty()).then(|| changes.join(", "))
+}
+
+/// States the timers on which the time of a failover rests, in one sentence.
+pub(crate) fn timers(timers: &[Timer]) -> String {
+    match changed_timers(timers) {
+        Some(changes) => format!("These times are with {changes}."),
+        None if timers.is_empty() => {
+            "The description does not say whether its timers are the vendor's defaults.".into()
+        }
+        None => "These times are with the vendor's default timers.".into(),
+    }
 }

@@ -430,7 +430,7 @@ pub(crate) fn noun(kind: &Kind, count: u64) -> String {
 }
 
 /// Describes the property that a checker tests, with its limits. Empty for an unknown checker.
-pub(crate) fn property(checker: &str) -> &'static str {
+pub(crate) fn property(checker: &str, tested: &[Guarantee]) -> &'static str {
     match checker {
         "stats" => {
             "Every kind of operation succeeds, and every kind of fault that the plan requires takes effect at least once."
@@ -471,9 +471,10 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "lease-expiry" => "Leased keys expire on time. A failover may restart a lease.",
         "unique-ids" => "No id is issued twice.",
         "watch" => "Watchers receive the same changes in the same order.",
-        "fencing" => {
-            "Leaders and lock holders are exclusive, tokens increase, and writes survive, unless waived."
+        "fencing" if tested.contains(&Guarantee::MutualExclusion) => {
+            "Lock holders are exclusive, and no former holder's write takes effect, unless waived."
         }
+        "fencing" => "One leader serves at a time, and its writes survive, unless waived.",
         _ => "",
     }
 }
@@ -484,7 +485,7 @@ pub fn measure(name: &str) -> &'static str {
         "two_leaders_window" | "dual-leader" => "Two nodes served as leader",
         "two_leaders_believed_window" => "Two nodes considered themselves leader",
         "acknowledged_then_refused_window" => "A leader acknowledged writes that were then fenced",
-        "lost_acknowledgements_window" => "A leader acknowledged writes that were then lost",
+        "lost_acknowledgements_window" => "The store acknowledged writes that were then lost",
         "read_lag" | "stale-read" | "stale-read-under-lease" => {
             "Age of the write that a read missed"
         }

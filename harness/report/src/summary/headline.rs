@@ -33,11 +33,19 @@ impl Report<'_> {
 
     /// Returns the reason for the verdict. Unless there is a violation, waived anomalies lead.
     pub fn headline(&self) -> String {
-        let mut parts = self.waived();
+        text::clean(&self.headline_sentences().join(" "))
+    }
+
+    /// Returns the sentences of the headline. The one that states the verdict is the first or the second.
+    pub(crate) fn headline_sentences(&self) -> Vec<String> {
+        let mut waived = self.waived().into_iter();
+        let mut parts = Vec::from_iter(waived.next());
         match self.verdict() {
             Verdict::Invalid => {
                 let first = self.main_finding().and_then(|finding| finding.examples.first());
-                return sentence(first.map_or("a violation was found", |first| &first.summary));
+                return vec![sentence(
+                    first.map_or("a violation was found", |first| &first.summary),
+                )];
             }
             Verdict::Unknown => parts.push(sentence(&self.unknown_reason())),
             Verdict::Valid => {
@@ -47,18 +55,19 @@ impl Report<'_> {
                     let all = self.guarantees.len();
                     parts.push(format!("No fault challenged {open} of the {all} guarantees."));
                 }
-                let permitted: Vec<_> = (self.findings.iter())
-                    .filter(|finding| finding.status == Status::Permitted)
-                    .map(|finding| format!("{} {}", text::count(finding.count), finding.kind))
-                    .collect();
-                if !permitted.is_empty() {
-                    parts.push(format!("Permitted anomalies: {}.", text::list(&permitted)));
-                }
             }
+        }
+        parts.extend(waived);
+        let permitted: Vec<_> = (self.findings.iter())
+            .filter(|finding| finding.status == Status::Permitted)
+            .map(|finding| format!("{} {}", text::count(finding.count), finding.kind))
+            .collect();
+        if self.verdict() == Verdict::Valid && !permitted.is_empty() {
+            parts.push(format!("Permitted anomalies: {}.", text::list(&permitted)));
         }
         parts.extend(self.not_judged_sentences());
         parts.extend(self.failover_sentence());
-        text::clean(&parts.join(" "))
+        parts
     }
 
     /// Describes the size of a finding and the faults around it.

@@ -153,9 +153,13 @@ fn steps(injection: &Injection, window: Span) -> Vec<(i64, String)> {
     earlier.then_some((window.from_ns, since)).into_iter().chain(steps).collect()
 }
 
+/// Returns the short name of a log, such as `n1/etcd`.
+pub(super) fn log_name(log: &LogExcerpt) -> String {
+    clean(log.file.trim_start_matches("nodes/").trim_end_matches(".log"))
+}
+
 fn log_entries(log: &LogExcerpt) -> Vec<JournalEntry> {
-    let name = log.file.trim_start_matches("nodes/").trim_end_matches(".log");
-    let source = JournalSource::Log(clean(name));
+    let source = JournalSource::Log(log_name(log));
     let mut entries: Vec<_> = (log.lines.iter())
         .map(|line| {
             let repeats = match line.repeats {

@@ -8,6 +8,7 @@ pub(crate) mod guarantees;
 pub(crate) mod headline;
 pub(crate) mod journal;
 pub(crate) mod settings;
+pub(crate) mod story;
 mod upgrade;
 pub(crate) mod witness;
 
@@ -24,6 +25,8 @@ pub struct Report<'a> {
     pub assessment: Assessment<'a>,
     /// Excerpts from the nodes' logs.
     pub logs: &'a [LogExcerpt],
+    /// The lines of those logs within [`Self::story_window`] that tell of a step of a failover.
+    pub milestones: &'a [LogExcerpt],
     /// The result of `deposed shrink`, if it was run.
     pub shrink: Option<&'a ShrinkSummary>,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use deposed_checkers::Guarantee;
 use deposed_core::plan::Plan;
 
 use crate::text;
@@ -79,9 +80,19 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
     all.extend(system.options.iter().map(|(k, v)| (format!("option {k}"), v.clone())));
     all.extend(plan.workload.options.iter().map(|(k, v)| (format!("workload {k}"), v.to_string())));
     for (name, value) in serde_json::json!(system.guarantees).as_object().into_iter().flatten() {
-        all.insert(format!("guarantee {name}"), value.to_string().replace('"', ""));
+        if concerns_workload(name, plan) {
+            all.insert(format!("guarantee {name}"), value.to_string().replace('"', ""));
+        }
     }
     all
+}
+
+/// Returns whether a setting of the guarantees matters to a run. Those of locks and tokens often do not.
+fn concerns_workload(setting: &str, plan: &Plan) -> bool {
+    let is_about = |guarantee: &Guarantee| guarantee.settings().contains(&setting);
+    let is_of_locks =
+        setting != "lease" && [Guarantee::MutualExclusion, Guarantee::Fencing].iter().any(is_about);
+    !is_of_locks || plan.workload.guarantees.iter().any(is_about)
 }
 
 fn faults(plan: &Plan) -> String {
@@ -133,6 +144,20 @@ pub(crate) fn command(plan: &Plan) -> String {
         }
     }
     format!("{} --seed {}", words.join(" "), plan.seed)
+}
+
+/// Returns the command that tries one of the system's protections, on the store of a run.
+pub(crate) fn protection_command(plan: &Plan, protection: &str) -> String {
+    let system = &plan.system;
+    let mut words =
+        vec![if system.locator.is_empty() { system.name.clone() } else { system.locator.clone() }];
+    words.extend(system.version.iter().map(|version| format!("--store-version={version}")));
+    words.extend(system.path.iter().map(|path| format!("--store-path={}", path.display())));
+    words.extend(system.image.iter().map(|image| format!("--store-image={image}")));
+    words.extend(system.set.iter().map(|(name, value)| format!("--set={name}={value}")));
+    words.push(format!("--protections={protection}"));
+    let words = Vec::from_iter(words.iter().map(|word| deposed_core::quote(word)));
+    format!("deposed compare {}", words.join(" "))
 }
 
 #[cfg(test)]

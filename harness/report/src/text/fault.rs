@@ -73,7 +73,21 @@ fn under_faults(injections: &[&Injection], active: bool) -> String {
     let on_leader = injections.iter().all(|injection| {
         parameter(injection, "shape").or(parameter(injection, "target")) == Some("primaries")
     });
-    let verb = match kinds.as_str() {
+    let Some(verb) = participle(injections) else {
+        return format!("{} {kinds} faults", if active { "under" } else { "after" });
+    };
+    let when = if active { "when" } else { "after" };
+    let nodes: BTreeSet<_> = injections.iter().flat_map(|injection| &injection.nodes).collect();
+    match Vec::from_iter(nodes)[..] {
+        _ if on_leader => format!("{when} the leader was {verb}"),
+        [node] => format!("{when} {node} was {verb}"),
+        _ => format!("{when} nodes were {verb}"),
+    }
+}
+
+/// Returns the word for what injections of one kind did to their nodes, if there is one: `paused`.
+pub(crate) fn participle(injections: &[&Injection]) -> Option<&'static str> {
+    let verb = match kinds(injections).as_str() {
         "partition" => "partitioned",
         "kill" => "killed",
         "stop" => "stopped",
@@ -85,13 +99,7 @@ fn under_faults(injections: &[&Injection], active: bool) -> String {
         "fence" => "fenced",
         "shutdown" => "shut down by the store",
         "supervisor" => "left without a supervisor",
-        _ => return format!("{} {kinds} faults", if active { "under" } else { "after" }),
+        _ => return None,
     };
-    let when = if active { "when" } else { "after" };
-    let nodes: BTreeSet<_> = injections.iter().flat_map(|injection| &injection.nodes).collect();
-    match Vec::from_iter(nodes)[..] {
-        _ if on_leader => format!("{when} the leader was {verb}"),
-        [node] => format!("{when} {node} was {verb}"),
-        _ => format!("{when} nodes were {verb}"),
-    }
+    Some(verb)
 }

@@ -36,7 +36,10 @@ pub(crate) fn duration(ns: u64) -> String {
         1_000_000_000..120_000_000_000 => (ns as f64 / 1e9, "s"),
         _ => {
             let seconds = (ns as f64 / 1e9).round() as u64;
-            return format!("{} min {} s", seconds / 60, seconds % 60);
+            return match seconds % 60 {
+                0 => format!("{} min", seconds / 60),
+                rest => format!("{} min {rest} s", seconds / 60),
+            };
         }
     };
     let decimals = if value < 10.0 { 2 } else { i32::from(value < 100.0) };
@@ -127,6 +130,11 @@ pub(crate) fn list(items: &[String]) -> String {
         [init @ .., last] if !init.is_empty() => format!("{} and {last}", init.join(", ")),
         _ => items.concat(),
     }
+}
+
+/// Formats options as `a=1 and b=2`.
+pub(crate) fn settings(options: &std::collections::BTreeMap<String, String>) -> String {
+    list(&Vec::from_iter(options.iter().map(|(name, value)| format!("{name}={value}"))))
 }
 
 /// Adds a full stop and capitalizes the first word, unless that is a name such as `n1`.

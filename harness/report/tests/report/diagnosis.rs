@@ -1,7 +1,10 @@
 //! The name, the place and the advice that a finding gets.
 
+use std::time::Duration;
+
+use deposed_analysis::{LogExcerpt, LogLine};
 use deposed_checkers::{Guarantees, TotalQueue, TxnDurability};
-use deposed_core::plan::{Claim, Protection};
+use deposed_core::plan::{Claim, Protection, Timer};
 use serde_json::{Value, json};
 
 use crate::samples::{self, Sample, Script, failover};
@@ -61,14 +64,23 @@ fn overlapping_terms_are_drawn_overlapping_and_fencing_that_held_is_not_advised(
 fn a_setting_is_advised_only_if_it_was_off() {
     let page = |value: &str| {
         let mut sample = failover(false, &[]);
-        let (subject, option) = ("durability".into(), "synchronous".into());
-        sample.plan.system.protections =
-            vec![Protection { subject, option, value: value.into(), note: None }];
+        sample.plan.system.protections = vec![Protection {
+            name: "standby".into(),
+            prevents: vec!["durability".into()],
+            on: [("synchronous".into(), value.into())].into(),
+            off: [("synchronous".into(), "other".into())].into(),
+            ..Protection::default()
+        }];
         sample.file("report.md")
     };
-    assert_says(&page("true"), &["`--set synchronous=true`", "on disk at a quorum"], &[]);
+    let present = [
+        "synchronous=true, which this run has not tried",
+        "--protections=standby",
+        "on disk at a quorum",
+    ];
+    assert_says(&page("true"), &present, &[]);
     let present = ["had synchronous=false, which did not prevent it"];
-    assert_says(&page("false"), &present, &["--set synchronous", "on disk at a quorum"]);
+    assert_says(&page("false"), &present, &["--protections", "on disk at a quorum"]);
 }
 
 #[test]
@@ -158,4 +170,70 @@ fn a_title_does_not_call_an_operation_of_the_store_a_fault() {
     script.operation(3_000, 0, "n1", "read", [Value::Null, json!([])]);
     let title = script.check("set", 3, &deposed_checkers::SetFull::default()).report().title();
     assert!(title.ends_with("lost while operation ran"), "{title}");
+}
+
+#[test]
+fn the_story_comes_first_and_quotes_the_logs_of_the_right_nodes_at_the_right_times() {
+    let log = |node: &str, lines: &[(i64, &str)]| {
+        let line = |&(ms, text): &(i64, &str)| LogLine {
+            time_ns: Some(ms * 1_000_000),
+            text: text.into(),
+            ..LogLine::default()
+        };
+        let file = format!("nodes/{node}/store.log");
+        LogExcerpt { node: node.into(), file, lines: lines.iter().map(line).collect(), omitted: 0 }
+    };
+    let mut sample = failover(false, &[]);
+    sample.logs = vec![
+        log(
+            "n1",
+            &[
+                (3_000, "truncating an old segment"),
+                (6_950, "stepping down"),
+                (8_500, "rewinding to 20"),
+            ],
+        ),
+        log("n2", &[(4_900, "became leader")]),
+        log("n3", &[(5_000, "n2 became leader, I hear")]),
+    ];
+    let page = sample.file("report.md");
+    let first_screen = page.split("What broke").next().unwrap();
+    let present = [
+        "report-timeline.svg",
+        "n1 acknowledges 50 writes that will be lost, until 1.91 s after the takeover.",
+        "3 s after the fault began. n2/store logged: `became leader`",
+        "n1 no longer claims to lead, 2 s after it was replaced. n1/store logged: `stepping down`",
+        "now discards those writes. n1/store logged: `rewinding to 20`",
+        "report-cluster.svg",
+    ];
+    assert_says(first_screen, &present, &["old segment", "I hear"]);
+    assert_says(
+        &sample.file("report-cluster.svg"),
+        &["old leader", "successor", "cut", "50 requests"],
+        &[],
+    );
+}
+
+#[test]
+fn the_time_of_a_failover_comes_with_the_timers_that_were_changed() {
+    let timer = |name: &str, value, vendor| Timer {
+        name: name.into(),
+        value: Duration::from_secs(value),
+        vendor: Duration::from_secs(vendor),
+    };
+    let mut sample = failover(false, &[]);
+    sample.plan.system.timers = vec![timer("down-after", 2, 30), timer("heartbeat", 1, 1)];
+    let present =
+        ["No write survives for 3.01 s, with down-after at 2 s instead of the vendor's 30 s."];
+    assert_says(&sample.file("report.md"), &present, &["heartbeat"]);
+}
+
+#[test]
+fn a_page_has_no_words_for_what_its_store_lacks() {
+    assert_says(&failover(false, &[]).file("report.md"), &[], &["token", " lock", "mutex"]);
+    let mut script = Script::default();
+    script.operation(100, 0, "n1", "enqueue", [json!(1), json!(1)]);
+    script.operation(500, 0, "n1", "dequeue", [Value::Null, Value::Null]);
+    let page = script.check("queue", 1, &TotalQueue::new(&Guarantees::default())).file("report.md");
+    assert_says(&page, &[], &["token", "eader", "ailover"]);
 }

@@ -31,7 +31,7 @@ impl Sample {
     pub(crate) fn report(&self) -> Report<'_> {
         let Self { plan, record, history, crashes, checks, logs, shrink } = self;
         let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
-        Report { assessment, logs, shrink: shrink.as_ref() }
+        Report { assessment, logs, milestones: logs, shrink: shrink.as_ref() }
     }
 
     pub(crate) fn file(&self, name: &str) -> String {

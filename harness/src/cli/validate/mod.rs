@@ -1,6 +1,7 @@
 //! `deposed validate`: plans a validation, starts its workers, and shows its scorecard.
 
-mod progress;
+pub(super) mod jobs;
+pub(super) mod progress;
 mod target;
 pub(super) mod worker;
 
@@ -13,36 +14,26 @@ use deposed_checkers::Verdict;
 use deposed_report::counted;
 use deposed_report::scorecard::Scorecard;
 
-use self::progress::Progress;
-use self::target::ResolvedTarget;
+use self::jobs::{Execution, JobArgs, STILL_RUNNING, relative};
+use self::progress::{Announcer, Progress};
 pub(super) use self::target::TargetArgs;
 use super::hosts::Hosts;
-use super::suite::ExecutorArgs;
 use super::values::parse;
-use super::{ResultsArgs, duration, lab, note, out, sudo};
+use super::{ResultsArgs, duration, note, out, sudo};
 use crate::interrupt::Interrupt;
-use crate::plan::{Consent, Test};
-use crate::suite::dir::{SuiteDir, write};
-use crate::suite::manifest::{Cell, Manifest};
-use crate::suite::worker::Worker;
+use crate::plan::Test;
+use crate::suite::dir::write;
 use crate::validate::baseline;
 use crate::validate::dir::ValidationDir;
 use crate::validate::scorecard::Validation;
-use crate::validate::store::Store;
+use crate::validate::store::{Store, Target};
 use crate::validate::trial::{FindingKey, Focus};
-use crate::{Failure, Registry, exit, runner};
+use crate::{Failure, Registry, exit};
 
-/// The time by which the last trials may overrun the budget before they are stopped.
-const OVERRUN: Duration = Duration::from_secs(30);
 /// The time that `--budget full` allows for sites whose rows are not known yet.
 const SURVEY_TIME: Duration = Duration::from_secs(600);
-/// The memory that a lab of five nodes may need, with its checkers.
-const KIB_PER_JOB: usize = 3 << 20;
-/// The trials that a core carries for most stores, and for the lightest. The workers find the true number.
+/// The trials that a core carries for most stores. The workers find the true number.
 const USUAL_JOBS_PER_CORE: f64 = 1.5;
-const JOBS_PER_CORE_MAX: f64 = 3.0;
-/// The labs of one machine share its disk and its kernel's limits, so more are started only on request.
-const DEFAULT_JOBS_MAX: usize = 8;
 
 /// Search for a store's bugs, knowing nothing but its description.
 ///
@@ -84,16 +75,8 @@ pub(super) struct Args {
     /// Store the validation in exactly this new directory, instead of below --results
     #[arg(long, value_name = "DIR", hide_short_help = true)]
     run_dir: Option<PathBuf>,
-    /// Run on this cluster instead of in labs. Repeat it for a pool of clusters of equal size
-    ///
-    /// The default is the file in DEPOSED_CLUSTER, unless --lab-nodes is given.
-    #[arg(long, value_name = "FILE")]
-    cluster: Vec<PathBuf>,
-    /// Allow deleting or corrupting data directories that deposed did not create
-    #[arg(long)]
-    allow_data_loss: bool,
     #[command(flatten)]
-    executor: ExecutorArgs,
+    jobs: JobArgs,
 }
 
 /// The value of `--budget`.
@@ -112,7 +95,7 @@ fn budget(text: &str) -> Result<Budget, String> {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, None)?;
+    let pool = Hosts::choose_pool(&args.jobs.cluster, args.target.lab_nodes, None)?;
     if args.dry_run {
         return args.print_dry_run(&pool, registry);
     }
@@ -124,7 +107,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let baseline = baseline::estimate(&store, jobs);
     let mut dir = args.open(&test, baseline.default_budget())?;
     // The validation to resume is found by its plan, so only now is it known where it ran.
-    if args.resume && args.cluster.is_empty() {
+    if args.resume && args.jobs.cluster.is_empty() {
         let earlier = &dir.manifest.plan.cluster.origin;
         if Hosts::choose_pool(&[], args.target.lab_nodes, Some(earlier))?.len() != pool.len() {
             return Err(Failure::usage(anyhow!(
@@ -134,7 +117,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         }
     }
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
-    (dir.manifest.target, dir.manifest.focus) = (args.target.words()?, None);
+    dir.manifest.direct_workers(args.target.words()?, None);
+    dir.manifest.focus = None;
     dir.start_clock(|_| args.time())?;
     if !args.resume {
         announce(&baseline, jobs, dir.manifest.budget);
@@ -198,10 +182,10 @@ pub(super) fn reduce(
     let named = parse::<TargetArgs>("validate", &dir.manifest.target)?.plan()?;
     let args: Args = parse("validate", &[&dir.manifest.target, flags].concat())?;
     let earlier = Some(&*dir.manifest.plan.cluster.origin);
-    let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, earlier)?;
+    let pool = Hosts::choose_pool(&args.jobs.cluster, args.target.lab_nodes, earlier)?;
     // The arguments are checked first, because their variables are expanded to make the test.
     for plan in [&named, &dir.manifest.plan] {
-        let test = || Ok(args.target.validate(pool.first(), registry, args.consent())?.test);
+        let test = || Ok(args.target.validate(pool.first(), registry, args.jobs.consent())?.test);
         if let Some(parts) = crate::plan::untrusted(plan, plan, registry, test)? {
             return Err(Failure::usage(anyhow!(
                 "{} would run commands as root from {parts}: validate again, or shrink the \
@@ -222,6 +206,7 @@ pub(super) fn reduce(
         )));
     }
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
+    dir.manifest.direct_workers(args.target.words()?, None);
     dir.manifest.focus = Some(Focus::Finding(finding));
     dir.start_clock(|used| Some(used + time))?;
     let interrupt = &Interrupt::new();
@@ -242,10 +227,6 @@ fn execute(
     interrupt: &Interrupt,
 ) -> Result<Scorecard, Failure> {
     let is_reduction = matches!(dir.manifest.focus, Some(Focus::Finding(_)));
-    let yields =
-        args.executor.uses_local_labs(clusters) && args.executor.jobs(0).is_none() && !is_reduction;
-    let jobs = if yields { labs_that_fit(JOBS_PER_CORE_MAX) } else { jobs };
-    let workers = &args.plan_workers(dir, jobs, yields)?;
     // These flags repeat a trial. Consent is left for the user to give again.
     let run_flags = clusters.iter().take(1).map(|file| format!("--cluster={}", file.display()));
     let (path, run_flags) = (&relative(&dir.path), &Vec::from_iter(run_flags));
@@ -257,16 +238,12 @@ fn execute(
         Ok::<Scorecard, Failure>(card)
     };
 
-    let limit = dir.manifest.remaining() + OVERRUN;
-    let settings = &args.executor.settings(clusters, args.allow_data_loss, Some(limit))?;
-    let progress = Progress::new(dir, path);
-    let worker = Worker { dir: workers, settings, interrupt, warn: &|line| progress.note(line) };
-    let executed = progress.show_while(
-        dir,
-        store,
-        // If this process is killed, the last scorecard must not pass for a complete one.
-        |dir| {
-            let card = publish(dir, Some("an unknown cause, unless it is still running".into()))?;
+    let progress = Progress::new(dir, path, "validating");
+    let mut announcer = Announcer::new(dir, store);
+    let execution = Execution { clusters, jobs, may_add_jobs: !is_reduction, interrupt };
+    let stopped = args.jobs.execute(&execution, dir, &progress, |dir, is_due| {
+        announcer.update(dir, is_due, &progress, || {
+            let card = publish(dir, Some(STILL_RUNNING.into()))?;
             if args.fail_fast
                 && card.verdict_for(args.fail_on) == Verdict::Invalid
                 && interrupt.by().is_none()
@@ -274,15 +251,9 @@ fn execute(
                 interrupt.raise(deposed_analysis::FAIL_FAST);
             }
             Ok(card)
-        },
-        || args.executor.execute_with(&worker, Some(jobs)),
-    );
-
-    drop(dir.take_turn()?);
-    let failure = executed.err().map(|error| error.to_string()).or_else(|| workers.failure());
-    failure.iter().for_each(|failure| note(failure));
-    let stopped = interrupt.by().map(String::from);
-    publish(dir, stopped.or(failure.as_ref().map(|_| "a failure".into())))
+        });
+    })?;
+    publish(dir, stopped)
 }
 
 /// Prints the scorecard, and returns the exit code of the validation.
@@ -294,10 +265,9 @@ fn show(
 ) -> Result<u8, Failure> {
     let page = relative(&dir.path).join("scorecard.html");
     out(&format!("\n{}\n scorecard  {}\n", card.terminal(), page.display()))?;
-    Ok(match (card.verdict_for(args.fail_on), interrupt.by()) {
+    Ok(match (card.verdict_for(args.fail_on), jobs::exit_by_signal(interrupt)) {
         (Verdict::Invalid, _) => exit::INVALID,
-        (_, Some("SIGINT")) => exit::INTERRUPTED,
-        (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
+        (_, Some(code)) => code,
         _ if card.judgement.interrupted.is_some() => exit::INFRASTRUCTURE,
         (verdict, _) => exit::of(verdict),
     })
@@ -308,13 +278,9 @@ impl Args {
         if let Some(Budget::Time(time)) = self.budget { Some(time) } else { None }
     }
 
-    const fn consent(&self) -> Consent {
-        Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss }
-    }
-
     fn print_dry_run(&self, pool: &[Hosts], registry: &Registry) -> Result<u8, Failure> {
         for (position, hosts) in Hosts::places(pool).into_iter().enumerate() {
-            let (text, store) = self.target.dry_run(hosts, registry, self.consent())?;
+            let (text, store) = self.target.dry_run(hosts, registry, self.jobs.consent())?;
             if position == 0 {
                 out(&self
                     .describe_time(&baseline::estimate(&store, self.jobs(&Hosts::files(pool)))))?;
@@ -337,36 +303,13 @@ impl Args {
     }
 
     fn jobs(&self, clusters: &[PathBuf]) -> usize {
-        self.executor.jobs(clusters.len()).unwrap_or_else(|| self.default_jobs(clusters))
+        self.jobs.count(clusters, USUAL_JOBS_PER_CORE)
     }
 
     /// Checks the user's choices against every cluster, and fetches the store and what a lab needs.
     fn prepare(&self, pool: &[Hosts], registry: &Registry) -> Result<(Test, Store), Failure> {
-        let clusters = Hosts::files(pool);
-        self.executor.check(&clusters)?;
-        let consent = self.consent();
-        let on = |hosts: Option<&Hosts>| {
-            let ResolvedTarget { test, store, .. } =
-                self.target.resolve(hosts, registry, consent, None)?;
-            hosts.and_then(|it| test.exposure_warning(&it.nodes)).inspect(|warning| note(warning));
-            Ok::<_, Failure>((test, store))
-        };
-        let (mut test, store) = on(pool.first())?;
-        for hosts in pool.iter().skip(1) {
-            on(Some(hosts))?;
-            if hosts.nodes.len() != pool[0].nodes.len() {
-                return Err(Failure::usage(anyhow!(
-                    "{} and {} differ in size, but any trial may run on either: pass clusters of equal size",
-                    pool[0].plan.origin,
-                    hosts.plan.origin
-                )));
-            }
-        }
-        self.target.refuse_literal_secrets(&test)?;
+        let Target { mut test, store, .. } = self.jobs.prepare(&self.target, pool, registry)?;
         test.plan.seed = self.seed.unwrap_or(test.plan.seed);
-        if self.executor.uses_local_labs(&clusters) {
-            lab::ensure(&runner::lab_requirements(test.system.info()), self.executor.no_install)?;
-        }
         Ok((test, store))
     }
 
@@ -385,44 +328,4 @@ impl Args {
             ))
         })
     }
-
-    /// Returns the number of jobs with which the time of a validation is estimated.
-    fn default_jobs(&self, clusters: &[PathBuf]) -> usize {
-        if self.executor.uses_local_labs(clusters) { labs_that_fit(USUAL_JOBS_PER_CORE) } else { 1 }
-    }
-
-    /// Writes a suite with one cell for each worker.
-    fn plan_workers(
-        &self,
-        dir: &ValidationDir,
-        jobs: usize,
-        yields: bool,
-    ) -> Result<SuiteDir, Failure> {
-        let mut args = self.target.words()?;
-        args.push(format!("--dir={}", dir.path.display()));
-        args.extend(yields.then(|| "--yields".into()));
-        let time = dir.manifest.remaining() + OVERRUN;
-        let cells = (1..=jobs).map(|number| Cell::trials(number, args.clone(), time)).collect();
-        // With the same id, Slurm finds the workers of an execution whose coordinator was killed.
-        let manifest =
-            Manifest { id: dir.manifest.plan.id.clone(), cells, ..Manifest::new("workers") };
-        SuiteDir::create(&dir.path, manifest)
-    }
-}
-
-/// Returns a number of labs for each core of this machine, as far as its memory allows.
-fn labs_that_fit(per_core: f64) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-    let kib = available.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
-    ((cores as f64 * per_core) as usize)
-        .min(kib.unwrap_or(0) / KIB_PER_JOB)
-        .clamp(1, DEFAULT_JOBS_MAX)
-}
-
-/// Shortens a path below the working directory.
-fn relative(path: &Path) -> PathBuf {
-    let here = std::env::current_dir().unwrap_or_default();
-    path.strip_prefix(here).unwrap_or(path).to_owned()
 }

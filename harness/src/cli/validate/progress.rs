@@ -1,4 +1,4 @@
-//! Shows a validation's progress by watching its directory, which works for every executor.
+//! Shows the progress of a validation or a comparison by watching its directory, which works for every executor.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,54 +19,44 @@ use crate::validate::trial::{FindingKey, Purpose, Trial, TrialCounts};
 /// The time between updates of the scorecard, and between status lines if there is no terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A line for each finding and, on a terminal, a bar with the trials that are running.
-pub(super) struct Progress {
+/// On a terminal, a bar with the trials that are running, and elsewhere a line now and then.
+pub(in crate::cli) struct Progress {
     bar: ProgressBar,
 }
 
 impl Progress {
-    pub(super) fn new(dir: &ValidationDir, path: &Path) -> Self {
+    pub(in crate::cli) fn new(dir: &ValidationDir, path: &Path, activity: &str) -> Self {
         let style =
             ProgressStyle::with_template(" {bar:16} {wide_msg}").expect("the template is valid");
         let progress =
             Self { bar: ProgressBar::new(dir.manifest.budget.as_secs()).with_style(style) };
         let (system, time) = (&dir.manifest.plan.system.name, clock(dir.manifest.remaining()));
-        progress.note(&format!("validating {system} for {time} minutes; Ctrl-C stops early"));
+        progress.note(&format!("{activity} {system} for {time} minutes; Ctrl-C stops early"));
         progress.note(&format!("results in {}", path.display()));
         progress
     }
 
-    pub(super) fn note(&self, line: &str) {
+    pub(in crate::cli) fn note(&self, line: &str) {
         self.bar.suspend(|| note(&line.replace(char::is_control, " ")));
     }
 
-    /// Runs `work` on another thread, and reports on the trials until it returns. `publish` writes
-    /// the scorecard.
+    /// Runs `work` on another thread, and reports on the trials until it returns. `watch` is called twice a
+    /// second, with whether it is time to write the results so far.
     pub(super) fn show_while<T: Send>(
         &self,
         dir: &mut ValidationDir,
-        store: &Store,
-        publish: impl Fn(&ValidationDir) -> Result<Scorecard, Failure>,
+        mut watch: impl FnMut(&ValidationDir, bool),
         work: impl FnOnce() -> T + Send,
     ) -> T {
-        let keys = |dir: &ValidationDir| {
-            BTreeSet::from_iter(group(&dir.records, store).iter().map(FindingGroup::key))
-        };
-        let (mut announced, mut updated) = (keys(dir), Instant::now());
+        let mut updated = Instant::now();
         thread::scope(|scope| {
             let work = scope.spawn(work);
             while !work.is_finished() {
                 thread::sleep(Duration::from_millis(500));
                 let is_due = updated.elapsed() >= UPDATE_INTERVAL;
-                let has_news = dir.refresh().is_ok() && !keys(dir).is_subset(&announced);
-                if is_due || has_news {
-                    match publish(dir) {
-                        Ok(card) => self.announce(&card, &mut announced),
-                        Err(error) => self.note(&error.to_string()),
-                    }
-                    // The scorecard shows findings that cannot be told apart as one.
-                    announced.extend(keys(dir));
-                }
+                // A record that cannot be read now is reported at the end.
+                let _ = dir.refresh();
+                watch(dir, is_due);
                 if is_due {
                     updated = Instant::now();
                     self.bar.is_hidden().then(|| self.note(&status(dir)));
@@ -78,17 +68,55 @@ impl Progress {
             work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
+}
 
-    fn announce(&self, card: &Scorecard, announced: &mut BTreeSet<FindingKey>) {
-        for finding in card.findings.iter().filter(|it| announced.insert(FindingKey::of(it))) {
+/// Prints a line for each new finding of a validation.
+pub(super) struct Announcer<'a> {
+    store: &'a Store,
+    announced: BTreeSet<FindingKey>,
+}
+
+impl<'a> Announcer<'a> {
+    pub(super) fn new(dir: &ValidationDir, store: &'a Store) -> Self {
+        Self { store, announced: finding_keys(dir, store) }
+    }
+
+    /// Has the scorecard written by `publish` if that is due or there is a new finding, and announces those.
+    pub(super) fn update(
+        &mut self,
+        dir: &ValidationDir,
+        is_due: bool,
+        progress: &Progress,
+        publish: impl FnOnce() -> Result<Scorecard, Failure>,
+    ) {
+        let keys = finding_keys(dir, self.store);
+        if !is_due && keys.is_subset(&self.announced) {
+            return;
+        }
+        match publish() {
+            Ok(card) => self.announce(&card, progress),
+            Err(error) => progress.note(&error.to_string()),
+        }
+        // The scorecard shows findings that cannot be told apart as one.
+        self.announced.extend(keys);
+    }
+
+    fn announce(&mut self, card: &Scorecard, progress: &Progress) {
+        for finding in
+            card.findings.iter().filter(|finding| self.announced.insert(FindingKey::of(finding)))
+        {
             let time = clock(Duration::from_secs(finding.found_after_seconds));
-            self.note(&format!(
+            progress.note(&format!(
                 "{time} FOUND in trial {}: {} ({})",
                 finding.first_trial, finding.signature, finding.impact
             ));
-            self.note(&format!("      {}", finding.occurrence));
+            progress.note(&format!("      {}", finding.occurrence));
         }
     }
+}
+
+fn finding_keys(dir: &ValidationDir, store: &Store) -> BTreeSet<FindingKey> {
+    group(&dir.records, store).iter().map(FindingGroup::key).collect()
 }
 
 /// The time, the numbers of trials, finished experiments and proven faults, and the latest trial that is running.
@@ -115,10 +143,21 @@ fn describe(Trial { purpose, config, .. }: &Trial) -> String {
         Purpose::Reduction { finding } => {
             format!("reducing the finding of trial {}", finding.trial)
         }
+        Purpose::Remedy { finding } | Purpose::Price { finding, .. } => {
+            format!("trying the remedy for the finding of trial {}", finding.trial)
+        }
+        Purpose::Comparison { round, .. } => {
+            let fault = config.faults.scenario.iter().flat_map(|scenario| scenario.faults()).next();
+            format!(
+                "{}, round {}",
+                fault.map_or("full load".into(), ToString::to_string),
+                round + 1
+            )
+        }
     }
 }
 
 /// Formats a duration as `MM:SS`.
-pub(super) fn clock(time: Duration) -> String {
+pub(in crate::cli) fn clock(time: Duration) -> String {
     format!("{:02}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
 }

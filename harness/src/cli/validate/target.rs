@@ -6,10 +6,10 @@ use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
 use crate::cli::hosts::Hosts;
-use crate::cli::values::{GuaranteeArgs, SecretArgs, image, pair, upgrade_to, values_of};
+use crate::cli::values::{GuaranteeArgs, SecretArgs, image, pair, parse, upgrade_to, values_of};
 use crate::plan::{self, Consent, Plan, Test};
 use crate::suite::manifest::{expand_variables, variables_in};
-use crate::validate::store::Store;
+use crate::validate::store::{Store, Target};
 use crate::{Failure, Registry};
 
 /// The smallest cluster with a majority and a minority, which has the fastest trials.
@@ -42,21 +42,17 @@ pub(in crate::cli) struct TargetArgs {
     secrets: SecretArgs,
     /// Nodes in each lab [default: the system's or 3, and also 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
-    pub(super) lab_nodes: Option<u8>,
-}
-
-/// The user's choices on one cluster.
-pub(super) struct ResolvedTarget {
-    /// The plan that trials start from. It is unresolved and has secrets, but names the build.
-    pub(super) base: Plan,
-    /// The same plan resolved, without faults other than an upgrade.
-    pub(super) test: Test,
-    pub(super) store: Store,
+    pub(in crate::cli) lab_nodes: Option<u8>,
 }
 
 impl TargetArgs {
+    /// Parses the arguments that [`Self::words`] has made. A flag overrides an earlier one.
+    pub(in crate::cli) fn from_words(words: &[String]) -> Result<Self, Failure> {
+        parse("validate", words)
+    }
+
     /// Returns a plan with the store that the flags name. Variables in options are not expanded.
-    pub(super) fn plan(&self) -> Result<Plan, Failure> {
+    pub(in crate::cli) fn plan(&self) -> Result<Plan, Failure> {
         let mut plan = Plan::new(&self.system, plan::random_seed());
         plan.system.set = self.set.iter().cloned().collect();
         plan.system.version.clone_from(&self.store_version);
@@ -68,13 +64,13 @@ impl TargetArgs {
 
     /// Builds the plan, and fetches the store unless it is cached. `begun` is the plan of a validation
     /// that is under way, whose images are kept even if their tags have moved.
-    pub(super) fn resolve(
+    pub(in crate::cli) fn resolve(
         &self,
         hosts: Option<&Hosts>,
         registry: &Registry,
         consent: Consent,
         begun: Option<&Plan>,
-    ) -> Result<ResolvedTarget, Failure> {
+    ) -> Result<Target, Failure> {
         let base = self.base(hosts, registry, begun)?;
         let test = crate::cli::with_progress(|notice| {
             plan::resolve(base.clone(), registry, consent, notice)
@@ -83,12 +79,12 @@ impl TargetArgs {
     }
 
     /// Like [`Self::resolve`], without fetching the store, and so without any side effect.
-    pub(super) fn validate(
+    pub(in crate::cli) fn validate(
         &self,
         hosts: Option<&Hosts>,
         registry: &Registry,
         consent: Consent,
-    ) -> Result<ResolvedTarget, Failure> {
+    ) -> Result<Target, Failure> {
         let base = self.base(hosts, registry, None)?;
         let test = plan::validate(base.clone(), registry, consent)?;
         self.target(base, test, consent)
@@ -101,7 +97,7 @@ impl TargetArgs {
         registry: &Registry,
         consent: Consent,
     ) -> Result<(String, Store), Failure> {
-        let ResolvedTarget { test, store, .. } = self.validate(hosts, registry, consent)?;
+        let Target { test, store, .. } = self.validate(hosts, registry, consent)?;
         let nodes = hosts.map_or(&[][..], |hosts| &hosts.nodes);
         Ok((plan::dry_run_of_search(&test, nodes, &store.search()), store))
     }
@@ -137,12 +133,7 @@ impl TargetArgs {
     }
 
     /// Completes `base` and the `test` that was made from it with the builds and the guarantees.
-    fn target(
-        &self,
-        mut base: Plan,
-        mut test: Test,
-        consent: Consent,
-    ) -> Result<ResolvedTarget, Failure> {
+    fn target(&self, mut base: Plan, mut test: Test, consent: Consent) -> Result<Target, Failure> {
         base.system.build.clone_from(&test.plan.system.build);
         base.system.other_images.clone_from(&test.plan.system.other_images);
         base.system.upgrade.clone_from(&test.plan.system.upgrade);
@@ -161,12 +152,12 @@ impl TargetArgs {
             Some(one) => {
                 Err(refuse(one, "none of the workloads that the client supports checks it"))
             }
-            None => Ok(ResolvedTarget { base, test, store }),
+            None => Ok(Target { base, test, store }),
         }
     }
 
     /// Refuses a secret that would be stored with the workers' arguments.
-    pub(super) fn refuse_literal_secrets(&self, test: &Test) -> Result<(), Failure> {
+    pub(in crate::cli) fn refuse_literal_secrets(&self, test: &Test) -> Result<(), Failure> {
         match self.set.iter().find(|(_, value)| test.redactor.text(value) != *value) {
             None => Ok(()),
             Some((name, _)) => Err(Failure::usage(anyhow!(
@@ -177,7 +168,7 @@ impl TargetArgs {
     }
 
     /// Returns these flags as arguments that mean the same in any working directory.
-    pub(super) fn words(&self) -> Result<Vec<String>, Failure> {
+    pub(in crate::cli) fn words(&self) -> Result<Vec<String>, Failure> {
         let file = Some(Path::new(&self.system)).filter(|path| path.is_file());
         let system = file.map(absolute).transpose()?.map(|path| path.display().to_string());
         let path = self.store_path.as_deref().map(absolute).transpose()?;

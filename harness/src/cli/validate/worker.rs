@@ -1,8 +1,8 @@
-//! `deposed trials`: one worker of a validation, as the suite runner starts it.
+//! `deposed trials`: one worker of a validation or a comparison, as the suite runner starts it.
 
 use std::path::PathBuf;
 
-use super::target::{ResolvedTarget, TargetArgs};
+use super::target::TargetArgs;
 use crate::cli::hosts::Hosts;
 use crate::cli::{lab, note, run_log, signals, sudo};
 use crate::event::{Event, Events};
@@ -10,6 +10,7 @@ use crate::interrupt::Interrupt;
 use crate::plan::Consent;
 use crate::runner;
 use crate::validate::dir::ValidationDir;
+use crate::validate::store::Target;
 use crate::validate::worker::Worker;
 use crate::{Failure, Registry, exit};
 
@@ -36,22 +37,32 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
     let hosts = Hosts::choose_pool(args.cluster.as_slice(), args.target.lab_nodes, None)?.pop();
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     let mut dir = ValidationDir::open(&args.dir)?;
-    let begun = Some(&dir.manifest.plan);
-    let ResolvedTarget { base, test, store } =
-        args.target.resolve(hosts.as_ref(), registry, consent, begun)?;
+    let resolve =
+        |target: &TargetArgs, begun| target.resolve(hosts.as_ref(), registry, consent, Some(begun));
+    let mut targets = Vec::new();
+    if let Some(comparison) = &dir.manifest.comparison {
+        for (design, begun) in comparison.layout.designs.iter().zip(&comparison.plans) {
+            targets.push(resolve(&TargetArgs::from_words(&design.arguments)?, begun)?);
+        }
+    } else {
+        targets.push(resolve(&args.target, &dir.manifest.plan)?);
+    }
     let (nodes, _lab) = match hosts {
         Some(hosts) => (hosts.nodes, None),
         None => {
             sudo::ensure_root()?;
-            lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
-            runner::share_builds(&test.plan);
-            runner::start_lab(store.nodes_max(), test.system.info())
-                .map(|(nodes, lab)| (nodes, Some(lab)))?
+            for Target { test, .. } in &targets {
+                lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
+                runner::share_builds(&test.plan);
+            }
+            let size = targets.iter().map(|target| target.store.nodes_max()).max().unwrap_or(0);
+            let systems = targets.iter().map(|target| target.test.system.info());
+            let largest = systems.max_by_key(|info| info.lab_disk_gib).expect("there is a target");
+            runner::start_lab(size, largest).map(|(nodes, lab)| (nodes, Some(lab)))?
         }
     };
     let worker = Worker {
-        store: &store,
-        base: &base,
+        targets: &targets,
         registry,
         consent,
         events: &Events::new(|event| match event {
@@ -62,14 +73,14 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
         }),
         interrupt: &Interrupt::new(),
         yields: args.yields,
-        on_start: &|run| {
+        on_start: &|run, test| {
             let started = run_log::start(&run.own_file("run.log"), test.redactor.clone());
             started.unwrap_or_else(|error| note(&error.to_string()));
         },
     };
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let result = runtime.block_on(async {
-        signals::listen(worker.interrupt, runner::heal_advice(&test.plan))
+        signals::listen(worker.interrupt, runner::heal_advice(&targets[0].test.plan))
             .map_err(Failure::infrastructure)?;
         worker.work(&mut dir, &nodes).await
     });

@@ -21,6 +21,7 @@ use super::cluster::SizedCluster;
 use super::coverage::Coverage;
 use super::findings::{FindingGroup, group};
 use super::reduction::{REPEATS, investigate};
+use super::remedy::{self, Remedy};
 use super::scorecard;
 use super::store::{Store, StoreWorkload};
 use super::trial::{End, Focus, Goal, Purpose, Record, Topic, Trial};
@@ -68,8 +69,10 @@ const OVERHEAD: Duration = Duration::from_secs(4);
 impl Purpose {
     const fn kind(self) -> Kind {
         match self {
-            Self::Contention | Self::Baseline | Self::Timers => Kind::Baseline,
-            Self::Reduction { .. } => Kind::Reduction,
+            Self::Contention | Self::Baseline | Self::Timers | Self::Comparison { .. } => {
+                Kind::Baseline
+            }
+            Self::Reduction { .. } | Self::Remedy { .. } | Self::Price { .. } => Kind::Reduction,
             Self::Stall { .. } => Kind::Stall,
             Self::FullLoad => Kind::FullLoad,
             Self::CrashPoints => Kind::CrashPoints,
@@ -243,17 +246,23 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The next reduction trial of the worst finding, or of the one among those that has had the fewest.
+    /// The next reduction trial of the worst finding, or of the one among those that has had the fewest. Its
+    /// remedy is tried when the reduction has ended, or has no time to go on.
     fn reduction(&self, findings: &[FindingGroup<'_>]) -> Option<Trial> {
         let open = findings.iter().filter_map(|finding| {
             let open = investigate(finding, self.records, self.store);
-            // A simplification counts only once it has been repeated.
+            let turn = (finding.impact(self.store), open.trials);
+            let remedy = Remedy::of(finding, &open, self.records, self.store)
+                .filter(|_| self.focus.is_none())
+                .and_then(|remedy| remedy.next());
+            if open.reduction.next.is_none() {
+                return Some((turn, remedy?));
+            }
             let next = open.next?;
-            let has_time = (next.estimate + self.overhead()) * (REPEATS as u32) < self.remaining;
-            Some((
-                (finding.impact(self.store), open.trials),
-                if has_time { next } else { open.confirmation? },
-            ))
+            // A simplification counts only once it has been repeated, and a remedy needs its time too.
+            let runs = REPEATS + if remedy.is_some() { remedy::RUNS } else { 0 };
+            let has_time = (next.estimate + self.overhead()) * (runs as u32) < self.remaining;
+            Some((turn, if has_time { next } else { open.confirmation.or(remedy)? }))
         });
         let fitting = open.filter(|(_, trial)| trial.estimate + self.overhead() <= self.remaining);
         fitting.min_by_key(|(turn, _)| *turn).map(|(_, trial)| trial)

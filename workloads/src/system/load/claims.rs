@@ -1,6 +1,6 @@
-//! `[claims]` and `[prevents]`: what the vendor says about an anomaly, and which option prevents it.
+//! `[claims]`, `[protections]` and `[timers]`: what a description repeats from the vendor's manual.
 
-use deposed_core::plan::{Claim, Protection};
+use deposed_core::plan::{Claim, Protection, Timer};
 
 use super::template::Renderer;
 use crate::system::schema::SystemFile;
@@ -21,33 +21,52 @@ pub(super) fn render(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Claim> {
     file.claims.iter().filter_map(claim).collect()
 }
 
-/// Validates that each protection sets an option to a value that it accepts.
+/// Validates that each protection has two states, and sets options to values that they accept.
 pub(super) fn protections(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Protection> {
     let mut protections = Vec::new();
-    for (subject, entry) in &file.prevents {
-        let set = entry.set.get_ref();
-        let valid = set.split_once('=').filter(|(name, value)| {
-            let values = file.options.get(*name).map(|option| &option.values);
-            values.is_some_and(|values| {
-                values.is_empty() || values.iter().any(|known| known == value)
-            })
-        });
-        let error = || {
-            format!(
-                "expected OPTION=VALUE with an option under [options] and one of its values, but found `{set}`"
-            )
-        };
-        if let Some((option, value)) =
-            r.check(&format!("prevents.{subject}.set"), &entry.set, valid.ok_or_else(error))
-        {
-            let (subject, note) = (subject.clone(), entry.note.clone());
-            protections.push(Protection {
-                subject,
-                option: option.into(),
-                value: value.into(),
-                note,
-            });
+    for (name, at) in &file.protections {
+        let section = at.get_ref();
+        let field = format!("protections.{name}");
+        for (option, value) in section.on.iter().chain(&section.off) {
+            let Some(declared) = file.options.get(option) else {
+                r.error(&field, at, format!("`{option}` is not under [options]"));
+                continue;
+            };
+            if !declared.values.is_empty() && !declared.values.contains(value) {
+                let permitted = declared.values.join(" or ");
+                r.error(&field, at, format!("`{option}` must be {permitted}, not `{value}`"));
+            }
         }
+        let is_switched =
+            |(option, on): (&String, &String)| section.off.get(option).is_some_and(|off| off != on);
+        if !section.on.iter().any(is_switched) {
+            r.error(&field, at, "`off` must give another value to one of the options of `on`");
+        }
+        if section.prevents.is_empty() {
+            r.error(&field, at, "`prevents` must name a guarantee or an anomaly");
+        }
+        protections.push(Protection {
+            name: name.clone(),
+            prevents: section.prevents.clone(),
+            on: section.on.clone(),
+            off: section.off.clone(),
+            workloads: section.workloads.clone(),
+            faults: section.faults.clone(),
+            note: section.note.clone(),
+        });
     }
     protections
+}
+
+/// Renders the value of each timer, and the vendor's default for it.
+pub(super) fn timers(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Timer> {
+    let mut timers = Vec::new();
+    for (name, entry) in &file.timers {
+        let value = r.duration(&format!("timers.{name}.value"), &entry.value);
+        let vendor = r.duration(&format!("timers.{name}.vendor"), &entry.vendor);
+        if let (Some(value), Some(vendor)) = (value, vendor) {
+            timers.push(Timer { name: name.clone(), value, vendor });
+        }
+    }
+    timers
 }

@@ -48,14 +48,19 @@ pub fn load_source(
     errors.extend(declared_images(source).err().map(|error| error.to_string()));
     let mut summary = summarize(&file, options);
     let mut guarantees = Guarantees::default();
-    let (mut configs, mut claims, mut protections) = (Vec::new(), Vec::new(), Vec::new());
+    let mut configs = Vec::new();
+    let mut claims = Vec::new();
+    let mut protections = Vec::new();
+    let mut timers = Vec::new();
     let mut nodes_by_error = BTreeMap::<_, Vec<&str>>::new();
     let new_build = options.upgrade.as_ref().and_then(|upgrade| upgrade.build.clone());
     let upgraded = new_build.map(|build| SystemOptions { store: Some(build), ..options.clone() });
     for (index, node) in nodes.iter().enumerate() {
         let mut r = Renderer::new(&file, nodes, index, &values, options);
         render_shared(&file, &mut summary.info, &mut guarantees, &mut r);
-        (claims, protections) = (claims::render(&file, &mut r), claims::protections(&file, &mut r));
+        claims = claims::render(&file, &mut r);
+        protections = claims::protections(&file, &mut r);
+        timers = claims::timers(&file, &mut r);
         let mut config = render_node(&file, source, nodes, options, &mut summary, &mut r);
         if let Some((config, options)) = config.as_mut().zip(upgraded.as_ref()) {
             let mut again = Renderer::new(&file, nodes, index, &values, options);
@@ -118,6 +123,7 @@ pub fn load_source(
         guarantees,
         claims,
         protections,
+        timers,
         starts_build: file.starts_build(),
         rewritten_logs: file.logs.rewritten.clone(),
         audit_logs: file.logs.audit.iter().map(|path| file_name(path.get_ref()).into()).collect(),
@@ -202,15 +208,12 @@ fn render_shared(
             "the file's own name must be literal, without a template or a pattern",
         );
     }
-    let mut duration = |key, template: &Option<_>| {
-        let template = template.as_ref()?;
-        let text = r.text(key, template);
-        let time = humantime::parse_duration(&text)
-            .map_err(|_| format!("`{text}` is not a duration such as 10s"));
-        r.check(key, template, time)
-    };
-    info.failover_time = duration("failover_time", &file.failover_time);
-    info.longest_timer = duration("longest_timer", &file.longest_timer);
+    if let Some(template) = &file.failover_time {
+        info.failover_time = r.duration("failover_time", template);
+    }
+    if let Some(template) = &file.longest_timer {
+        info.longest_timer = r.duration("longest_timer", template);
+    }
     if let Some(template) = &file.snapshot_after {
         let text = r.text("snapshot_after", template);
         let count = text.trim().parse().map_err(|_| format!("`{text}` is not a number of writes"));

@@ -165,6 +165,17 @@ impl<'a> Renderer<'a> {
         self.check(field, template, result).unwrap_or_default()
     }
 
+    pub(super) fn duration(
+        &mut self,
+        field: &str,
+        template: &Template,
+    ) -> Option<std::time::Duration> {
+        let text = self.text(field, template);
+        let time = humantime::parse_duration(&text)
+            .map_err(|_| format!("`{text}` is not a duration such as 10s"));
+        self.check(field, template, time)
+    }
+
     pub(super) fn scalar(&mut self, field: &str, scalar: &Scalar) -> String {
         match scalar.get_ref() {
             ScalarValue::Template(text) => {

@@ -1,0 +1,271 @@
+//! The sentences that sum up a comparison.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_analysis::comparison::{Design, Difference, Measure, Reliance, Row, Sample};
+
+use super::ComparisonReport;
+use super::wording::{self, circumstance, middle, spread};
+use crate::summary::assumptions;
+use crate::text::{counted, list};
+
+impl ComparisonReport {
+    /// States the result, without a full stop.
+    pub fn title(&self) -> String {
+        let result = if self.comparison.layout.protections.is_empty() {
+            self.design_result()
+        } else {
+            self.protection_result()
+        };
+        self.common_store().map_or(result.clone(), |store| format!("{store}: {result}"))
+    }
+
+    /// Names the store with its version, if all designs have the same.
+    fn common_store(&self) -> Option<String> {
+        let designs = &self.comparison.layout.designs;
+        let system = &designs.first()?.system;
+        if designs.iter().any(|design| design.system != *system) {
+            return None;
+        }
+        let versions = BTreeSet::from_iter(self.comparison.versions.iter().flatten());
+        Some(match Vec::from_iter(versions)[..] {
+            [only] => format!("{system} {only}"),
+            _ => system.clone(),
+        })
+    }
+
+    /// States the most important difference, and the most important one of the same design in the other direction.
+    fn design_result(&self) -> String {
+        let differences = self.comparison.differences();
+        let Some(&(row, sample)) = differences.first() else { return self.lack_of_difference() };
+        let mut text =
+            format!("with {}, {}", self.design(sample.design).name, self.change(row, sample));
+        let is_price = |(_, other): &&(&Row, &Sample)| {
+            other.design == sample.design && other.difference() != sample.difference()
+        };
+        if let Some((row, other)) = differences.iter().find(is_price) {
+            text += &format!(", but {}", self.change(row, other));
+        } else if sample.difference() == Some(Difference::Better) && self.caveats().is_empty() {
+            text += "; these runs show no price";
+        }
+        text
+    }
+
+    fn lack_of_difference(&self) -> String {
+        let names =
+            Vec::from_iter(self.comparison.layout.designs.iter().map(|design| design.name.clone()));
+        let runs = counted(self.comparison.runs as u64, "run");
+        let samples = self.comparison.rows.iter().flat_map(|row| &row.samples);
+        let conclusions = Vec::from_iter(samples.filter_map(Sample::difference));
+        let is_open = |conclusion: &Difference| {
+            matches!(conclusion, Difference::TooFewRuns | Difference::Incomplete)
+        };
+        if !self.comparison.untested_designs().is_empty()
+            || conclusions.is_empty()
+            || conclusions.iter().any(is_open)
+        {
+            format!("too few runs to tell whether {} differ ({runs})", list(&names))
+        } else {
+            format!(
+                "no difference beyond the noise between {} and {} in {runs}",
+                names[0],
+                names[1..].join(" or ")
+            )
+        }
+    }
+
+    /// Describes a difference in a clause: `120 writes are lost instead of 1,400 under partition:primaries`.
+    fn change(&self, row: &Row, sample: &Sample) -> String {
+        let reference = self.reference(row, sample);
+        let has_equal_medians = sample.median() == reference.median();
+        let format = if has_equal_medians { spread } else { middle };
+        let own = format(row.measure, sample);
+        let other = format(row.measure, reference);
+        let what = match row.measure {
+            Measure::LostWrites => format!("the writes lost are {own} instead of {other}"),
+            Measure::Broken(guarantee) => {
+                format!("\"{}\" breaks in {own} instead of {other}", guarantee.title())
+            }
+            Measure::TwoLeaders => format!("two nodes lead for {own} instead of {other}"),
+            Measure::Failover => format!("a failover takes {own} instead of {other}"),
+            Measure::Outage => format!("writes stop for {own} instead of {other}"),
+            Measure::WriteLatency => format!("a write takes {own} instead of {other}"),
+            Measure::Throughput => format!("the throughput is {own} instead of {other}"),
+        };
+        format!("{what} {}", self.setting(row.experiment))
+    }
+
+    /// Names an experiment by its fault and, if the comparison has several, by its workload.
+    pub(crate) fn setting(&self, experiment: usize) -> String {
+        let experiments = &self.comparison.layout.experiments;
+        let own = &experiments[experiment];
+        if experiments.iter().all(|other| other.workload == own.workload) {
+            circumstance(own)
+        } else {
+            format!("{} in {}", circumstance(own), own.workload)
+        }
+    }
+
+    /// Returns a sentence for each difference, labeled `better` or `worse`. A guarantee that broke in only one
+    /// of two designs is a fact even if its rate may be chance, and is labeled `perhaps`.
+    pub(crate) fn findings(&self) -> Vec<(&'static str, String)> {
+        let sentence = |row: &Row, sample: &Sample| {
+            let reference = self.reference(row, sample);
+            let subject = match row.measure {
+                Measure::Broken(guarantee) => {
+                    format!("\"{}\" broke {} in", guarantee.title(), self.setting(row.experiment))
+                }
+                measure => format!("{} {}:", wording::title(measure), self.setting(row.experiment)),
+            };
+            format!(
+                "{subject} {} with {}, against {} with {}.",
+                spread(row.measure, sample),
+                self.design(sample.design).name,
+                spread(row.measure, reference),
+                self.design(reference.design).name,
+            )
+        };
+        let mut findings = Vec::new();
+        for (row, sample) in self.comparison.differences() {
+            findings.extend(
+                sample
+                    .difference()
+                    .map(|conclusion| (wording::difference(conclusion), sentence(row, sample))),
+            );
+        }
+        for row in
+            self.comparison.rows.iter().filter(|row| matches!(row.measure, Measure::Broken(_)))
+        {
+            for sample in &row.samples {
+                let is_unclaimed =
+                    sample.difference().is_some_and(|conclusion| !conclusion.is_claimed());
+                if is_unclaimed
+                    && (sample.rate().hits == 0) != (self.reference(row, sample).rate().hits == 0)
+                {
+                    findings.push(("perhaps", sentence(row, sample)));
+                }
+            }
+        }
+        findings
+    }
+
+    /// Names each protection by the most that any guarantee owes to it.
+    fn protection_result(&self) -> String {
+        let mut by_result = BTreeMap::<(Reliance, &str), Vec<String>>::new();
+        for protection in &self.comparison.layout.protections {
+            let own = self
+                .comparison
+                .reliances
+                .iter()
+                .filter(|result| result.protection == protection.name);
+            let reliances = BTreeSet::from_iter(own.map(|result| result.reliance.clone()));
+            let most = reliances.first().cloned().unwrap_or(Reliance::NotTested);
+            let limit =
+                if most < Reliance::Insufficient && reliances.contains(&Reliance::Insufficient) {
+                    ", but not always enough"
+                } else if most == Reliance::NotNeeded {
+                    " under the faults that challenged it"
+                } else {
+                    ""
+                };
+            by_result.entry((most, limit)).or_default().push(protection.name.clone());
+        }
+        let mut clauses = Vec::new();
+        for ((reliance, limit), names) in by_result {
+            let verb = if names.len() == 1 { "is" } else { "are" };
+            clauses.push(format!(
+                "{} {verb} {}{limit}",
+                list(&names),
+                wording::reliance(&reliance)
+            ));
+        }
+        clauses.join("; ")
+    }
+
+    /// Says for which guarantees and under which faults a protection is load-bearing, and so on.
+    pub(crate) fn protection_sentences(&self, name: &str) -> Vec<String> {
+        let experiments = &self.comparison.layout.experiments;
+        let mut faults = BTreeMap::<_, Vec<String>>::new();
+        for result in self.comparison.reliances.iter().filter(|result| result.protection == name) {
+            let experiment = &experiments[result.experiment];
+            let key = (&result.reliance, result.guarantee, &experiment.workload);
+            faults
+                .entry(key)
+                .or_default()
+                .extend(experiment.fault.as_ref().map(ToString::to_string));
+        }
+        if faults.is_empty() {
+            return vec![format!("{name} is not tested: no run has a result for its guarantees.")];
+        }
+        let sentence = |((reliance, guarantee, workload), faults): (
+            (&Reliance, deposed_checkers::Guarantee, &String),
+            Vec<String>,
+        )| {
+            format!(
+                "{name} is {} for \"{}\" in {workload} under {}.",
+                wording::reliance(reliance),
+                guarantee.title(),
+                list(&faults)
+            )
+        };
+        faults.into_iter().map(sentence).collect()
+    }
+
+    /// States the timers on which the times of failovers rest, once if all designs have the same.
+    pub(crate) fn timer_sentences(&self) -> Vec<String> {
+        let is_timed = |row: &Row| matches!(row.measure, Measure::Failover | Measure::Outage);
+        let designs = &self.comparison.layout.designs;
+        if !self.comparison.rows.iter().any(is_timed) {
+            Vec::new()
+        } else if designs.iter().all(|design| design.timers == designs[0].timers) {
+            vec![assumptions::timers(&designs[0].timers)]
+        } else {
+            let sentence = |design: &Design| {
+                format!("{}: {}", design.name, assumptions::timers(&design.timers))
+            };
+            designs.iter().map(sentence).collect()
+        }
+    }
+
+    /// Explains what the comparison has not shown, the most important first.
+    pub(crate) fn caveats(&self) -> Vec<String> {
+        let comparison = &self.comparison;
+        let mut sentences =
+            Vec::from_iter(self.interrupted.iter().map(|by| format!("It was stopped by {by}.")));
+        let untested =
+            Vec::from_iter(comparison.untested_designs().iter().map(|design| design.name.clone()));
+        if !untested.is_empty() {
+            sentences.push(format!("No run gave figures for {}.", list(&untested)));
+        }
+        let mut open = Vec::new();
+        for experiment in 0..comparison.layout.experiments.len() {
+            let samples = comparison.rows_of(experiment).flat_map(|row| &row.samples);
+            let conclusions = Vec::from_iter(samples.filter_map(Sample::difference));
+            if conclusions.is_empty() || conclusions.contains(&Difference::TooFewRuns) {
+                open.push(self.setting(experiment));
+            }
+        }
+        if !open.is_empty() {
+            let open =
+                if open.len() > 3 { format!("in {} experiments", open.len()) } else { list(&open) };
+            sentences.push(format!(
+                "Some figures have too few runs {open}; --resume with a larger --budget adds more."
+            ));
+        }
+        let left_out =
+            comparison.shortfalls.iter().filter(|shortfall| shortfall.is_left_out).count();
+        if left_out > 0 {
+            sentences.push(format!("{} gave no figures.", counted(left_out as u64, "trial")));
+        }
+        sentences
+    }
+
+    pub(crate) fn design(&self, position: usize) -> &Design {
+        &self.comparison.layout.designs[position]
+    }
+
+    /// Returns the sample with which another has been contrasted.
+    fn reference<'r>(&self, row: &'r Row, sample: &'r Sample) -> &'r Sample {
+        self.design(sample.design).reference.and_then(|design| row.sample(design)).unwrap_or(sample)
+    }
+}

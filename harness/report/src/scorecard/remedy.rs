@@ -1,0 +1,48 @@
+//! The wording of a protection that was tried against a finding.
+
+use deposed_analysis::comparison::Row;
+
+use super::{RemedyResult, ScorecardFinding};
+use crate::comparison::wording::{difference, spread, title};
+use crate::text::{self, list, with_full_stop};
+
+impl ScorecardFinding {
+    /// Says whether the protection that the description names has helped, and what it costs.
+    pub(crate) fn remedy_sentences(&self) -> Option<String> {
+        let RemedyResult { protection, settings, note, recurrences, other_anomalies, price } =
+            self.remedy.as_ref()?;
+        let name = format!("{protection} ({})", text::settings(settings));
+        if recurrences.runs == 0 {
+            return Some(format!(
+                "The description names {name}, but no run has shown whether that helps."
+            ));
+        }
+        let mut sentences = vec![format!(
+            "With {name} it recurred in {recurrences}, and without it in {}.",
+            self.repeats
+        )];
+        if !other_anomalies.is_empty() {
+            let others = list(&Vec::from_iter(other_anomalies.iter().cloned()));
+            sentences.push(format!("The runs with it showed {others}."));
+        }
+        let prices = Vec::from_iter(price.iter().filter_map(price_sentence));
+        if prices.is_empty() {
+            sentences.push("Its price was not measured.".into());
+        }
+        sentences.extend(prices);
+        sentences.extend(note.as_deref().map(with_full_stop));
+        Some(sentences.join(" "))
+    }
+}
+
+fn price_sentence(row: &Row) -> Option<String> {
+    let [without, with] = &row.samples[..] else { return None };
+    let conclusion = with.difference()?;
+    Some(format!(
+        "{} at full load is {} with it and {} without: {}.",
+        title(row.measure),
+        spread(row.measure, with),
+        spread(row.measure, without),
+        difference(conclusion)
+    ))
+}

@@ -1,0 +1,129 @@
+//! `deposed compare`: plays the same experiments on several designs. See `docs/compare.md`.
+//!
+//! The [designs] and the [experiments] are planned once, and stored in the manifest. Workers then take the
+//! trials in [turns]. The results are a pure function of the records, in [`deposed_analysis::comparison`].
+
+mod designs;
+mod experiments;
+mod protections;
+#[cfg(test)]
+mod tests;
+mod turns;
+
+use deposed_analysis::comparison::{Comparison, Layout, Observation};
+use deposed_core::FaultSpec;
+use deposed_core::plan::Plan;
+use serde::{Deserialize, Serialize};
+
+use super::dir::is_same_store;
+use super::store::Target;
+use super::trial::{End, Purpose, Record};
+use crate::Failure;
+use crate::plan::{Consent, Search};
+use crate::shrink::TrialConfig;
+pub(crate) use designs::Candidate;
+
+/// The designs and experiments of a comparison, with all that its workers need.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ComparisonPlan {
+    pub(crate) layout: Layout,
+    /// The resolved plan of each design, which names its build.
+    pub(crate) plans: Vec<Plan>,
+    /// The configuration of each experiment, except for the number of nodes.
+    configs: Vec<TrialConfig>,
+}
+
+/// The user's choice of experiments. An empty list selects the defaults.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Selection<'a> {
+    pub(crate) workloads: &'a [String],
+    pub(crate) faults: &'a [FaultSpec],
+}
+
+impl ComparisonPlan {
+    /// Plans a comparison of each candidate with the first.
+    ///
+    /// # Errors
+    /// If they have no workload or no fault in common, or cannot all play the selected ones.
+    pub(crate) fn of_designs(
+        candidates: &[Candidate],
+        selection: Selection<'_>,
+        consent: Consent,
+    ) -> Result<Self, Failure> {
+        let targets = Vec::from_iter(candidates.iter().map(|candidate| &candidate.target));
+        let mut layout = Layout::default();
+        for (position, name) in designs::names(&targets).into_iter().enumerate() {
+            let reference = (position > 0).then_some(0);
+            layout.designs.push(candidates[position].design(name, reference));
+        }
+        let workloads = match selection.workloads {
+            [] => vec![experiments::default_workload(&targets)?],
+            selected => selected.to_vec(),
+        };
+        let faults = match selection.faults {
+            [] => experiments::default_faults(&targets)?,
+            selected => selected.to_vec(),
+        };
+        let all = Vec::from_iter(0..candidates.len());
+        for workload in &workloads {
+            designs::refuse_unequal_levels(&targets, workload)?;
+            for fault in faults.iter().map(Some).chain([None]) {
+                experiments::add(&mut layout, workload, fault, &all);
+            }
+        }
+        Self::complete(layout, &targets, consent)
+    }
+
+    /// Gives each experiment of a layout its steps and its load, and makes sure that its designs can play it.
+    fn complete(
+        mut layout: Layout,
+        targets: &[&Target],
+        consent: Consent,
+    ) -> Result<Self, Failure> {
+        let mut configs = Vec::new();
+        for experiment in &mut layout.experiments {
+            let players = Vec::from_iter(experiment.designs.iter().map(|&design| targets[design]));
+            let config = experiments::configure(experiment, &players);
+            for &design in &experiment.designs {
+                experiments::check(&config, &layout.designs[design], targets[design], consent)?;
+            }
+            configs.push(config);
+        }
+        let plans = targets.iter().map(|target| target.test.plan.clone()).collect();
+        Ok(Self { layout, plans, configs })
+    }
+
+    /// Whether the trials of the one are trials of the other.
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
+        self.layout == other.layout
+            && self.configs == other.configs
+            && self.plans.iter().zip(&other.plans).all(|(a, b)| is_same_store(a, b))
+    }
+
+    /// Describes the faults that a design meets, for a dry run.
+    pub(crate) fn search_of(&self, design: usize) -> Search {
+        let experiments = self.layout.experiments.iter();
+        let own = experiments.filter(|experiment| experiment.designs.contains(&design));
+        let faults = own.filter_map(|experiment| Some(experiment.fault.as_ref()?.kind.clone()));
+        Search { faults: faults.collect(), variations: Vec::new() }
+    }
+
+    /// Compares the designs by the trials that have ended.
+    pub(crate) fn results(&self, records: &[Record]) -> Comparison {
+        let mut observations = Vec::new();
+        for record in records {
+            let Purpose::Comparison { design, experiment, .. } = record.trial.purpose else {
+                continue;
+            };
+            let Some(outcome) = &record.outcome else { continue };
+            let run = match &outcome.end {
+                End::Checked { .. } => Ok(&outcome.run),
+                End::Failed { reason } | End::Unsupported { reason } => Err(reason.as_str()),
+                End::OtherBuild => Err("the nodes ran another build than in the earlier trials"),
+                End::CutOff => continue,
+            };
+            observations.push(Observation { trial: record.number, design, experiment, run });
+        }
+        Comparison::new(&self.layout, &observations)
+    }
+}

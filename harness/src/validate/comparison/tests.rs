@@ -1,0 +1,123 @@
+use std::time::Duration;
+
+use deposed_analysis::RunSummary;
+use deposed_checkers::Verdict;
+
+use super::*;
+use crate::Registry;
+use crate::plan;
+use crate::validate::store::Store;
+use crate::validate::trial::Outcome;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Makes a design as the command line does. It understands `--set` and `--guarantee`.
+fn candidate(system: &str, nodes: u8, flags: &[String]) -> Result<Candidate, Failure> {
+    let mut base = Plan { cluster: plan::embedded_lab(nodes), ..Plan::new(system, 1) };
+    base.faults.faults = deposed_core::FaultPlan::none().faults;
+    for setting in flags.iter().filter_map(|flag| flag.strip_prefix("--set=")) {
+        let (name, value) = setting.split_once('=').unwrap();
+        base.system.set.insert(name.into(), value.into());
+    }
+    let mut test = plan::validate(base.clone(), &Registry::builtin(), Consent::default())?;
+    for demand in flags.iter().filter_map(|flag| flag.strip_prefix("--guarantee=")) {
+        test.plan.system.guarantees.apply(demand).unwrap();
+        base.system.guarantee_overrides.push(demand.into());
+    }
+    let store = Store::new(&test, &base, Consent::default(), false);
+    Ok(Candidate { arguments: flags.into(), target: Target { base, test, store } })
+}
+
+fn of_designs(designs: &[(&str, u8, &str)], workload: &str) -> Result<ComparisonPlan, Failure> {
+    let make = |&(system, nodes, flag): &(&str, u8, &str)| {
+        candidate(system, nodes, &[flag.into()]).unwrap()
+    };
+    let workloads = Vec::from_iter(workload.split_whitespace().map(String::from));
+    let selection = Selection { workloads: &workloads, faults: &[] };
+    ComparisonPlan::of_designs(
+        &Vec::from_iter(designs.iter().map(make)),
+        selection,
+        Consent::default(),
+    )
+}
+
+fn of_protections(system: &str, nodes: u8) -> Result<ComparisonPlan, Failure> {
+    let own = candidate(system, nodes, &[])?.target;
+    let vary = &|flags: &[String]| candidate(system, nodes, flags);
+    Ok(ComparisonPlan::of_protections(&own, &[], vary, Selection::default(), Consent::default())?.0)
+}
+
+fn names(comparison: &ComparisonPlan) -> Vec<&str> {
+    comparison.layout.designs.iter().map(|design| design.name.as_str()).collect()
+}
+
+#[test]
+fn designs_are_named_by_what_differs_and_play_the_same_experiments() {
+    let designs = [("etcd", 3, ""), ("etcd", 5, "--set=election_ms=3000"), ("zookeeper", 3, "")];
+    let comparison = of_designs(&designs, "").unwrap();
+    let expected =
+        ["etcd, election_ms=1000, 3 nodes", "etcd, election_ms=3000, 5 nodes", "zookeeper"];
+    assert_eq!(names(&comparison), expected);
+    let first = &comparison.layout.experiments[0];
+    assert_eq!(first.clients, 15);
+    assert!(first.length_ms > 9000, "the fault outlasts the slowest failover");
+    assert_eq!(names(&of_designs(&[("etcd", 3, ""); 2], "").unwrap()), ["#1", "#2"]);
+}
+
+#[test]
+fn designs_are_not_held_to_different_levels() {
+    let designs = [("postgres", 1, ""), ("postgres", 1, "--set=isolation=read-committed")];
+    let refusal = of_designs(&designs, "list-append").err().unwrap().to_string();
+    assert!(refusal.contains("--consistency"), "{refusal}");
+}
+
+#[test]
+fn a_design_without_a_protection_is_held_to_the_promises_of_the_one_with_it() {
+    let comparison = of_protections("standby", 5).unwrap();
+    let designs = &comparison.layout.designs;
+    let both = designs.iter().find(|design| design.name == "without lease and quorum").unwrap();
+    for flag in ["--set=acks=local", "--set=failover=timeout", "--guarantee=durability=true"] {
+        assert!(both.arguments.contains(&flag.into()), "{:?}", both.arguments);
+    }
+    assert_eq!(designs[both.reference.unwrap()].name, "without lease");
+}
+
+#[test]
+fn the_protections_of_every_bundled_store_can_be_played() {
+    let registry = Registry::builtin();
+    for name in registry.systems.keys() {
+        let defaults = registry.system(name).unwrap().summary().unwrap().info.defaults;
+        let nodes = defaults.nodes.unwrap_or(3) as u8;
+        let own = candidate(name, nodes, &[]);
+        if own.is_ok_and(|own| !own.target.store.protections.is_empty()) {
+            of_protections(name, nodes).unwrap_or_else(|error| panic!("{name}: {error}"));
+        }
+    }
+}
+
+#[test]
+fn designs_take_turns_and_the_first_fault_gets_enough_runs_before_the_next() {
+    let comparison = of_designs(&[("etcd", 3, ""); 2], "").unwrap();
+    let mut records = Vec::new();
+    let mut played = Vec::new();
+    while let Some(trial) = comparison.next(&records, HOUR) {
+        let Purpose::Comparison { design, experiment, .. } = trial.purpose else {
+            panic!("{trial:?}")
+        };
+        played.push((experiment, design));
+        let end = End::Checked { verdict: Verdict::Valid };
+        let outcome = Outcome {
+            end,
+            run: RunSummary { complete: true, ..RunSummary::default() },
+            ..Outcome::default()
+        };
+        records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });
+    }
+    for round in played.chunks(2) {
+        assert!(round[0].0 == round[1].0 && round[0].1 != round[1].1, "{played:?}");
+    }
+    let mut experiments = Vec::from_iter(played.iter().map(|(experiment, _)| *experiment));
+    experiments.dedup();
+    assert_eq!(experiments, [3, 0, 1, 2, 3, 0, 1, 2]);
+    assert!(comparison.next(&[], Duration::from_secs(1)).is_none());
+}

@@ -1,0 +1,146 @@
+//! Tries the protection that a description names for a finding, before a scorecard recommends it.
+//!
+//! Once a finding has recurred in its simplest configuration, that configuration is played with the protection
+//! on. Short runs at full load, with and without it in turns, then measure what it costs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use deposed_analysis::comparison::price;
+use deposed_analysis::{HitRate, RunSummary};
+use deposed_core::FaultPlan;
+use deposed_core::plan::Protection;
+use deposed_report::scorecard::RemedyResult;
+
+use super::findings::FindingGroup;
+use super::reduction::Investigation;
+use super::store::Store;
+use super::trial::{End, Purpose, Record, Trial};
+use crate::shrink::TrialConfig;
+
+/// The runs with the protection, and those of each kind for its price. Fewer could not show a difference.
+pub(super) const RUNS: usize = 5;
+/// The length of a run that measures the price.
+const PRICE_TIME: Duration = Duration::from_secs(4);
+
+/// A protection against one finding, and the trials that have tried it.
+pub(super) struct Remedy<'a> {
+    finding: &'a FindingGroup<'a>,
+    protection: &'a Protection,
+    /// The trial that shows the finding, and whether repetitions have shown it again.
+    simplest: &'a Record,
+    is_recurring: bool,
+    records: &'a [Record],
+}
+
+impl<'a> Remedy<'a> {
+    /// Returns the first protection that is named for a finding's anomaly, or else for its guarantee, and that
+    /// was off when it showed.
+    pub(super) fn of(
+        finding: &'a FindingGroup<'a>,
+        investigation: &Investigation<'a>,
+        records: &'a [Record],
+        store: &'a Store,
+    ) -> Option<Self> {
+        let simplest = investigation.simplest;
+        let mut options = store.options.clone();
+        options.extend(simplest.trial.config.settings.clone());
+        let signature = &finding.main.signature;
+        let subjects = [signature.anomaly.clone(), signature.guarantee().name()];
+        let off = || store.protections.iter().filter(|protection| !protection.is_on(&options));
+        let protection = subjects
+            .iter()
+            .find_map(|subject| off().find(|protection| protection.is_about(subject)))?;
+        let is_recurring = investigation.reduction.repeats.hits > 0;
+        Some(Self { finding, protection, simplest, is_recurring, records })
+    }
+
+    /// Returns the next trial, unless the finding has not recurred or all trials have been begun.
+    pub(super) fn next(&self) -> Option<Trial> {
+        if !self.is_recurring {
+            return None;
+        }
+        let begun = |trial: &Trial| self.records_of(trial).count();
+        let with_remedy = self.with_remedy();
+        if begun(&with_remedy) < RUNS {
+            return Some(with_remedy);
+        }
+        // Two runs at full load would measure how they share the machine.
+        let is_measuring = |record: &Record| {
+            record.outcome.is_none() && matches!(record.trial.purpose, Purpose::Price { .. })
+        };
+        if self.records.iter().any(is_measuring) {
+            return None;
+        }
+        let prices = [self.at_full_load(true), self.at_full_load(false)];
+        prices.into_iter().min_by_key(begun).filter(|trial| begun(trial) < RUNS)
+    }
+
+    /// Sums up the trials so far.
+    pub(super) fn result(&self) -> RemedyResult {
+        let mut recurrences = HitRate::default();
+        let mut other_anomalies = BTreeSet::new();
+        for run in self.runs_of(&self.with_remedy()) {
+            if let Some(has_recurred) = self.finding.recurs_in_run(run) {
+                recurrences.record(has_recurred);
+            }
+            let violations = run.findings.iter().filter(|found| found.is_violation());
+            let others = violations
+                .filter(|found| !found.signature.has_symptom_of(&self.finding.main.signature));
+            other_anomalies.extend(others.map(|found| found.signature.anomaly.clone()));
+        }
+        let without = self.runs_of(&self.at_full_load(false));
+        let with = self.runs_of(&self.at_full_load(true));
+        RemedyResult {
+            protection: self.protection.name.clone(),
+            settings: self.protection.on.clone(),
+            note: self.protection.note.clone(),
+            recurrences,
+            other_anomalies,
+            price: price(&without, &with),
+        }
+    }
+
+    fn with_remedy(&self) -> Trial {
+        let mut config = self.simplest.trial.config.clone();
+        config.settings.extend(self.protection.on.clone());
+        let purpose = Purpose::Remedy { finding: self.finding.key() };
+        // Another violation must not end the trial before the finding has had its chance.
+        Trial { goes_on: true, ..Trial::new(purpose, config, self.simplest.trial.estimate) }
+    }
+
+    fn at_full_load(&self, has_remedy: bool) -> Trial {
+        let shown = &self.simplest.trial.config;
+        let mut config = TrialConfig {
+            workloads: shown.workloads.clone(),
+            settings: Default::default(),
+            nodes: shown.nodes,
+            faults: FaultPlan::default(),
+            concurrency: 0,
+            rate: None,
+            time: PRICE_TIME,
+        };
+        // Stress values would distort the price, so only the options of the protection are taken over.
+        for (name, value) in &self.protection.on {
+            let value = if has_remedy { Some(value) } else { shown.settings.get(name) };
+            config.settings.extend(value.map(|value| (name.clone(), value.clone())));
+        }
+        let purpose = Purpose::Price { finding: self.finding.key(), has_remedy };
+        Trial { goes_on: true, ..Trial::new(purpose, config, PRICE_TIME) }
+    }
+
+    /// Returns the records of a trial that are running or have ended by themselves.
+    fn records_of(&self, trial: &Trial) -> impl Iterator<Item = &'a Record> {
+        self.records.iter().filter(|record| {
+            let is_same =
+                record.trial.purpose == trial.purpose && record.trial.config == trial.config;
+            is_same && record.end() != Some(&End::CutOff)
+        })
+    }
+
+    fn runs_of(&self, trial: &Trial) -> Vec<&'a RunSummary> {
+        let outcomes = self.records_of(trial).filter_map(|record| record.outcome.as_ref());
+        let checked = outcomes.filter(|outcome| matches!(outcome.end, End::Checked { .. }));
+        checked.map(|outcome| &outcome.run).collect()
+    }
+}
