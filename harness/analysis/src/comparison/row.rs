@@ -71,9 +71,9 @@ pub enum Difference {
     Better,
     /// The design is worse, by more than chance explains.
     Worse,
-    /// Their means are too close to choose by.
+    /// Their means and their medians are too close to choose by.
     Alike,
-    /// Their means differ, but no more than runs of one design do.
+    /// They differ, but no more than runs of one design do.
     WithinNoise,
     /// The runs are too few to tell a difference from chance.
     TooFewRuns,
@@ -221,11 +221,15 @@ fn conclude(row: &Row, test: &Test, is_significant: bool) -> Difference {
     let other = row.sample(test.reference).expect("it was tested against this sample");
     let are_apart =
         own.values.last() < other.values.first() || other.values.last() < own.values.first();
+    // Noise can make either of the two agree by chance, and the page shows the medians.
+    let medians = own.median().zip(other.median());
+    let are_alike = row.measure.are_alike(own.mean(), other.mean())
+        && medians.is_some_and(|(own, other)| row.measure.are_alike(own, other));
     if own.values.len().min(other.values.len()) < RUNS_FOR_SPREAD {
         Difference::TooFewRuns
     } else if own.is_incomplete(row.measure) || other.is_incomplete(row.measure) {
         Difference::Incomplete
-    } else if row.measure.are_alike(own.mean(), other.mean()) {
+    } else if are_alike {
         Difference::Alike
     } else if is_significant && test.ranks.is_higher == row.measure.is_higher_better() {
         Difference::Better

@@ -206,6 +206,7 @@ fn a_gap_between_few_runs_is_neither_a_difference_nor_noise() {
     assert_eq!(conclusion(&[316.0], &[71.0]), Difference::TooFewRuns);
     assert_eq!(conclusion(&[300.0, 316.0, 330.0], &[60.0, 71.0, 80.0]), Difference::TooFewRuns);
     assert_eq!(conclusion(&[50.0, 316.0, 330.0], &[60.0, 71.0, 320.0]), Difference::WithinNoise);
+    assert_eq!(conclusion(&[70.0, 114.0, 396.0], &[36.0, 68.0, 476.0]), Difference::WithinNoise);
     assert_eq!(conclusion(&[316.0; 5], &[71.0; 5]), Difference::Better);
     assert_eq!(conclusion(&[316.0; 9], &[317.0; 9]), Difference::Alike);
 }
