@@ -10,8 +10,7 @@ use deposed_analysis::comparison::{Comparison, TypicalRun};
 use deposed_core::plan::Plan;
 use serde::{Deserialize, Serialize};
 
-use crate::scorecard::terminal::paragraph;
-use crate::text::with_full_stop;
+use crate::text::{VERDICT_SENTENCES_MAX, paragraph, with_full_stop};
 
 /// The schema version of `comparison.json` that this build writes.
 pub const COMPARISON_SCHEMA: u32 = 1;
@@ -95,9 +94,7 @@ impl ComparisonReport {
             }
         }
         let mut verdict = vec![with_full_stop(&self.title())];
-        verdict.extend(
-            self.caveats().into_iter().take(crate::render::terminal::VERDICT_SENTENCES_MAX - 1),
-        );
+        verdict.extend(self.caveats().into_iter().take(VERDICT_SENTENCES_MAX - 1));
         text + &paragraph("result", &verdict.join(" "))
     }
 }

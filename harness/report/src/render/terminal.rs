@@ -8,13 +8,10 @@ use deposed_checkers::Verdict;
 use crate::summary::guarantees::color;
 use crate::summary::witness::Witness;
 use crate::summary::{Report, assumptions};
-use crate::text::{self, clean, sentence};
+use crate::text::{self, VERDICT_SENTENCES_MAX, clean, sentence};
 
 /// The width of the column of guarantees, which fits every title but those with a level.
 const TITLE: usize = 34;
-
-/// The most sentences of a verdict. Whatever else there is to say follows under another label.
-pub(crate) const VERDICT_SENTENCES_MAX: usize = 3;
 
 /// A line with a label in its left column.
 #[derive(Debug, Clone, PartialEq, Eq)]

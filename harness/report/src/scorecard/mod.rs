@@ -6,7 +6,7 @@
 mod card;
 mod remedy;
 pub(crate) mod review;
-pub(crate) mod terminal;
+mod terminal;
 mod title;
 pub(crate) mod wording;
 

@@ -1,10 +1,8 @@
 //! The short form of a scorecard for a terminal of 80 columns.
 
 use super::{CellResult, Scorecard};
-use crate::text::{COLUMNS, clean, counted, cut, with_full_stop, wrap};
+use crate::text::{COLUMNS, LABEL, clean, counted, cut, paragraph, with_full_stop};
 
-/// The width of the column of labels.
-const LABEL: usize = 10;
 /// The width of the column of guarantees.
 const GUARANTEE: usize = 34;
 
@@ -82,11 +80,4 @@ impl Scorecard {
                 ! not challenged, X violated, ? in doubt, w waived, . does not apply,\n  \
                 - cannot be tested on these nodes)\n\n"
     }
-}
-
-/// Wraps text to the right of a label. A word that is longer than a line is cut.
-pub(crate) fn paragraph(label: &str, text: &str) -> String {
-    let label = format!(" {label:0$} ", LABEL - 1);
-    let words = text.split_whitespace().map(|word| cut(word, COLUMNS - label.len()));
-    wrap(&label, &Vec::from_iter(words).join(" ")) + "\n"
 }

@@ -105,6 +105,10 @@ pub(crate) fn first_clause(text: &str) -> &str {
 
 /// The width of output for a terminal.
 pub(crate) const COLUMNS: usize = 80;
+/// The width of the column of labels.
+pub(crate) const LABEL: usize = 10;
+/// The most sentences of a verdict. Whatever else there is to say follows under another label.
+pub(crate) const VERDICT_SENTENCES_MAX: usize = 3;
 
 /// Breaks text at spaces so that it fits a terminal of 80 columns. The first line starts with
 /// `prefix`, and the others are indented as far. A longer word, such as a path, stays whole.
@@ -122,6 +126,13 @@ pub fn wrap(prefix: &str, text: &str) -> String {
         lines.push(rest);
     }
     format!("{prefix}{}", lines.join(&format!("\n{:indent$}", "")))
+}
+
+/// Wraps text to the right of a label. A word that is longer than a line is cut.
+pub(crate) fn paragraph(label: &str, text: &str) -> String {
+    let label = format!(" {label:0$} ", LABEL - 1);
+    let words = text.split_whitespace().map(|word| cut(word, COLUMNS - label.len()));
+    wrap(&label, &Vec::from_iter(words).join(" ")) + "\n"
 }
 
 /// Joins items as `a`, `a and b` or `a, b and c`.
