@@ -98,7 +98,7 @@ pub(crate) enum Purpose {
     Remedy { finding: FindingKey },
     /// How fast is the store without faults, with that protection or without it?
     Price { finding: FindingKey, has_remedy: bool },
-    /// What does one design of a comparison do in an experiment? All designs get the same seed in a round.
+    /// Which figures does one design of a comparison have in an experiment? A round has one seed for all designs.
     Comparison { design: usize, experiment: usize, round: usize },
 }
 

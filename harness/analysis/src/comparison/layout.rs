@@ -1,4 +1,4 @@
-//! What a comparison plays: its designs, its experiments, and the protections that it switches off.
+//! The layout of a comparison: its designs, its experiments, and the protections that it switches off.
 
 use std::collections::BTreeSet;
 

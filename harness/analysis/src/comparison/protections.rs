@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{Difference, Layout, Measure, RUNS_ENOUGH, Row, Sample, SwitchedProtection};
 use crate::HitRate;
 
-/// What one protection does for one guarantee in one experiment.
+/// The effect of one protection on one guarantee in one experiment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProtectionResult {
     /// The name of the protection.

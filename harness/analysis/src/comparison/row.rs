@@ -63,7 +63,7 @@ pub struct Contrast {
     pub is_clear: bool,
 }
 
-/// What the runs show about a design and its reference.
+/// The conclusion about a design and its reference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Difference {

@@ -126,7 +126,7 @@ pub struct ScorecardFinding {
     pub command: String,
 }
 
-/// What came of trying a protection against a finding.
+/// The result of trying a protection against a finding.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RemedyResult {
     /// The name of the protection.

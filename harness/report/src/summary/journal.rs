@@ -2,7 +2,7 @@
 
 use deposed_analysis::{Interval, LogExcerpt};
 use deposed_core::Span;
-use deposed_history::{Injection, leadership};
+use deposed_history::{Injection, Leader, leadership};
 
 use super::Report;
 use super::witness::Witness;
@@ -75,11 +75,8 @@ impl Report<'_> {
         let mut polls = leadership(self.run.history);
         polls.dedup_by(|later, earlier| later.leaders == earlier.leaders);
         for poll in polls {
-            let names = poll.leaders.iter().map(|leader| {
-                let group = leader.group.as_ref().map(|group| format!(" in {group}"));
-                let epoch = leader.epoch.map(|epoch| format!(" (epoch {epoch})"));
-                [leader.node.clone()].into_iter().chain(group).chain(epoch).collect::<String>()
-            });
+            let names =
+                poll.leaders.iter().map(|leader| leader.node.clone() + &group_and_epoch(leader));
             let text = match &Vec::from_iter(names)[..] {
                 [] => "no node that answers claims to lead".into(),
                 [only] => format!("{only} claims to lead"),
@@ -151,6 +148,13 @@ fn steps(injection: &Injection, window: Span) -> Vec<(i64, String)> {
     let since = format!("{name} has been active since {}", text::timestamp(injection.begin.time));
     let steps = steps.into_iter().filter_map(|(at, text)| Some((at?.time as i64, text)));
     earlier.then_some((window.from_ns, since)).into_iter().chain(steps).collect()
+}
+
+/// Names the group that a leader leads and its epoch, as far as the store has them: ` in a (epoch 2)`.
+pub(super) fn group_and_epoch(leader: &Leader) -> String {
+    let group = leader.group.as_ref().map(|group| format!(" in {group}"));
+    let epoch = leader.epoch.map(|epoch| format!(" (epoch {epoch})"));
+    group.into_iter().chain(epoch).collect()
 }
 
 /// Returns the short name of a log, such as `n1/etcd`.

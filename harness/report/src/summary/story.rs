@@ -6,8 +6,9 @@
 use deposed_analysis::{FailoverCost, Interval, Milestone, NEARBY, SECOND, Term};
 use deposed_core::Span;
 use deposed_history::disturbance::Links;
-use deposed_history::{Effect, Injection, Leader, leadership};
+use deposed_history::{Effect, Injection, leadership};
 
+use super::journal::{group_and_epoch, log_name};
 use super::{Report, assumptions};
 use crate::text::{self, counted, duration, fault};
 
@@ -141,7 +142,7 @@ impl Report<'_> {
     fn first_term(&self, failover: &FailoverCost) -> Option<StoryLine> {
         let term = self.old_terms(failover).rfind(|term| term.time.from < failover.change.time)?;
         let old = &failover.change.from;
-        Some(StoryLine::new(term.time.from, format!("{} leads{}.", old.node, office(old))))
+        Some(StoryLine::new(term.time.from, format!("{} leads{}.", old.node, group_and_epoch(old))))
     }
 
     fn strike(&self, injection: &Injection) -> String {
@@ -194,7 +195,7 @@ impl Report<'_> {
     fn takeover(&self, episode: &Episode<'_>, failover: &FailoverCost) -> StoryLine {
         let change = &failover.change;
         let mut text =
-            format!("{} is seen to have taken over{}", change.to.node, office(&change.to));
+            format!("{} is seen to have taken over{}", change.to.node, group_and_epoch(&change.to));
         if let Some(fault) = episode.fault {
             text += &format!(
                 ", {} after the fault began",
@@ -367,16 +368,9 @@ impl Report<'_> {
                     continue;
                 };
                 let text = text::cut(line.text.trim(), QUOTE_CHARS_MAX);
-                quotes.push(Quote { time, log: super::journal::log_name(log), text });
+                quotes.push(Quote { time, log: log_name(log), text });
             }
         }
         quotes.into_iter()
     }
-}
-
-/// Names the group that a leader leads and its epoch, as far as the store has them.
-fn office(leader: &Leader) -> String {
-    let group = leader.group.as_ref().map(|group| format!(" in {group}"));
-    let epoch = leader.epoch.map(|epoch| format!(" (epoch {epoch})"));
-    group.into_iter().chain(epoch).collect()
 }
