@@ -28,7 +28,7 @@ pub(crate) static PROGRAMS: &[BundledProgram] = &[
         name: "mongodb",
         supports: &[
             "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add", "set-read",
-            "counter-add", "counter-read", "enqueue", "dequeue", "list-txn", "range-txn", "rollback-txn",
+            "counter-add", "counter-read", "enqueue", "dequeue", "ack", "list-txn", "range-txn", "rollback-txn",
             "replica-txn", "register-txn", "bank-transfer", "bank-read",
         ],
         settings: &[

@@ -164,7 +164,7 @@ class Operation:
         db = database(servers.primary())
         if name in ("list-txn", "range-txn", "rollback-txn", "register-txn", "bank-transfer", "bank-read"):
             return self.transact(db, name, value)
-        if name in ("set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue"):
+        if name in ("set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "ack"):
             return self.on_collection(db, name, value)
         return self.on_key(db.values, name, *value)
 
@@ -194,9 +194,13 @@ class Operation:
         if name == "counter-read":
             return stored(db.values, "counter") or 0
         if name == "dequeue":
-            head = self.write(db.queue.find_one_and_delete, {}, sort=[("_id", 1)])
+            # An element stays until it is acknowledged, so a dequeue that times out cannot have taken it.
+            order = [("deliveries", 1), ("_id", 1)]
+            head = self.write(db.queue.find_one_and_update, {}, {"$inc": {"deliveries": 1}}, sort=order)
             return Ok(value=head and head["_id"])
-        if name == "counter-add":
+        if name == "ack":
+            self.write(db.queue.delete_one, {"_id": value})
+        elif name == "counter-add":
             self.update(db.values, "counter", {"$inc": {"v": value}})
         else:
             self.write((db.set if name == "set-add" else db.queue).insert_one, {"_id": value})

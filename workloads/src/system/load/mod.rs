@@ -17,7 +17,7 @@ use deposed_core::{Node, NodeState, RETRIES_SETTING, SystemInfo, SystemSource};
 
 use super::described::{DescribedSystem, SystemSummary};
 use super::node_config::{Contents, HostNames, NodeConfig, PrimaryQuery, StateCommands};
-use super::schema::{IDENTIFIER_RULE, SystemFile, is_identifier, locate};
+use super::schema::{IDENTIFIER_RULE, SystemFile, Template, is_identifier, locate};
 use super::source::LoadError;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
@@ -219,6 +219,16 @@ fn render_shared(
         let count = text.trim().parse().map_err(|_| format!("`{text}` is not a number of writes"));
         info.snapshot_after = r.check("snapshot_after", template, count);
     }
+    for (name, values) in &mut info.alternatives {
+        let field = format!("options.{name}.alternatives");
+        for value in values.iter_mut() {
+            *value = r.text(&field, &Template::new(0..0, value.clone()));
+        }
+        // A template leaves out what this build of the store does not have. A literal may well be empty.
+        let mut sources = file.options[name].alternatives.iter();
+        values.retain(|value| sources.next().is_some_and(String::is_empty) || !value.is_empty());
+    }
+    info.alternatives.retain(|_, values| !values.is_empty());
     // Locks that guard no resource cannot fence anybody.
     if info.supports.contains("acquire") && !info.supports.contains("fenced-write") {
         guarantees.fencing = false;

@@ -77,7 +77,7 @@ pub(super) fn resolve(
         if !option.stress.iter().all(is_permitted) {
             errors.push(format!("{system}: `stress` of option `{name}` is not among its `values`"));
         }
-        if !option.alternatives.iter().all(is_permitted) {
+        if !option.alternatives.iter().filter(|value| !value.contains("{{")).all(is_permitted) {
             errors.push(format!(
                 "{system}: `alternatives` of option `{name}` are not all among its `values`"
             ));
