@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::anyhow;
+use deposed_agent::files::{InspectPath, PathKind};
 use deposed_core::{ClockReading, CollectedLog, NodeClock, wrong_times};
 use deposed_history::{Op, ReadOptions, injections, jsonl, read};
 
@@ -40,7 +41,7 @@ pub(super) async fn append(
         let mut contents = fs::read(dir.file(file))?;
         if records.is_state(name) {
             truncations.clear();
-            contents = last_contents(deployment, node, name).await?.unwrap_or(contents);
+            contents = last_contents(deployment, node, name).await?;
         }
         let parsed = records.read(name, &String::from_utf8_lossy(&contents), &clock);
         for op in parsed.map_err(|error| anyhow!("{node}: {error}"))? {
@@ -58,18 +59,21 @@ pub(super) async fn append(
     Ok(count)
 }
 
-/// Reads a log from its node, unless only a pattern names it. The collected copy has every line that the file
-/// has ever had, so a write that the store has rolled back would seem to have survived.
-async fn last_contents(
-    deployment: &Deployment,
-    node: &str,
-    name: &str,
-) -> anyhow::Result<Option<Vec<u8>>> {
+/// Reads a log from its node. The collected copy has every line that the file has ever had, so a write that
+/// the store has rolled back would seem to have survived.
+async fn last_contents(deployment: &Deployment, node: &str, name: &str) -> anyhow::Result<Vec<u8>> {
     let remote =
         deployment.cluster.remote(node).ok_or_else(|| anyhow!("{node} is not connected"))?;
     let services = deployment.system.services(remote.node());
-    let mut paths = services.iter().flat_map(|service| &service.logs).map(Path::new);
-    let Some(path) = paths.find(|path| path.ends_with(name)) else { return Ok(None) };
-    let contents = remote.download(path).await.map_err(|error| anyhow!("{node}: {error}"))?;
-    Ok(Some(contents))
+    let mut patterns =
+        Vec::from_iter(services.iter().flat_map(|service| &service.logs).map(Path::new));
+    patterns.sort_by_key(|pattern| !pattern.ends_with(name));
+    for path in patterns.iter().map(|pattern| pattern.with_file_name(name)) {
+        if let PathKind::File { .. } = remote.ask(InspectPath { path: path.clone() }).await? {
+            return remote.download(&path).await.map_err(|error| anyhow!("{node}: {error}"));
+        }
+    }
+    Err(anyhow!(
+        "{node}: the rewritten log {name} is gone, or a wildcard hides its directory; name that in `logs`"
+    ))
 }
