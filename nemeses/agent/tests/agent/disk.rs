@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::node::{Node, steps, until};
 use deposed_agent::disk::{Corruption, Damage, DiskFull, PowerCut};
@@ -420,8 +420,17 @@ fn power_cut_interrupts_a_sync_in_progress() {
         machine.sh(&format!("rm -f acked; cd data; setsid -f sh -c '{RECORD_PID}; exec perl ../writer' >/dev/null 2>&1"));
         until("the writer is running", || size("acked") > 2);
         let writer = Process::of(machine.sh("cat pid").parse().unwrap()).unwrap();
-        node.try_apply(machine.cut(writer)).unwrap();
-        node.undo();
+        let name = String::from("cut");
+        node.try_request(&FaultRequest::Apply { name: name.clone(), spec: machine.cut(writer) }).unwrap();
+        // The preparation syncs the same disk, and so tends to end just when a sync of the writer has.
+        let acknowledgements = || std::fs::metadata(machine.path().join("acked")).unwrap().len();
+        let (before, deadline) = (acknowledgements(), Instant::now() + Duration::from_secs(60));
+        while acknowledgements() == before {
+            assert!(Instant::now() < deadline, "the writer has stopped");
+            std::thread::yield_now();
+        }
+        node.try_request(&FaultRequest::Fire { name: name.clone() }).unwrap();
+        node.undo_as(&name);
         let (acknowledged, kept) = (size("acked"), (size("data/wal") - (8 << 20)) / 512);
         assert!(kept + 1 >= acknowledged, "synced blocks were lost: {kept} of {acknowledged}");
         kept < acknowledged
