@@ -18,9 +18,9 @@ impl Footprint {
         FaultFamily::of(self.effect)
     }
 
-    /// Returns whether the fault acts between nodes, and so also on one that is no member.
+    /// Returns whether the fault acts only on links, and so also on those of a node that is no member.
     pub(crate) fn is_on_links(self) -> bool {
-        self.effect.links != Links::Intact
+        self.effect.links != Links::Intact && !self.effect.restarts_store()
     }
 
     /// Returns whether the fault leaves its nodes unreachable for all other faults.
@@ -34,17 +34,14 @@ impl Footprint {
         self.effect.restarts_store() || self.effect.disk == Disk::Slow
     }
 
-    /// Returns whether both faults need the firewall, or both the queues, whichever nodes they hit.
-    pub(crate) fn shares_network_with(self, other: Self) -> bool {
-        self.is_on_links() && self.family() == other.family()
-    }
-
     /// Returns whether `next` cannot be injected on a node while this fault is active there.
     pub(crate) fn rules_out(self, next: Self) -> bool {
         self.powers_off()
             || self.disturbs_clock(next)
             || self.disturbs_change_of_members(next)
             || self.disturbs_tracer(next)
+            || self.restarts_under(next)
+            || next.restarts_under(self)
     }
 
     /// Returns whether a fault that draws its own nodes should rather not have those of this one, since
@@ -72,6 +69,14 @@ impl Footprint {
             && !families.contains(&Clock)
             && !self.is_on_links()
             && !next.is_on_links()
+    }
+
+    /// A storm starts the store whenever it likes, even on damage or without a disk. Only the links and the
+    /// commands of the manual can take that.
+    fn restarts_under(self, other: Self) -> bool {
+        self.effect.processes == Processes::KilledRepeatedly
+            && !other.is_on_links()
+            && other.effect != Processes::Operated.into()
     }
 
     /// A thread has only one tracer, and one that a tracer keeps stopping looks paused.

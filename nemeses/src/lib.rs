@@ -44,7 +44,7 @@ pub use recovery::{heal_all, heal_faults, release_nodes};
 pub use registry::Nemeses;
 pub use schedule::executor::{Executor, FirstStart};
 pub use schedule::own_outages::{AnnouncedExits, OwnOutages};
-pub use shared::{DamageLog, Removed, SharedState};
+pub use shared::{DamageLog, ObstructedLinks, Removed, SharedState};
 pub use syntax::Keyword;
 
 type Result<T, E = deposed_core::FaultError> = std::result::Result<T, E>;

@@ -77,16 +77,20 @@ impl Nemeses {
     pub fn resolve(&self, plan: &mut Plan, system: &dyn System) -> Result<(), InputError> {
         let nodes = &plan.cluster.nodes;
         plan.faults.drawn = None;
+        if let Some(regions) = &plan.regions {
+            let names = Vec::from_iter(nodes.iter().map(|node| node.name.to_string()));
+            InputError::check(regions.errors(&names))?;
+        }
         if !plan.faults.is_empty() {
             Self::check_consent(system)?;
         }
         if let Some(scenario) = &plan.faults.scenario {
-            return self.check_scenario(scenario, nodes, system);
+            return self.check_scenario(scenario, plan, system);
         }
         if plan.faults.is_empty() {
             return Ok(());
         }
-        let (faults, mut errors) = self.build_list(&plan.faults, nodes, system);
+        let (faults, mut errors) = self.build_list(plan, system);
         let timing = timing(&plan.faults, &faults, plan.limits.time, system);
         if !faults.is_empty() {
             errors.extend(timing.validate().err());
@@ -144,15 +148,14 @@ impl Nemeses {
     /// # Errors
     /// If a node is unreachable, or [`FaultError::Unsupported`] if a fault cannot work here.
     pub async fn executor(&self, plan: &Plan, cx: &FaultContext) -> Result<Executor> {
-        let damage = crate::DamageLog::new(plan.faults.corruptions.clone());
-        let shared = SharedState { damage, ..SharedState::default() };
+        let shared = SharedState::of(plan);
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let mut pool = Pool::default();
         if let Some(scenario) = plan.faults.experiments() {
             pool = Pool::new(scenario, |spec| self.build(spec, &nodes, &*cx.system, &shared))
                 .map_err(|error| FaultError::Unsupported(error.to_string()))?;
         }
-        let (listed, _) = self.build_list(&plan.faults, &nodes, &*cx.system);
+        let (listed, _) = self.build_list(plan, &*cx.system);
         let timing = timing(&plan.faults, &listed, plan.limits.time, &*cx.system);
         Executor::new(plan, pool, Arc::new(Coordinator::new(cx.clone(), shared, timing))).await
     }
@@ -176,13 +179,8 @@ impl Nemeses {
     }
 
     /// Builds the faults of `--faults`. Returns those that are well-formed, and a message for each mistake.
-    fn build_list(
-        &self,
-        plan: &FaultPlan,
-        nodes: &[Node],
-        system: &dyn System,
-    ) -> (Vec<Fault>, Vec<String>) {
-        let specs = if plan.scenario.is_some() { &[][..] } else { &plan.faults };
+    fn build_list(&self, plan: &Plan, system: &dyn System) -> (Vec<Fault>, Vec<String>) {
+        let specs = if plan.faults.scenario.is_some() { &[][..] } else { &plan.faults.faults };
         let upgrades = Vec::from_iter(specs.iter().filter(|spec| spec.is_upgrade()));
         let (mut faults, mut errors) = (Vec::new(), Vec::new());
         if let [first, second, ..] = upgrades[..]
@@ -195,7 +193,7 @@ impl Nemeses {
                 errors.push(format!("`{spec}` is listed twice"));
                 continue;
             }
-            match self.build(spec, nodes, system, &SharedState::default()) {
+            match self.build(spec, &plan.cluster.nodes, system, &SharedState::of(plan)) {
                 Ok(fault) if !fault.spec.roles().is_empty() => errors.push(format!(
                     "`{spec}`: `{}` is a role, which only a --scenario can use; the leader of the \
                      moment is `primaries`",
@@ -211,15 +209,17 @@ impl Nemeses {
     fn check_scenario(
         &self,
         scenario: &Scenario,
-        nodes: &[Node],
+        plan: &Plan,
         system: &dyn System,
     ) -> Result<(), InputError> {
+        let nodes = &plan.cluster.nodes;
+        let shared = &SharedState::of(plan);
         let (mut faults, mut errors) = (BTreeMap::new(), Vec::new());
         for planned in scenario.experiments.iter().flat_map(executor::injections) {
             if faults.contains_key(&planned.spec) {
                 continue;
             }
-            match self.build(&planned.spec, nodes, system, &SharedState::default()) {
+            match self.build(&planned.spec, nodes, system, shared) {
                 Ok(fault) => drop(faults.insert(planned.spec, fault)),
                 Err(error) => errors.push(format!("`{}`: {error}", planned.spec)),
             }
@@ -245,7 +245,9 @@ impl Nemeses {
         let kind = (kinds.iter().find(|kind| kind.name == *name))
             .ok_or_else(|| unknown("fault", name, kinds.iter().map(|kind| &*kind.name)))?;
         let names = Vec::from_iter(nodes.iter().map(|node| node.name.to_string()));
-        let spec = kind.bind(spec, &names);
+        let spec =
+            shared.regions.as_ref().map_or_else(|| spec.clone(), |regions| regions.expand(spec));
+        let spec = kind.bind(&spec, &names);
         if spec.trigger.is_some() && kind.abilities.calls.is_empty() {
             return Err(format!("only {} can wait for a trigger", self.trigger_takers()).into());
         }
@@ -265,7 +267,8 @@ impl Nemeses {
         if kind.destroys_data && info.attached && !info.allow_data_loss {
             return Err("this fault can destroy the data of the attached store; pass --allow-data-loss to consent".into());
         }
-        Ok(Fault { is_partial: !spec.services.is_empty(), spec, kind: kind.clone(), nemesis })
+        let kind = kind.clone().causing(nemesis.disturbance(kind.disturbance));
+        Ok(Fault { is_partial: !spec.services.is_empty(), spec, kind, nemesis })
     }
 }
 

@@ -126,7 +126,7 @@ impl Guarantee {
             Self::MutualExclusion => &["mutex", "lease"],
             Self::LeaseExpiry => &["lease"],
             Self::Fencing => &["fencing", "validated_tokens"],
-            Self::OneLeader => &["lease"],
+            Self::OneLeader => &["lease", "one_leader_per_epoch"],
             Self::Convergence => &["convergence"],
             Self::Damage => &["damage", "repairs_damage", "survives_amnesia"],
             Self::Recovery => &[],
@@ -184,6 +184,10 @@ pub struct Guarantees {
     /// default, because in plain Raft and Paxos they form a majority that has forgotten the write.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub survives_amnesia: bool,
+    /// No two nodes ever claim to lead in the same epoch, as in Raft. Off by default, because some
+    /// stores count epochs on each node, and some probes report a leader with the epoch of its follower.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub one_leader_per_epoch: bool,
     /// Resources validate each token with the lock service, and so reject it as soon as a newer
     /// one is granted. Off by default, because fencing does not require it.
     pub validated_tokens: bool,
@@ -221,7 +225,7 @@ pub enum GuaranteeError {
     #[error(
         "unknown guarantee `{0}`; expected mutex, fencing, lease, linearizable_reads, durability, \
          writes_once, convergence, progress, damage, repairs_damage, survives_amnesia, \
-         validated_tokens, fifo, isolation, clock_error, clock_drift, rests_on_clocks, consistency \
+         one_leader_per_epoch, validated_tokens, fifo, isolation, clock_error, clock_drift, rests_on_clocks, consistency \
          or guard.RESOURCE"
     )]
     UnknownName(String),
@@ -272,6 +276,7 @@ impl Guarantees {
         damage: false,
         repairs_damage: false,
         survives_amnesia: false,
+        one_leader_per_epoch: false,
         validated_tokens: false,
         fifo: false,
         except: BTreeMap::new(),
@@ -363,6 +368,7 @@ impl Guarantees {
             "damage" => self.damage = flag?,
             "repairs_damage" => self.repairs_damage = flag?,
             "survives_amnesia" => self.survives_amnesia = flag?,
+            "one_leader_per_epoch" => self.one_leader_per_epoch = flag?,
             "validated_tokens" => self.validated_tokens = flag?,
             "fifo" => self.fifo = flag?,
             "lease" if flag.is_ok() => self.lease = flag.ok(),
@@ -505,6 +511,7 @@ impl Guarantees {
         // Every run checks these, whatever its workload.
         let general = [Guarantee::Convergence, Guarantee::Damage, Guarantee::Progress];
         if value.trim().eq_ignore_ascii_case("false")
+            || name == "one_leader_per_epoch"
             || value.trim().starts_with("except")
             || tested.iter().chain(&general).any(is_checked)
         {
@@ -582,7 +589,7 @@ impl TryFrom<BTreeMap<String, Value>> for Guarantees {
 }
 
 const FAMILIES: &str = "`except` and some of partition, crash, pause, suspend, power-loss, clock, packets, \
-                        disk, membership, damage, operation, upgrade and other";
+                        clients, storm, disk, membership, damage, operation, upgrade and other";
 
 /// Splits a list at its commas and spaces.
 fn words(list: &str) -> impl Iterator<Item = &str> {

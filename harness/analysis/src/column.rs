@@ -40,6 +40,24 @@ impl Column {
         let is_outage =
             matches!(self, Self::Family(Partition | Crash | Pause | Suspend | PowerLoss));
         match guarantee {
+            // The nodes stay in touch. All that changes is that clients give up, retry or lose their locks.
+            _ if matches!(self, Self::Family(FaultFamily::Clients)) => matches!(
+                guarantee,
+                Guarantee::WritesOnce
+                    | Guarantee::LogOrder
+                    | Guarantee::Fencing
+                    | Guarantee::Recovery
+                    | Guarantee::NoCrash
+            ),
+            // These need a lock, a lease or a subscription that lasts from the fault's beginning to its end.
+            Guarantee::MutualExclusion
+            | Guarantee::LeaseExpiry
+            | Guarantee::Fencing
+            | Guarantee::ChangeEvents
+                if matches!(self, Self::Family(FaultFamily::Storm)) =>
+            {
+                false
+            }
             // These are about what a fault leaves behind.
             Guarantee::Durability | Guarantee::WritesOnce | Guarantee::Recovery => {
                 !matches!(self, Self::NoFaults)
@@ -48,6 +66,8 @@ impl Column {
             Guarantee::MutualExclusion | Guarantee::LeaseExpiry | Guarantee::Fencing => {
                 !matches!(self, Self::CrashPoints)
             }
+            // Amid a storm's own restarts, an exit is excused and the store is started again.
+            Guarantee::NoCrash => !matches!(self, Self::Family(FaultFamily::Storm)),
             // It takes a leader that was replaced without being asked.
             Guarantee::OneLeader => is_outage || matches!(self, Self::Family(Clock) | Self::Mixes),
             // Under any other fault, a correct store may be stuck.

@@ -28,6 +28,7 @@ pub mod plan;
 mod protection;
 mod records;
 pub mod recovery;
+mod regions;
 mod remote;
 mod remote_clock;
 mod role;
@@ -38,6 +39,7 @@ mod spelling;
 mod state;
 mod stop;
 mod store_build;
+mod storm;
 mod system;
 mod target;
 pub mod text_value;
@@ -77,6 +79,7 @@ pub use node::Node;
 pub use observed::{Batch, CollectedLog, Death, MachineSample, Span};
 pub use rand_chacha::ChaCha8Rng;
 pub use records::{NodeClock, Records, RecordsError, WrongTime};
+pub use regions::Regions;
 pub use remote::{AgentRemote, Call, Command, Output, Remote, RemoteError, Transport};
 pub use remote_clock::ClockReading;
 pub use service::{
@@ -89,6 +92,7 @@ pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};
 pub use stop::{Stop, StopSender};
 pub use store_build::{BuildChoice, StoreBuild};
+pub use storm::{ELECTIONS_FIGURE, STORM_FAULT, StormRule, elections_in};
 pub use system::{
     CustomFault, DeclaredEffect, FaultScripts, OpSet, Operation, RecoveryProcedure, RunDefaults,
     System, SystemInfo, SystemSource,

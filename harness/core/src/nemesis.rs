@@ -91,6 +91,12 @@ pub trait NemesisHooks: Nemesis {
         None
     }
 
+    /// Returns the effect of every injection, if the fault's option makes it milder than what its kind
+    /// has `declared`.
+    fn disturbance(&self, declared: Disturbance) -> Disturbance {
+        declared
+    }
+
     /// Returns the effect of `choice` on one of its nodes, if that is more exact than what the kind of
     /// fault has `declared`.
     fn disturbance_on(&self, _node: &str, _choice: &Choice, declared: Disturbance) -> Disturbance {

@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 pub use crate::limits::Limits;
 pub use crate::protection::Protection;
 use crate::{
-    FaultPlan, FaultSpec, Instrument, Node, StoreBuild, SystemSource, UpgradePlan, Workload,
+    FaultPlan, FaultSpec, Instrument, Node, Regions, StoreBuild, SystemSource, UpgradePlan,
+    Workload,
 };
 
 /// The schema version of `plan.json` that this build writes.
@@ -51,6 +52,9 @@ pub struct Plan {
     pub required: Required,
     /// The nodes.
     pub cluster: ClusterPlan,
+    /// The standing delays between them, if they stand for several regions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regions: Option<Regions>,
     /// The number, placement and rate of clients.
     pub load: Load,
     /// Time and memory limits.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use deposed_core::plan::{Plan, WorkloadPlan};
-use deposed_core::{FaultPlan, FaultSpec};
+use deposed_core::{FaultPlan, FaultSpec, Regions};
 
 use super::values::{GuaranteeArgs, SecretArgs, duration, pair, upgrade_to, values_of};
 use crate::Failure;
@@ -83,6 +83,12 @@ pub(super) struct PlanArgs {
     /// Take the steps of a scenario instead; the run ends with the last
     #[arg(long, value_name = "FILE|JSON", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
     scenario: Option<String>,
+    /// Delay the links between regions, as in east=n1+n2,west=n3,east/west=40ms
+    ///
+    /// The times are round trips. One without names is that of all other pairs. A fault can name a region
+    /// as its target.
+    #[arg(long, value_name = "LAYOUT", help_heading = "Faults", hide_short_help = true)]
+    regions: Option<Regions>,
 
     #[command(flatten, next_help_heading = "Checking")]
     guarantees: GuaranteeArgs,
@@ -149,6 +155,7 @@ impl PlanArgs {
 
         required.failovers = self.min_failovers.or(required.failovers);
         plan.secrets.extend(values_of(self.secrets.names()));
+        plan.regions = self.regions.or(plan.regions.take());
         plan.fail_fast |= self.fail_fast;
         plan.seed = self.seed.unwrap_or(plan.seed);
         if names_upgrade && plan.faults.scenario.is_some() && !plan.has_upgrade() {

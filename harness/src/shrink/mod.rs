@@ -113,7 +113,11 @@ pub(crate) fn shrink(
         config,
         violation: violation.expect("it was selected from these"),
         played: config.faults.scenario.as_ref().map(|scenario| Played { scenario, run }),
-        sizes: if plan.cluster.is_embedded() { SIZES.into() } else { Vec::new() },
+        sizes: if plan.cluster.is_embedded() && plan.regions.is_none() {
+            SIZES.into()
+        } else {
+            Vec::new()
+        },
         repeats: options.runs as usize,
     };
     let mut trials = Trials {

@@ -3,14 +3,17 @@
 //! The cheapest come first: each workload runs alone, without faults and at full contention.
 //! A fault that ends before any timer runs out tests little. So each family strikes the leader and a
 //! follower for [longer than all timers](Timers::long), whatever the seed. And each fault of storage
-//! strikes a node that every write needs, and the largest minority is replaced at once.
+//! strikes a node that every write needs, each fault of the clients' links makes them give up, and the
+//! largest minority is replaced at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_checkers::Guarantee;
 
-use deposed_core::FaultFamily::{self, Clock, Damage, Partition, Pause, PowerLoss, Suspend};
+use deposed_core::FaultFamily::{
+    self, Clients, Clock, Damage, Partition, Pause, PowerLoss, Suspend,
+};
 
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::store::{Store, Variant};
@@ -24,6 +27,8 @@ const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
 const FAULTS_PER_TRIAL: usize = 4;
 /// The time that the clients work before a fault, and that injecting and healing it is expected to take.
 const RECOVERY: Duration = Duration::from_secs(4);
+/// The time in which clients give up a request, and make further ones.
+pub(super) const CLIENTS_GIVE_UP: Duration = Duration::from_secs(5);
 /// The time that a trial is expected to take for its setup, its final reads and its checks.
 const TRIAL_OVERHEAD: Duration = Duration::from_secs(10);
 
@@ -62,6 +67,11 @@ pub(super) enum Subject {
         fault: String,
         target: TargetRule,
     },
+    /// The fault of the clients' links with this name, until they have given up.
+    ClientLinks {
+        fault: String,
+        target: TargetRule,
+    },
     /// The largest minority leaves the cluster at once, and returns.
     Minority,
 }
@@ -72,6 +82,7 @@ impl Subject {
         match self {
             Self::Long(long) => long.name(),
             Self::Storage { fault, target } => format!("{fault} on a needed {}", target.name()),
+            Self::ClientLinks { fault, target } => format!("{fault} on {}", target.name()),
             Self::Minority => "a change of the largest minority".into(),
         }
     }
@@ -83,6 +94,7 @@ impl Subject {
             Self::Storage { fault, .. } => {
                 vec![(store.family_of(fault), None), (FaultFamily::Crash, None)]
             }
+            Self::ClientLinks { .. } => vec![(Clients, None)],
             Self::Minority => vec![(FaultFamily::Membership, None)],
         })
     }
@@ -91,6 +103,7 @@ impl Subject {
     pub(super) fn time(&self, timers: Timers) -> Duration {
         match self {
             Self::Long(_) | Self::Minority => LongFault::time(timers),
+            Self::ClientLinks { .. } => CLIENTS_GIVE_UP + RECOVERY,
             Self::Storage { .. } => timers.failover + RECOVERY + timers.ending(),
         }
     }
@@ -121,7 +134,8 @@ impl LongFault {
         all.extend(OTHER_SKEWS.map(|skew| (Clock, Some(skew))).iter().map(alone(first)));
         all.extend(PAIRS.map(|pair| Self { target: first, parts: pair.into() }));
         if cluster.can_move_leader {
-            all.extend(basic.iter().map(alone(TargetRule::FOLLOWER)));
+            let on_follower = basic.iter().filter(|part| part.0 != Clients);
+            all.extend(on_follower.map(alone(TargetRule::FOLLOWER)));
         }
         let exists = |long: &Self, part| cluster.faults.iter().any(|it| long.can_use(it, part));
         all.retain(|long| long.parts.iter().all(|&part| exists(long, part)));
@@ -180,6 +194,7 @@ pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec
     }
     if let Some(main) = variants.first() {
         add(main, storage_experiments(cluster), FAULTS_PER_TRIAL);
+        add(main, client_experiments(cluster), FAULTS_PER_TRIAL);
         let resizable = store
             .clusters
             .iter()
@@ -204,6 +219,14 @@ fn storage_experiments(cluster: &SizedCluster) -> Vec<Subject> {
         experiments.extend(usable.map(|it| Subject::Storage { fault: it.name.clone(), target }));
     }
     experiments
+}
+
+/// Returns the faults of the clients' links apart from the first, which is among the long faults.
+fn client_experiments(cluster: &SizedCluster) -> Vec<Subject> {
+    let target = if cluster.can_move_leader { TargetRule::LEADER } else { TargetRule::FOLLOWER };
+    let faults = cluster.faults.iter().filter(|fault| fault.family == Clients);
+    let usable = faults.filter(|fault| fault.targets.contains(&target)).skip(1);
+    usable.map(|fault| Subject::ClientLinks { fault: fault.name.clone(), target }).collect()
 }
 
 /// The size of a store's baseline.

@@ -9,7 +9,7 @@ use deposed_core::{
     CrashPoint, FaultFamily, FaultSpec, Operation, PartitionShape, PointCall, Target, When,
 };
 use deposed_history::Disturbance;
-use deposed_history::disturbance::{Disk, Links};
+use deposed_history::disturbance::Disk;
 use deposed_nemeses::{AT_CRASH_POINTS, Abilities, NemesisKind};
 
 use super::timers::Skew;
@@ -83,6 +83,9 @@ impl SizedCluster {
         let mut kinds = registry.nemeses.kinds_for(&**system);
         // The scorecard lists these as assumptions.
         kinds.retain(|kind| !plan.system.declined_faults.contains_key(&kind.name));
+        if kinds.iter().all(|kind| kind.family() != FaultFamily::Partition) {
+            kinds.retain(|kind| kind.family() != FaultFamily::Storm);
+        }
         for kind in kinds {
             match UsableFault::new(&kind, test, replicas) {
                 Ok(fault) => faults.extend(fault),
@@ -120,8 +123,7 @@ impl SizedCluster {
     pub(super) fn columns(&self) -> BTreeSet<Column> {
         let mut columns = BTreeSet::from([Column::Mixes]);
         for fault in &self.faults {
-            let has_moves = !fault.targets.is_empty() || fault.is_upgrade();
-            columns.extend(has_moves.then_some(Column::Family(fault.family)));
+            columns.extend(fault.has_column().then_some(Column::Family(fault.family)));
             columns.extend(fault.at_crash_points.then_some(Column::CrashPoints));
         }
         columns
@@ -132,6 +134,11 @@ impl SizedCluster {
         self.faults
             .iter()
             .find(|fault| fault.family == FaultFamily::Membership && !fault.targets.is_empty())
+    }
+
+    /// Returns the fault of storms, if there is one.
+    pub(super) fn storm(&self) -> Option<&UsableFault> {
+        self.faults.iter().find(|fault| fault.family == FaultFamily::Storm)
     }
 
     /// Returns the most replicas that can be away while the others are a majority.
@@ -190,7 +197,7 @@ impl UsableFault {
             FaultFamily::Damage if replicas < 3 => {
                 return Err("only a minority is damaged, which takes three replicas".into());
             }
-            FaultFamily::Upgrade => accepts(&TargetRule::Default)?,
+            FaultFamily::Upgrade | FaultFamily::Storm => accepts(&TargetRule::Default)?,
             _ if kind.abilities.needs_crash_point => at_crash_points.clone()?,
             _ if targets.iter().any(|target| accepts(target).is_ok()) => {}
             _ => targets.iter().rev().try_for_each(accepts)?,
@@ -222,10 +229,15 @@ impl UsableFault {
 
     /// Whether the fault hits one node, which no other fault should hit meanwhile.
     pub(super) fn needs_own_node(&self) -> bool {
-        use FaultFamily::{Damage, Membership, Upgrade};
+        use FaultFamily::{Damage, Membership, Storm, Upgrade};
         let Abilities { needs_healthy_cluster, needs_crash_point, .. } = self.abilities;
-        let is_special = matches!(self.family, Damage | Membership | Upgrade);
+        let is_special = matches!(self.family, Damage | Membership | Upgrade | Storm);
         !(self.is_plain() || needs_healthy_cluster || needs_crash_point || is_special)
+    }
+
+    /// Whether trials play it other than at crash points. Upgrades and storms have no choice of target.
+    pub(super) fn has_column(&self) -> bool {
+        !self.targets.is_empty() || matches!(self.family, FaultFamily::Upgrade | FaultFamily::Storm)
     }
 
     /// Whether each injection moves one more node to another build.
@@ -244,10 +256,9 @@ impl UsableFault {
             && self.leaves_machine_up()
     }
 
-    /// Whether the fault needs the network for itself. Its healing is proven with pings, which a
-    /// second such fault would hold up.
-    pub(super) fn holds_network(&self) -> bool {
-        self.effect.links != Links::Intact
+    /// Whether the fault acts on the links between nodes.
+    pub(super) const fn is_between_nodes(&self) -> bool {
+        matches!(self.family, FaultFamily::Partition | FaultFamily::Packets)
     }
 
     /// Whether the fault leaves its nodes serving, so that it can stay while other moves come and go.
@@ -268,10 +279,16 @@ impl TargetRule {
     /// Returns the targets on which a store should survive a kind of fault, among this many replicas.
     fn all_for(kind: &NemesisKind, replicas: usize) -> Vec<Self> {
         let Abilities { hits_any_nodes, hits_links, shapes, .. } = &kind.abilities;
-        if kind.abilities.needs_crash_point || kind.family() == FaultFamily::Upgrade {
+        let is_on_cluster = matches!(kind.family(), FaultFamily::Upgrade | FaultFamily::Storm);
+        if kind.abilities.needs_crash_point || is_on_cluster {
             return Vec::new();
         }
         let mut targets = vec![Self::LEADER, Self::FOLLOWER];
+        // A node's part in recent events makes no difference to its clients.
+        if kind.family() == FaultFamily::Clients {
+            targets.push(Self::All);
+            return if replicas == 1 { vec![Self::FOLLOWER] } else { targets };
+        }
         if kind.family() == FaultFamily::Membership {
             targets.push(Self::SameNode);
         } else if !kind.abilities.needs_healthy_cluster && kind.family() != FaultFamily::Damage {

@@ -201,6 +201,13 @@ impl Coverage {
         all.filter(|(_, count)| count.proven > 0).map(|(name, _)| name)
     }
 
+    /// The number of bits that were flipped in each kind of file.
+    pub(super) fn flips(&self) -> BTreeMap<String, u32> {
+        let flips =
+            |(option, &count): (&String, &u32)| Some((option.strip_prefix("flip=")?.into(), count));
+        self.corruptions.iter().filter_map(flips).collect()
+    }
+
     /// The attempts at the survey of a site, or at a row.
     pub(super) fn attempts(&self, name: &str) -> Attempts {
         self.attempts.get(name).copied().unwrap_or_default()

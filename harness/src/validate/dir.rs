@@ -113,6 +113,7 @@ pub(super) fn is_same_store(a: &Plan, b: &Plan) -> bool {
         && a.system.uploads_sha256 == b.system.uploads_sha256
         && a.system.set == b.system.set
         && a.system.guarantees == b.system.guarantees
+        && a.regions == b.regions
         && a.cluster.nodes.len() == b.cluster.nodes.len()
 }
 

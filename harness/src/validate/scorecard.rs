@@ -60,6 +60,7 @@ impl Validation<'_> {
             hosts: (plan.cluster.nodes.iter().filter(|_| !plan.cluster.is_embedded()))
                 .map(|node| format!("{} ({})", node.name, node.addr))
                 .collect(),
+            regions: plan.regions.clone(),
             unsupported_faults: (outcomes().flat_map(|outcome| outcome.unsupported.keys()))
                 .filter(|need| !need.ends_with(AT_CRASH_POINTS))
                 .cloned()
@@ -167,8 +168,7 @@ impl Validation<'_> {
     fn columns(&self, works: impl Fn(&String) -> bool) -> BTreeSet<Column> {
         let mut columns = BTreeSet::from([Column::NoFaults]);
         for fault in &self.store.clusters[0].faults {
-            let has_moves = !fault.targets.is_empty() || fault.family == FaultFamily::Upgrade;
-            if has_moves && works(&fault.name) {
+            if fault.has_column() && works(&fault.name) {
                 columns.insert(Column::Family(fault.family));
             }
             if fault.at_crash_points && works(&format!("{}{AT_CRASH_POINTS}", fault.name)) {
@@ -240,6 +240,7 @@ impl Validation<'_> {
                 as u64,
             operator_calls: self.records.iter().map(Record::operator_calls).sum::<usize>() as u64,
             crash_points: self.crash_point_table(&coverage),
+            flips: coverage.flips(),
             cluster_sizes: BTreeSet::from_iter(sizes).into_iter().collect(),
             continues_earlier: !self.manifest.earlier.counts.is_empty(),
         }

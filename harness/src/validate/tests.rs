@@ -680,7 +680,7 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
             Vec::from_iter(specs)
         };
         assert_eq!(specs(&["damage=false"]), [""; 0]);
-        assert_eq!(specs(&[]), ["corrupt:victim", "wipe:victim"]);
+        assert_eq!(specs(&[]), ["corrupt:flip:victim", "corrupt:victim", "wipe:victim"]);
         assert!(specs(&["survives_amnesia=true"]).contains(&"wipe:at-once:victim".into()));
     });
 }

@@ -90,6 +90,10 @@ pub(crate) enum Purpose {
     CrashPoints,
     /// Does it keep them through many faults?
     Walk,
+    /// Does it keep them while its nodes disturb their own links and restart it, in many elections?
+    Storms,
+    /// Does it notice the bits that are flipped in each kind of its files?
+    Damage,
     /// Does the single stall of another trial recur if the steps before it are played again and again?
     Stall { trial: usize },
     /// Does a finding recur with this trial's configuration?

@@ -129,9 +129,9 @@ impl Harshness {
             Column::Family(Partition) => Some(Self::NoMessages),
             Column::Family(Pause) => Some(Self::Stall),
             Column::Family(Crash) => Some(Self::Crash),
-            Column::Family(PowerLoss | Disk | Damage | Membership | Upgrade)
+            Column::Family(PowerLoss | Disk | Damage | Membership | Upgrade | Storm)
             | Column::CrashPoints => Some(Self::CrashAndMore),
-            Column::Family(Clock | Suspend | Operation | Other)
+            Column::Family(Clock | Suspend | Clients | Operation | Other)
             | Column::NoFaults
             | Column::Mixes => None,
         }

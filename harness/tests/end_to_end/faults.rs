@@ -44,6 +44,34 @@ fn clocks_links_and_disks_fail_and_come_back() {
     sandbox.assert_proven_and_healed(&faults);
 }
 
+/// A write whose client has given up takes effect all the same, whether its request or its reply was held up.
+#[test]
+fn the_links_of_clients_fail_and_writes_outlive_them() {
+    let sandbox = Sandbox::new();
+    let faults = ["client-partition", "late-requests", "lost-replies"];
+    let run = "run etcd --workload set --time 6s --op-timeout 1s --fault-duration 3s";
+    sandbox
+        .run(&format!("{run} --faults client-partition:all,late-requests:n1,lost-replies:n2"))
+        .exits(0)
+        .prints(&["valid", "from the clients to n1 kept back", "from n2 to the clients dropped"]);
+    sandbox.assert_proven_and_healed(&faults);
+}
+
+#[test]
+fn a_storm_and_a_partition_of_a_region_add_to_the_standing_delays() {
+    let sandbox = Sandbox::new();
+    let run =
+        "run etcd --time 6s --lab-nodes 3 --fault-duration 8s --regions east=n1,west=n2+n3,40ms";
+    sandbox.run(&format!("{run} --faults partition:east,storm")).exits(0).prints(&[
+        "valid",
+        "n1 | n2 n3",
+        "restarts",
+        "elections seen",
+    ]);
+    sandbox.assert_proven_and_healed(&["partition", "storm"]);
+    assert_eq!(sandbox.json("plan.json")["regions"], "east=n1,west=n2+n3,40ms");
+}
+
 /// etcd may exit when its disk fails. That is excused, and it must run again afterwards.
 #[test]
 fn disks_fill_up_fail_and_slow_down() {

@@ -29,7 +29,8 @@ pub enum Heal {
     /// Before a run: also the faults of other versions of the agent, and firewall rules without a record.
     /// It deletes those versions, and the builds that are no longer used.
     Leftovers,
-    /// For a run that goes on: all but the timekeepers, whose end would make clocks jump.
+    /// For a run that goes on: all but the timekeepers, whose end would make clocks jump, and the standing
+    /// delays between regions.
     Faults,
     /// After a run: all.
     Everything,
@@ -47,16 +48,28 @@ impl Request for Heal {
         match self {
             Self::Leftovers => {
                 let others = retire_other_versions(state);
-                heal(state).and(remove_stray_rules()).and(others)?;
+                heal(state).and(remove_stray_rules(&[])).and(others)?;
                 store_build::remove_unused()
             }
             Self::Faults => {
-                let undone =
-                    Journal::lock(state)?.undo_where(|spec| !matches!(spec, Spec::Timekeeper(_)));
-                undone.and(remove_stray_rules())
+                let journal = Journal::lock(state)?;
+                let undone = journal.undo_where(|spec| {
+                    !matches!(spec, Spec::Timekeeper(_)) && standing_chain(spec).is_none()
+                });
+                let records = journal.records()?;
+                let kept = records.iter().filter_map(|record| standing_chain(&record.spec));
+                undone.and(remove_stray_rules(&Vec::from_iter(kept)))
             }
             Self::Everything => heal(state),
         }
+    }
+}
+
+/// Returns the firewall chain of a standing delay.
+fn standing_chain(spec: &Spec) -> Option<String> {
+    match spec {
+        Spec::Links(fault) if fault.is_standing => Some(fault.chain.clone()),
+        _ => None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `heal`,
+//! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `forward`, `heal`,
 //! `service ...`, `client ...`, `client-watchdog PREFIX` and `image DIR ...`. Under the name `power-switch` it is the command of
 //! that name.
 
@@ -29,6 +29,7 @@ fn main() -> ExitCode {
             .map_err(|error| AgentError::new("speak to the controller", error)),
         ["watchdog"] => run_watchdog(&state),
         ["hold", name] => Holder::new(&state, name).run(),
+        ["forward"] => deposed_agent::network::forward(&state),
         ["heal"] => heal(&state),
         ["service", ref args @ ..] => service_command(&state, args),
         ["client", program, ref args @ ..] => Err(become_client(&state, program, args)),

@@ -110,12 +110,10 @@ primitives! {
     Trace(crate::trace::Trace),
     /// Packets from some addresses are dropped or refused.
     Cut(crate::network::cut::Cut),
-    /// A cut whose packets are delivered when it ends.
-    Delay(crate::network::queue::delay::Delay),
+    /// An entry in the table of links, which delays, keeps or drops single packets.
+    Links(crate::network::links::fault::LinkFault),
     /// The process that supervises a store is killed or stopped, alone.
     Supervisor(crate::process::supervisor::Supervisor),
-    /// Degrades links through a netfilter queue.
-    Degrade(crate::network::queue::degrade::Degrade),
     /// The power of a disk is cut, and its store is down until it is undone.
     PowerCut(crate::disk::PowerCut),
     /// A disk is full.

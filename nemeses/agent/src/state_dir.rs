@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
 
+use serde::{Deserialize, Serialize};
+
 use crate::sys::files;
 use crate::{AgentError, Result};
 
 /// A volatile directory, which a reboot empties, and a persistent one.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateDir {
     volatile: PathBuf,
     persistent: PathBuf,

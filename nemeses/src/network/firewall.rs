@@ -3,42 +3,20 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use deposed_agent::network::ListRules;
+use deposed_agent::network::{ListRules, chain_name};
 use deposed_core::Remote;
 
 use crate::Result;
 
-/// The treatment of packets on a cut link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
-    Drop,
-    /// Answer TCP with a reset and everything else with "port unreachable".
-    Reject,
-    /// Keep them in a queue, and deliver them when the fault is healed.
-    Delay,
-}
-
-impl Mode {
-    /// Returns the iptables chain.
-    pub(super) const fn chain(self) -> &'static str {
-        match self {
-            Self::Drop => "DEPOSED",
-            Self::Reject => "DEPOSED-REJECT",
-            Self::Delay => "DEPOSED-DELAY",
-        }
-    }
-}
-
-/// Returns an entry for each blocked source address, with the number of packets blocked on the
+/// Returns an entry for each source address that an injection blocks, with the number of packets blocked on the
 /// store's ports and in its protocols. The result is empty if the rules are absent.
 pub(super) async fn blocked_packets(
     remote: &dyn Remote,
-    mode: Mode,
+    injection: &str,
     includes_ipv6: bool,
 ) -> Result<BTreeMap<IpAddr, u64>> {
-    let table = if mode == Mode::Delay { "mangle" } else { "filter" };
     let rules = remote
-        .ask(ListRules { table: table.into(), chain: mode.chain().into(), includes_ipv6 })
+        .ask(ListRules { table: "filter".into(), chain: chain_name(injection), includes_ipv6 })
         .await?;
     Ok(parse_counters(&rules.join("\n")))
 }
@@ -48,7 +26,7 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
     for rule in rules
         .to_lowercase()
         .lines()
-        .filter(|rule| [" drop", " reject", " nfqueue"].iter().any(|it| rule.contains(it)))
+        .filter(|rule| [" drop", " reject"].iter().any(|it| rule.contains(it)))
     {
         let after = |names: &[&str]| {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)
@@ -74,14 +52,14 @@ mod tests {
     #[test]
     fn only_blocked_packets_of_the_store_are_counted() {
         let counters = parse_counters(
-            "-A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -m tcp --dport 22 -c 9 9 -j RETURN\n\
-             -A DEPOSED -s 10.0.0.2/32 -p tcp -m tcp --dport 2380 -c 5 420 -j DROP\n\
-             -A DEPOSED -s fd00::2/128 -c 7 1 -j REJECT --reject-with icmp6-port-unreachable\n\
-             -A DEPOSED-DELAY -s 10.0.0.3/32 -p tcp -m tcp --sport 2380 -c 11 4 -j NFQUEUE\n\
-             -A DEPOSED -s 10.0.0.2/32 -p vrrp -c 2 80 -j DROP\n\
-             -A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -c 50 80 -j REJECT --reject-with tcp-reset\n\
-             -A DEPOSED -s 10.0.0.3/32 -p 112 -c 3 4 -j DROP\n\
-             -A DEPOSED -s 10.0.0.3/32 -c 100 4 -j DROP",
+            "-A DEPOSED-cut-1 -s 10.0.0.2/32 -p tcp -m tcp --dport 22 -c 9 9 -j RETURN\n\
+             -A DEPOSED-cut-1 -s 10.0.0.2/32 -p tcp -m tcp --dport 2380 -c 5 420 -j DROP\n\
+             -A DEPOSED-cut-1 -s fd00::2/128 -c 7 1 -j REJECT --reject-with icmp6-port-unreachable\n\
+             -A DEPOSED-cut-1 -s 10.0.0.3/32 -p tcp -m tcp --sport 2380 -c 11 4 -j DROP\n\
+             -A DEPOSED-cut-1 -s 10.0.0.2/32 -p vrrp -c 2 80 -j DROP\n\
+             -A DEPOSED-cut-1 -s 10.0.0.2/32 -p tcp -c 50 80 -j REJECT --reject-with tcp-reset\n\
+             -A DEPOSED-cut-1 -s 10.0.0.3/32 -p 112 -c 3 4 -j DROP\n\
+             -A DEPOSED-cut-1 -s 10.0.0.3/32 -c 100 4 -j DROP",
         );
         let expected = [("10.0.0.2", 7), ("10.0.0.3", 14), ("fd00::2", 0)];
         assert_eq!(counters, expected.map(|(ip, n)| (ip.parse().unwrap(), n)).into());

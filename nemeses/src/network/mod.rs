@@ -1,14 +1,22 @@
-//! Network faults: partitions and degraded links.
+//! Network faults. Any number of them can be active at once, also on the same link.
 
+mod clients;
 pub(crate) mod firewall;
 mod grudge;
+mod links;
 mod packets;
 mod partition;
+mod regions;
+mod storm;
 mod topology;
 mod traffic;
 
-use deposed_history::disturbance::Links;
-use firewall::Mode;
+use clients::Mishap;
+use deposed_core::STORM_FAULT;
+use deposed_history::Disturbance;
+use deposed_history::disturbance::{Links, Processes};
+use partition::Mode;
+pub(crate) use regions::StandingDelays;
 
 use crate::kind::{Abilities, NemesisKind};
 use deposed_core::PartitionShape::{Bridge, Halves, MajoritiesRing, OneWay};
@@ -27,6 +35,15 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
     };
     let packets =
         NemesisKind::new("packets", "lose, delay, reorder or throttle packets", packets::build);
+    let on_client_links = |name, about, mishap| {
+        let links = match mishap {
+            Mishap::Partition => Links::ClientsCutOff,
+            Mishap::LateRequests | Mishap::LostReplies => Links::ClientsUnanswered,
+        };
+        NemesisKind::new(name, about, move |args| clients::build(mishap, args))
+            .causing(links)
+            .on_any_nodes()
+    };
     vec![
         partition(
             "partition",
@@ -40,5 +57,23 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
             abilities: on_links(Vec::new()),
             ..packets.with_options(&packets::OPTIONS)
         },
+        on_client_links("client-partition", "cut the clients off from nodes", Mishap::Partition),
+        on_client_links(
+            "late-requests",
+            "keep the clients' requests back, and deliver them when healed",
+            Mishap::LateRequests,
+        ),
+        on_client_links(
+            "lost-replies",
+            "let requests take effect, but drop their replies",
+            Mishap::LostReplies,
+        ),
+        NemesisKind::new(
+            STORM_FAULT,
+            "let each node close and open its links, and restart the store in mid-election",
+            storm::build,
+        )
+        .with_options(&storm::OPTIONS)
+        .causing(Disturbance { processes: Processes::KilledRepeatedly, ..Links::Stormy.into() }),
     ]
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_agent::network::{ListRules, Ping};
-use deposed_agent::{Degrade, Shape, Spec};
+use deposed_agent::network::Ping;
+use deposed_agent::{LinkCounts, LinkEffect, Observation, Shape, Spec};
 use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
@@ -20,11 +20,13 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::links;
 use super::topology::{Topology, connections_on};
 use crate::Result;
 use crate::agents::Agents;
-use crate::evidence::{combine, ensure, on_nodes};
+use crate::evidence::{combine, ensure, eventually, observed, on_nodes};
 use crate::kind::{Built, FaultArgs};
+use crate::shared::ObstructedLinks;
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 use crate::target::among;
 use deposed_core::Target;
@@ -37,6 +39,8 @@ pub(super) const OPTIONS: [Keyword; 5] = [
     ("rate", "limit the bandwidth: rate=1mbit"),
 ];
 const DEFAULT_DELAY_MS: f64 = 50.0;
+/// The time in which a packet must be affected on every link.
+const TRAFFIC_WAIT: Duration = Duration::from_secs(3);
 
 /// Directed links as `(sender, receiver)`.
 type Links = BTreeSet<(String, String)>;
@@ -60,6 +64,7 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         target,
         peers,
         agents: args.shared.agents.clone(),
+        obstructed: args.shared.obstructed.clone(),
         topology: Topology::default(),
     }))
 }
@@ -134,17 +139,29 @@ impl Degradation {
     }
 
     /// Returns one receiver's part of the fault.
-    fn spec(&self, receiver: &str, topology: &Topology) -> Spec {
-        let senders = || self.links.iter().filter(|(_, to)| to == receiver).map(|(from, _)| from);
-        Spec::Degrade(Degrade {
-            peers: senders().map(|from| topology.addresses(from)).collect(),
-            shape: self.shape,
-            exemptions: senders()
-                .flat_map(|from| topology.ssh_exemptions(receiver, from))
-                .collect(),
-            seed: self.seed,
-        })
+    fn spec(&self, name: &str, receiver: &str, topology: &Topology) -> Spec {
+        let senders = self.links.iter().filter(|(_, to)| to == receiver).map(|(from, _)| from);
+        let effect = LinkEffect::Shape { shape: self.shape, seed: self.seed };
+        Spec::Links(links::entry(name, receiver, senders, effect, topology))
     }
+
+    /// Returns whether anything has happened to the packets of a link.
+    fn has_affected(&self, counts: &LinkCounts) -> bool {
+        let delays = self.shape.delay_ms > 0.0 || self.shape.rate_kbit > 0.0;
+        counts.lost + counts.reordered > 0 || (delays && counts.passed > 0)
+    }
+}
+
+/// Such as `1204 packets held for 50.1 ms on average, 31 lost`.
+fn describe(counts: &LinkCounts) -> String {
+    let mean = counts.held_ns as f64 / counts.passed.max(1) as f64 / 1e6;
+    let mut text = format!("{} packets held for {mean:.1} ms on average", counts.passed);
+    for (count, what) in [(counts.lost, "lost"), (counts.reordered, "reordered")] {
+        if count > 0 {
+            text += &format!(", {count} {what}");
+        }
+    }
+    text
 }
 
 struct Packets {
@@ -153,16 +170,31 @@ struct Packets {
     /// The other ends of the target's links, if not all of them are meant.
     peers: Option<Target>,
     agents: Agents,
+    obstructed: ObstructedLinks,
     topology: Topology,
 }
 
-async fn is_shaping(cx: &FaultContext, node: &str, topology: &Topology) -> Result<bool> {
-    let list = ListRules {
-        table: "mangle".into(),
-        chain: "DEPOSED-QUEUE".into(),
-        includes_ipv6: topology.has_ipv6(),
-    };
-    Ok(cx.remote(node)?.ask(list).await?.iter().any(|rule| rule.contains("-j NFQUEUE")))
+impl Packets {
+    /// Fails unless the fault has affected packets on every link to a receiver.
+    async fn observe(
+        &self,
+        cx: &FaultContext,
+        receiver: &str,
+        fault: &Degradation,
+        name: &str,
+    ) -> Result<Observation> {
+        let by_sender = links::status(&self.agents, cx, receiver, name).await?.links;
+        let mut summaries = Vec::new();
+        for (sender, counts) in &by_sender {
+            let packets = counts.packets;
+            ensure!(
+                fault.has_affected(counts),
+                "none of {packets} packets from {sender} was affected"
+            );
+            summaries.push(format!("from {sender}: {}", describe(counts)));
+        }
+        Ok(observed(summaries.join("; "), json!({ "from": by_sender })))
+    }
 }
 
 /// Pings over each link from `node`, which also gives idle links packets to act on.
@@ -212,8 +244,9 @@ impl Nemesis for Packets {
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
         self.topology.refresh_addresses(cx, &choice.nodes).await?;
         let (fault, this) = (&Degradation::deserialize(&choice.parameters)?, &*self);
+        this.obstructed.add(name, fault.links.iter().map(|(from, to)| (&**from, &**to)));
         let apply = |node| async move {
-            let spec = fault.spec(node, &this.topology);
+            let spec = fault.spec(name, node, &this.topology);
             this.agents.on(cx.remote(node)?).await?.apply(name, spec).await
         };
         on_nodes(&fault.receivers(), apply).await.map(drop)
@@ -221,7 +254,7 @@ impl Nemesis for Packets {
 
     async fn verify(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
         let fault = Degradation::deserialize(&choice.parameters)?;
-        let Self { topology, agents, .. } = &*self;
+        let topology = &self.topology;
         on_nodes(&choice.nodes, |node| check_delay(cx, node, &fault)).await?;
         // Only TCP has connections to show which links the store uses.
         let traffic = &topology.store_traffic;
@@ -239,27 +272,19 @@ impl Nemesis for Packets {
                 "the store has no connection over these links"
             );
         }
-        let (receivers, mut observations) = (fault.receivers(), Vec::new());
-        for node in &receivers {
-            observations.push(async move {
-                ensure!(is_shaping(cx, node, topology).await?, "the traffic shaping is gone");
-                agents.on(cx.remote(node)?).await?.verify(name).await
-            });
-        }
-        let results = join_all(observations).await;
+        let receivers = fault.receivers();
+        let (this, fault) = (&*self, &fault);
+        let observations = receivers
+            .iter()
+            .map(|node| eventually(TRAFFIC_WAIT, move || this.observe(cx, node, fault, name)));
+        let results = join_all(Vec::from_iter(observations)).await;
         Ok(combine(receivers.into_iter().zip(results).collect()))
     }
 
     async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
-        let (agents, receivers) =
-            (&self.agents, Degradation::deserialize(&choice.parameters)?.receivers());
-        let topology = &self.topology;
-        on_nodes(&receivers, |node| async move {
-            agents.on(cx.remote(node)?).await?.undo(name).await?;
-            ensure!(!is_shaping(cx, node, topology).await?, "traffic is still being shaped");
-            Ok(())
-        })
-        .await?;
+        let receivers = Degradation::deserialize(&choice.parameters)?.receivers();
+        on_nodes(&receivers, |node| links::remove(&self.agents, cx, node, name)).await?;
+        self.obstructed.remove(name);
         Ok(Evidence::new(
             Effect::Proven,
             format!("traffic shaping removed from {}", receivers.join(" ")),

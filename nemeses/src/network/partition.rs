@@ -1,4 +1,4 @@
-//! The `partition`, `reject` and `delay` faults, which cut links with firewall rules.
+//! The `partition`, `reject` and `delay` faults, which cut links between nodes.
 //!
 //! The evidence is the store's own traffic; no probes are sent while the fault is active. A cut is
 //! proven if the rules blocked packets on the store's ports or in its own IP protocols, and
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_agent::network::Ping;
-use deposed_agent::{BlockAction, Cut, Delay, Spec};
+use deposed_agent::network::{Ping, chain_name};
+use deposed_agent::{BlockAction, Cut, LinkEffect, LinkFault, Spec};
 use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
@@ -19,20 +19,32 @@ use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::firewall::{Mode, blocked_packets};
+use super::firewall::blocked_packets;
 use super::grudge::{Grudge, Partition, Shape};
+use super::links;
 use super::topology::{Topology, connections_on};
 use super::traffic::Traffic;
 use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
+use crate::shared::ObstructedLinks;
 use deposed_core::majority;
 
 /// The time that the store gets to send something across a new cut.
 const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
 /// The time in which packets that had already passed the firewall may still reach their socket.
 const IN_FLIGHT: Duration = Duration::from_millis(250);
+
+/// The treatment of packets on a cut link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Drop,
+    /// Answer TCP with a reset and everything else with "port unreachable".
+    Reject,
+    /// Keep them, and deliver them when the fault is healed.
+    Delay,
+}
 
 pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
     if args.nodes.len() < 2 {
@@ -44,6 +56,7 @@ pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
         shape: shape.transpose()?,
         only: (!args.spec.services.is_empty()).then(|| Traffic::of(args)).transpose()?,
         agents: args.shared.agents.clone(),
+        obstructed: args.shared.obstructed.clone(),
         topology: Topology::default(),
         pingable: BTreeMap::new(),
         applied_at: Instant::now(),
@@ -58,6 +71,7 @@ struct Partitioner {
     /// The only traffic to cut.
     only: Option<Traffic>,
     agents: Agents,
+    obstructed: ObstructedLinks,
     topology: Topology,
     /// The peers that each node could ping before any fault.
     pingable: BTreeMap<String, Vec<String>>,
@@ -72,13 +86,22 @@ impl Partitioner {
         self.only.as_ref().unwrap_or(&self.topology.store_traffic)
     }
 
-    fn spec(&self, receiver: &str, grudge: &Grudge) -> Spec {
+    fn spec(&self, name: &str, receiver: &str, grudge: &Grudge) -> Spec {
         let (topology, host) = (&self.topology, &self.topology.hosts[receiver]);
         let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
         let mut roaming = topology.roaming(receiver, |sender| grudge.drops(receiver, sender));
         roaming.addresses.retain(|ip| ip.is_ipv4() || host.filters_ipv6);
-        let cut = Cut {
-            chain: self.mode.chain().to_owned(),
+        if self.mode == Mode::Delay {
+            return Spec::Links(LinkFault {
+                roaming,
+                ports: self.traffic().ports(),
+                ip_protocols: self.traffic().ip_protocols(),
+                all_traffic: self.only.is_none(),
+                ..links::entry(name, receiver, grudge.senders(receiver), LinkEffect::Keep, topology)
+            });
+        }
+        Spec::Cut(Cut {
+            chain: chain_name(name),
             exemptions: grudge
                 .senders(receiver)
                 .flat_map(|sender| topology.ssh_exemptions(receiver, sender))
@@ -89,29 +112,46 @@ impl Partitioner {
             ports: self.traffic().ports(),
             ip_protocols: self.traffic().ip_protocols(),
             all_traffic: self.only.is_none(),
-        };
-        match self.mode {
-            Mode::Drop | Mode::Reject => Spec::Cut(cut),
-            Mode::Delay => Spec::Delay(Delay { cut }),
+        })
+    }
+
+    /// Returns the number of the store's packets that a receiver has blocked, for each sender that it blocks.
+    async fn blocked_on(
+        &self,
+        cx: &FaultContext,
+        receiver: &str,
+        name: &str,
+    ) -> Result<BTreeMap<String, u64>> {
+        if self.mode == Mode::Delay {
+            let links = links::status(&self.agents, cx, receiver, name).await?.links.into_iter();
+            return Ok(links.map(|(sender, counts)| (sender, counts.store_packets)).collect());
         }
+        let counters =
+            blocked_packets(&**cx.remote(receiver)?, name, self.topology.has_ipv6()).await?;
+        let mut by_sender = BTreeMap::new();
+        for sender in cx.cluster.nodes().filter(|sender| counters.contains_key(&sender.addr)) {
+            let addresses = self.topology.addresses(&sender.name);
+            let packets = addresses.iter().filter_map(|ip| counters.get(ip)).sum();
+            by_sender.insert(sender.name.to_string(), packets);
+        }
+        Ok(by_sender)
     }
 
     /// Returns the number of the store's packets that were blocked, in total and by link.
-    async fn count_blocked(&self, cx: &FaultContext, grudge: &Grudge) -> Result<(u64, Value)> {
+    async fn count_blocked(
+        &self,
+        cx: &FaultContext,
+        grudge: &Grudge,
+        name: &str,
+    ) -> Result<(u64, Value)> {
         let receivers = grudge.receivers();
-        let counters = on_nodes(&receivers, |node| async move {
-            blocked_packets(&**cx.remote(node)?, self.mode, self.topology.has_ipv6()).await
-        })
-        .await?;
+        let blocked = on_nodes(&receivers, |node| self.blocked_on(cx, node, name)).await?;
         let (mut total, mut figures) = (0, json!({}));
         for (receiver, sender) in grudge.links() {
-            let counters = &counters[receiver];
-            ensure!(
-                counters.contains_key(&cx.remote(sender)?.node().addr),
-                "{receiver} has no firewall rule for {sender}"
-            );
-            let packets: u64 =
-                self.topology.addresses(sender).iter().filter_map(|ip| counters.get(ip)).sum();
+            let no_rule = || {
+                FaultError::Contradicted(format!("{receiver} has no firewall rule for {sender}"))
+            };
+            let packets = *blocked[receiver].get(sender).ok_or_else(no_rule)?;
             total += packets;
             figures[receiver]["dropped"][sender] = packets.into();
         }
@@ -172,7 +212,7 @@ impl Nemesis for Partitioner {
         let nodes = if shape.names_nodes() { &view.nodes } else { &view.available };
         shape
             .check(nodes.len())
-            .map_err(|_| FaultError::NoTarget("another fault holds the network".into()))?;
+            .map_err(|_| FaultError::NoTarget("too few nodes are reachable".into()))?;
         let partition = shape.partition(nodes, &view.primaries, rng);
         let ends: BTreeSet<&str> = partition.grudge.links().flat_map(|(a, b)| [a, b]).collect();
         if ends.is_empty() {
@@ -194,9 +234,10 @@ impl Nemesis for Partitioner {
             .map_err(|error| FaultError::NoTarget(format!("malformed partition: {error}")))?
             .grudge;
         self.topology.refresh_addresses(cx, &choice.nodes).await?;
+        self.obstructed.add(name, grudge.links());
         let this = &*self;
         on_nodes(&grudge.receivers(), |node| async move {
-            this.agents.on(cx.remote(node)?).await?.apply(name, this.spec(node, grudge)).await
+            this.agents.on(cx.remote(node)?).await?.apply(name, this.spec(name, node, grudge)).await
         })
         .await?;
         (self.applied_at, self.leak) = (Instant::now(), None);
@@ -207,7 +248,7 @@ impl Nemesis for Partitioner {
         let Partition { grudge, mut cut, .. } = Partition::deserialize(&choice.parameters)?;
         cut.extend(self.only.as_ref().map(|traffic| format!(" on {traffic}")));
         let wait = TRAFFIC_WAIT.saturating_sub(self.applied_at.elapsed());
-        let blocked = eventually(wait, || self.count_blocked(cx, &grudge)).await;
+        let blocked = eventually(wait, || self.count_blocked(cx, &grudge, name)).await;
         if self.leak.is_none() {
             self.leak = self.find_leak(cx, &choice.nodes, &grudge).await?;
         }
@@ -237,18 +278,21 @@ impl Nemesis for Partitioner {
     async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
         let this = &*self;
         let delivered = on_nodes(&choice.nodes, |node| async move {
-            let remote = cx.remote(node)?;
-            let undone = this.agents.on(remote).await?.undo(name).await?;
+            let kept = links::remove(&this.agents, cx, node, name).await?.links;
             ensure!(
-                blocked_packets(&**remote, this.mode, this.topology.has_ipv6()).await?.is_empty(),
+                blocked_packets(&**cx.remote(node)?, name, this.topology.has_ipv6())
+                    .await?
+                    .is_empty(),
                 "the firewall rules are still present"
             );
-            Ok(undone.figures["delivered"].as_u64().unwrap_or(0))
+            Ok(kept.values().map(|counts| counts.passed).sum::<u64>())
         });
         let delivered: u64 = delivered.await?.values().sum();
+        self.obstructed.remove(name);
         let pinged = on_nodes(&choice.nodes, |node| async move {
             let mut peers = this.pingable.get(node).cloned().unwrap_or_default();
             peers.retain(|peer| peer != node && choice.nodes.contains(peer));
+            peers.retain(|peer| !this.obstructed.separate(node, peer));
             let answered = ping(cx, node, &peers).await?;
             for peer in &peers {
                 ensure!(answered.contains(peer), "{peer} is still unreachable");
@@ -257,7 +301,7 @@ impl Nemesis for Partitioner {
         });
         let links: usize = pinged.await?.values().sum();
         let mut summary = match links {
-            0 => "rules removed; ping did not work before the fault either".into(),
+            0 => "rules removed; other faults remain, or ping did not work before either".into(),
             links => format!("rules removed, {links} links answer ping"),
         };
         if self.mode == Mode::Delay {

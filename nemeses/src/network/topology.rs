@@ -27,7 +27,7 @@ pub(super) struct Host {
     has_iptables: bool,
     pub(super) filters_ipv6: bool,
     /// The controller's address as this node sees it, with the port of this node's sshd.
-    ssh: Option<SocketAddr>,
+    pub(super) ssh: Option<SocketAddr>,
     addresses: BTreeSet<IpAddr>,
     /// The Ethernet address of every interface, and whether the interface has a global IP address.
     interfaces: BTreeMap<Mac, bool>,

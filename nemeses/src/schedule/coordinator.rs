@@ -1,5 +1,6 @@
 //! The state that the injections of a run share: the cluster, the timing and the locks.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use deposed_core::{FaultContext, FaultError, FaultSpec, Node};
@@ -9,6 +10,7 @@ use super::locks::TargetLocks;
 use super::timing::Timing;
 use crate::Result;
 use crate::kind::{FaultArgs, NemesisKind};
+use crate::network::StandingDelays;
 use crate::shared::SharedState;
 
 /// The state that the injections of a run share.
@@ -17,12 +19,31 @@ pub(crate) struct Coordinator {
     pub(super) shared: SharedState,
     pub(super) timing: Timing,
     pub(super) locks: TargetLocks,
+    standing_delays: OnceLock<StandingDelays>,
     next_id: AtomicU64,
 }
 
 impl Coordinator {
     pub(crate) fn new(cx: FaultContext, shared: SharedState, timing: Timing) -> Self {
-        Self { cx, shared, timing, locks: TargetLocks::default(), next_id: 1.into() }
+        let locks = TargetLocks::default();
+        Self { cx, shared, timing, locks, standing_delays: OnceLock::new(), next_id: 1.into() }
+    }
+
+    /// Delays the links between the plan's regions for the rest of the run, if it has any.
+    pub(super) async fn apply_standing_delays(&self) -> Result<()> {
+        if let Some(regions) = &self.shared.regions {
+            let delays = StandingDelays::apply(regions, &self.cx, &self.shared.agents).await?;
+            self.standing_delays.get_or_init(|| delays);
+        }
+        Ok(())
+    }
+
+    /// Gives a node its standing delays back, if it has lost them in a reboot.
+    pub(super) async fn restore_standing_delays(&self, node: &str) -> Result<()> {
+        match self.standing_delays.get() {
+            Some(delays) => delays.restore(&self.cx, node).await,
+            None => Ok(()),
+        }
     }
 
     /// Returns an id for an injection.

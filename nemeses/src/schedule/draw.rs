@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use deposed_core::scenario::{Condition, Experiment, Scenario, Step};
-use deposed_core::{Target, TargetBias};
+use deposed_core::{FaultFamily, Target, TargetBias};
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
@@ -23,6 +23,9 @@ use super::timing::{QUICK_RESTART, Timing};
 
 /// The most injections of a run. They last for days.
 const INJECTIONS_MAX: usize = 100_000;
+
+/// A storm needs many elections, so it lasts this many times as long as a fault that needs one.
+const STORM_LENGTH: u32 = 5;
 
 /// Draws more experiments than a run on this many `nodes` has time for.
 ///
@@ -120,10 +123,16 @@ impl Drawing<'_> {
         self.injections += 1;
         let hits_majority =
             matches!(fault.spec.target, None | Some(Target::Majority | Target::All));
-        let is_quick =
-            prefer == TargetBias::Majority && hits_majority && !self.timing.exact_duration;
-        let duration =
+        let is_storm = fault.kind.family() == FaultFamily::Storm;
+        let is_quick = prefer == TargetBias::Majority
+            && hits_majority
+            && !self.timing.exact_duration
+            && !is_storm;
+        let mut duration =
             if is_quick { QUICK_RESTART } else { self.timing.draw_duration(&mut self.rng) };
+        if is_storm && !self.timing.exact_duration {
+            duration *= STORM_LENGTH;
+        }
         Drawn {
             fault,
             name: format!("{}-{}", fault.kind.name, self.injections),
@@ -236,10 +245,9 @@ impl Timed<'_> {
         let (own, other) = (self.drawn.fault, next.fault);
         let named = other.spec.named_nodes();
         let shares_node = nodes == 1
-            || [own, other].iter().any(|fault| fault.spec.target == Some(Target::All))
+            || [own, other].iter().any(|fault| fault.hits_all_nodes())
             || own.spec.named_nodes().iter().any(|node| named.contains(node));
         let conflicts = [own, other].iter().any(|fault| fault.nemesis.series().is_some())
-            || own.footprint().shares_network_with(other.footprint())
             || shares_node && own.footprint().crowds(other.footprint());
         conflicts && self.start < start + next.duration && start < self.end
     }

@@ -19,6 +19,7 @@ use super::coordinator::Coordinator;
 use super::fault::Fault;
 use super::restart::{Restart, restart};
 use crate::Result;
+use crate::evidence::on_nodes;
 use crate::membership::has_failed_to_join;
 
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -223,6 +224,9 @@ impl<'a> Driver<'a> {
         }
         let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
         if evidence.effect == Effect::Proven {
+            if self.fault.footprint().powers_off() {
+                on_nodes(&choice.nodes, |node| self.run.restore_standing_delays(node)).await?;
+            }
             self.discard_undo_steps(choice, name).await?;
         }
         Ok(evidence)

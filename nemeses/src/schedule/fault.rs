@@ -1,7 +1,7 @@
 //! A fault as the user specified it, with the nemesis that carries it out.
 
 use crate::footprint::Footprint;
-use deposed_core::{FaultContext, FaultError, FaultSpec, NemesisHooks};
+use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, NemesisHooks, Target};
 
 use crate::Result;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind};
@@ -19,6 +19,13 @@ impl Fault {
     pub(super) const fn footprint(&self) -> Footprint {
         self.kind.footprint(&self.spec)
     }
+
+    /// Returns whether every injection is known to hit every node.
+    pub(super) fn hits_all_nodes(&self) -> bool {
+        let is_storm = self.kind.family() == FaultFamily::Storm;
+        self.spec.target.as_ref().map_or(is_storm, |target| *target == Target::All)
+    }
+
     /// Names what the fault needs of the nodes: its kind, and whether it traces the store.
     pub(super) fn need(&self) -> String {
         let suffix = if self.spec.trigger.is_some() { AT_CRASH_POINTS } else { "" };

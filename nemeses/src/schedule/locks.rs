@@ -1,4 +1,4 @@
-//! Locks on nodes and cluster-wide resources, which keep concurrent faults from conflicting.
+//! Locks on nodes, which keep concurrent faults from conflicting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -60,10 +60,7 @@ impl State {
     }
 
     fn is_free(&self, wanted: Footprint, node: &str) -> bool {
-        !self.by_owner.values().any(|lock| {
-            lock.footprint.shares_network_with(wanted)
-                || lock.holds(node) && lock.footprint.crowds(wanted)
-        })
+        !self.by_owner.values().any(|lock| lock.holds(node) && lock.footprint.crowds(wanted))
     }
 }
 
@@ -88,14 +85,11 @@ impl TargetLocks {
     }
 
     /// Locks `nodes` for a fault, which may be nested within others on purpose. Only
-    /// a machine that is unreachable and a cluster-wide resource that is taken are in its way.
+    /// the faults that [rule it out](Footprint::rules_out) are in its way.
     pub(super) fn try_nest(&self, owner: u32, footprint: Footprint, nodes: &[String]) -> bool {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
-        let conflicts = |lock: &Lock| {
-            lock.footprint.shares_network_with(footprint)
-                || overlaps(lock) && lock.footprint.rules_out(footprint)
-        };
+        let conflicts = |lock: &Lock| overlaps(lock) && lock.footprint.rules_out(footprint);
         if state.by_owner.values().any(|lock| !lock.recovering && conflicts(lock)) {
             return false;
         }
@@ -247,7 +241,7 @@ mod tests {
         assert_eq!(locks.available(kind("partition"), &nodes), nodes[1..]);
         assert!(!locks.try_lock(2, kind("partition"), &nodes));
         assert!(locks.try_lock(2, kind("partition"), &nodes[1..]));
-        assert!(locks.available(kind("partition"), &nodes).is_empty());
+        assert_eq!(locks.available(kind("partition"), &nodes), nodes[1..]);
         assert_eq!(locks.available(kind("kill"), &nodes), nodes[2..]);
     }
 
@@ -260,7 +254,7 @@ mod tests {
         assert_eq!(nodes.each_ref().map(|node| locks.hand_over_restart(node)), [true, false]);
         assert_eq!([0, 1].map(|owner| locks.nested_within(owner)), [1, 0]);
         assert!(locks.try_nest(2, kind("partition"), &nodes));
-        assert!(!locks.try_nest(3, kind("reject"), &nodes));
+        assert!(locks.try_nest(5, kind("reject"), &nodes));
         assert!(locks.try_nest(3, kind("power-off"), &nodes[..1]));
         assert!(!locks.try_nest(4, kind("pause"), &nodes));
     }
@@ -272,6 +266,21 @@ mod tests {
             for [first, second] in [["remove-member", other], [other, "remove-member"]] {
                 let locks = TargetLocks::default();
                 assert!(locks.try_nest(0, kind(first), &node));
+                assert_eq!(locks.try_nest(1, kind(second), &node), may_nest, "{first}, {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_storm_with_restarts_shares_its_nodes_only_with_faults_of_the_network() {
+        let node = ["n1".to_owned()];
+        for other in
+            ["kill", "pause", "corrupt", "remove-member", "storm", "partition", "lost-replies"]
+        {
+            for [first, second] in [["storm", other], [other, "storm"]] {
+                let locks = TargetLocks::default();
+                assert!(locks.try_nest(0, kind(first), &node));
+                let may_nest = ["partition", "lost-replies"].contains(&other);
                 assert_eq!(locks.try_nest(1, kind(second), &node), may_nest, "{first}, {second}");
             }
         }

@@ -215,7 +215,7 @@ async fn an_unreachable_node_is_reported_and_later_healed_from_its_journal() {
         assert!(!run.injections()[0].is_healed());
         assert!(heal_all(&cx.cluster).await["n1"].is_err());
         net.node(1).set_unreachable(false);
-        net.node(1).sh("iptables -N DEPOSED; iptables -N DEPOSED-REJECT");
+        net.node(1).sh("iptables -N DEPOSED-reject-3; iptables -t mangle -N DEPOSED-storm-4");
         for _ in 0..2 {
             heal_all(&cx.cluster).await["n1"].as_ref().unwrap();
             assert_eq!(net.node(1).sh(LEFTOVERS), "");

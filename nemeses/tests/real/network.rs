@@ -3,7 +3,7 @@
 use deposed_core::Evidence;
 
 use crate::namespaces::Namespaces;
-use crate::store::{Store, cluster, until_clean};
+use crate::store::{PID, Store, cluster, until_clean};
 use crate::{Fault, assert_fails, lease, until};
 
 const RULES: &str = "iptables -S; ip6tables -S";
@@ -58,7 +58,7 @@ async fn a_partition_cuts_both_families_and_preserves_the_hosts_rules() {
     assert_eq!(net.pingable(&cut), []);
     let figures = until_dropped(&mut partition, [("n2", "n1"), ("n3", "n1")]).await.figures;
     assert!(figures["n1"]["isolated"] == true && figures["n2"]["isolated"].is_null(), "{figures}");
-    net.node(1).sh("iptables -F DEPOSED; ip6tables -F DEPOSED");
+    net.node(1).sh(&format!("iptables -F DEPOSED-{0}; ip6tables -F DEPOSED-{0}", partition.name));
     assert_fails(partition.verify().await, "n1 ");
     partition.heal().await.unwrap();
     until("all links work", || net.pingable(&cut) == cut).await;
@@ -223,8 +223,62 @@ async fn a_delay_affects_only_its_link_and_its_removal_is_detected() {
     };
     let mut packets = Fault::proven("packets:delay=200ms:n1/n2", &cx).await;
     assert!(min_rtt(2) >= 199.0 && min_rtt(3) < 199.0);
-    net.on_all("iptables -t mangle -F DEPOSED-QUEUE");
+    net.on_all(&format!("iptables -t mangle -F DEPOSED-{}", packets.name));
     packets.until_disproven("a ping took only").await;
     packets.heal().await.unwrap();
     until_clean(&net).await;
+}
+
+#[tokio::test]
+async fn faults_on_the_same_links_are_active_together_and_healed_one_by_one() {
+    let (net, cx) = cluster(3).await;
+    let shared = lease(300);
+    let mut faults = Vec::new();
+    for spec in
+        ["packets:delay=100ms:n1", "packets:delay=150ms:n1/n2", "partition:n3", "reject:n1/n3"]
+    {
+        let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
+        fault.inject().await.unwrap();
+        fault.until_proven().await;
+        faults.push(fault);
+    }
+    let least_ms = || -> f64 {
+        let script = r"ping -Unq -c 3 -i 0.3 10.99.0.2 | sed -n 's|^rtt.*= \([0-9.]*\)/.*|\1|p'";
+        net.node(1).sh(script).parse().unwrap()
+    };
+    assert!(least_ms() >= 499.0);
+    faults[1].heal().await.unwrap();
+    assert!(least_ms() >= 199.0);
+    faults[0].until_proven().await;
+    faults[2].heal().await.unwrap();
+    assert_connection(&net, 2, 3, 7000, "open");
+    assert_connection(&net, 1, 3, 7000, "refused");
+    faults[3].heal().await.unwrap();
+    faults[0].heal().await.unwrap();
+    until_clean(&net).await;
+}
+
+#[tokio::test]
+async fn a_storm_restarts_the_store_and_ends_without_the_controller() {
+    let net = Namespaces::new(3);
+    let mut store = Store::new(3);
+    store.info.failover_time = Some(std::time::Duration::from_millis(400));
+    let cx = store.deploy(&net).await;
+    let pids = net.on_all(PID);
+    let mut storm = Fault::prepare("storm", &cx, &lease(10)).await.unwrap();
+    storm.inject().await.unwrap();
+    let has_done_all = |evidence: &Evidence| {
+        let on_some_node = |figure| {
+            cx.node_names().iter().any(|node| evidence.figures[node][figure].as_u64() > Some(0))
+        };
+        ["dropped", "held", "late", "restarts"].into_iter().all(on_some_node)
+    };
+    let evidence =
+        storm.verify_until(|result| result.as_ref().is_ok_and(has_done_all)).await.unwrap();
+    assert!(has_done_all(&evidence), "{}", evidence.summary);
+    // The test store's leader never changes.
+    assert!(evidence.summary.contains("; 0 elections"), "{}", evidence.summary);
+    drop(storm);
+    until_clean(&net).await;
+    assert_ne!(net.on_all(PID), pids);
 }

@@ -149,7 +149,9 @@ fn a_scenario_is_refused_if_its_faults_are_sure_to_conflict() {
         resolve(&Nemeses::builtin(), &Store::new(3), nodes.clone(), plan).map(drop)
     };
     for (first, second, do_conflict) in [
-        ("partition:n1@tcp/7000", "reject:n2", true),
+        ("partition:n1@tcp/7000", "reject:n2", false),
+        ("storm:n1", "kill:n1", true),
+        ("storm:without=restart:n1", "kill:n1", false),
         ("pause:n1+n2", "clock:n2", true),
         ("pause:victim", "clock:victim", true),
         ("pause:n1", "clock:n2", false),

@@ -16,7 +16,8 @@ pub(crate) const DATA: &str = r#""/var/lib/deposed/the store's""#;
 /// Prints the pid of the serving process.
 pub(crate) const PID: &str = "pgrep -x -r R,S,D,T store";
 /// Prints everything that a fault could leave behind.
-pub(crate) const LEFTOVERS: &str = "iptables -S | grep DEPOSED
+pub(crate) const LEFTOVERS: &str = "(iptables -S; iptables -t mangle -S) | grep DEPOSED
+    ls -d /run/deposed/links; pgrep -f ' forwar[d]$'
     pgrep -r T
     find /run/deposed/faults /var/lib/deposed-agent/faults -type f; ls /run/flag
     find /var/lib/deposed -name '.deposed-*'; ss -Hltn | grep -q :7000 || echo down";

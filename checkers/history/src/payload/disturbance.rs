@@ -13,7 +13,7 @@ pub struct Disturbance {
     /// The effect on the store's processes.
     #[serde(skip_serializing_if = "is_default")]
     pub processes: Processes,
-    /// The effect on the links to its peers.
+    /// The effect on the links to its peers or its clients.
     #[serde(skip_serializing_if = "is_default")]
     pub links: Links,
     /// The effect on the store's files.
@@ -57,13 +57,15 @@ pub enum Processes {
     Paused,
     /// They end, and are started again when the fault is healed.
     Stopped,
+    /// They are killed again and again, and each time started at once.
+    KilledRepeatedly,
     /// They end with their machine, which does not answer the controller either.
     PoweredOff,
     /// They end, and are started again on another build.
     Upgraded,
 }
 
-/// The effect of a fault on one node's links to its peers.
+/// The effect of a fault on one node's links. They are those to its peers, unless a variant says otherwise.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Links {
@@ -78,6 +80,12 @@ pub enum Links {
     Cut,
     /// It is in a minority that is entirely cut off from a connected majority.
     CutOff,
+    /// Each keeps closing and opening on its own, and may deliver packets late.
+    Stormy,
+    /// Those to its clients pass nothing. Those to its peers are left alone.
+    ClientsCutOff,
+    /// Its clients' requests arrive, if only late, but get no timely reply. The other links are left alone.
+    ClientsUnanswered,
 }
 
 /// The effect of a fault on the store's files on one node.
@@ -123,6 +131,7 @@ impl Disturbance {
     pub const fn restarts_store(self) -> bool {
         use Processes::{PoweredOff, Restarted, Stopped, TakenDown, Unsupervised, Upgraded};
         self.excuses_crashes()
+            || matches!(self.processes, Processes::KilledRepeatedly)
             || matches!(
                 self.processes,
                 Restarted | TakenDown | Unsupervised | Stopped | PoweredOff | Upgraded

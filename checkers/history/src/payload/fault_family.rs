@@ -23,6 +23,10 @@ pub enum FaultFamily {
     Clock,
     /// Packets that are lost or late.
     Packets,
+    /// Links between clients and nodes that lose or hold packets.
+    Clients,
+    /// Links that close and open faster than a controller could order it, with restarts in between.
+    Storm,
     /// Disks that are full, slow or failing.
     Disk,
     /// Nodes that leave the cluster and join it again.
@@ -40,7 +44,7 @@ pub enum FaultFamily {
 
 impl FaultFamily {
     /// All families, in the order in which tables list them.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Partition,
         Self::Crash,
         Self::Pause,
@@ -48,6 +52,8 @@ impl FaultFamily {
         Self::PowerLoss,
         Self::Clock,
         Self::Packets,
+        Self::Clients,
+        Self::Storm,
         Self::Disk,
         Self::Membership,
         Self::Damage,
@@ -62,13 +68,17 @@ impl FaultFamily {
     }
 
     /// Returns whether an effect includes that of the family. Whatever ends the store's processes is also a
-    /// crash, a suspend is also a pause, and damage is also a fault of the disk.
+    /// crash, a suspend is also a pause, damage is also a fault of the disk, and storms and
+    /// faults of the clients' links are partitions and late packets too.
     pub fn is_part_of(self, effect: Disturbance) -> bool {
         let own = Self::of(effect);
         match self {
             Self::Crash => effect.restarts_store(),
             Self::Pause => matches!(own, Self::Pause | Self::Suspend),
             Self::Disk => matches!(own, Self::Disk | Self::Damage),
+            Self::Partition | Self::Packets => {
+                own == self || matches!(own, Self::Storm | Self::Clients)
+            }
             _ => own == self,
         }
     }
@@ -78,6 +88,8 @@ impl FaultFamily {
         let Disturbance { processes, links, disk, clock, is_removed, .. } = disturbance;
         match (disk, processes, links, clock) {
             _ if is_removed => Self::Membership,
+            (.., Links::Stormy, _) => Self::Storm,
+            (.., Links::ClientsCutOff | Links::ClientsUnanswered, _) => Self::Clients,
             (Disk::Corrupted | Disk::Wiped | Disk::WipedAtOnce, ..) => Self::Damage,
             (Disk::LosesUnsynced, ..) => Self::PowerLoss,
             (Disk::Slow | Disk::Failing, ..) => Self::Disk,
@@ -110,6 +122,8 @@ impl FaultFamily {
             Self::PowerLoss => "power loss",
             Self::Clock => "clock jumps",
             Self::Packets => "slow network",
+            Self::Clients => "client links",
+            Self::Storm => "storms",
             Self::Disk => "disk errors",
             Self::Membership => "membership changes",
             Self::Damage => "damaged data",

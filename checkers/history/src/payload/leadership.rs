@@ -2,7 +2,7 @@
 //!
 //! A poll is an `info` event of [`Process::Nemesis`] with the function `leaders`, recorded at the
 //! first poll and then on every change. Polls lag reality, and a node can claim to lead without
-//! being able to commit, so no violation is derived from them.
+//! being able to commit, so no violation is derived from their times.
 //!
 //! ```json
 //! {"leaders": [{"node": "n1", "epoch": 3, "group": "a"}], "silent": ["n2"], "within_ns": 1000}

@@ -3,6 +3,7 @@
 mod convergence;
 mod crashes;
 mod damage;
+mod epoch_claims;
 mod one_leader;
 mod positions;
 mod progress;
@@ -18,8 +19,8 @@ use crate::excuses::Excuses;
 use crate::faults::refused_actions;
 use crate::record::RunRecord;
 use crate::recovery::Recovery;
-use deposed_core::Waivers;
 use deposed_core::plan::Plan;
+use deposed_core::{Instrument, Waivers};
 use deposed_history::{History, state_samples};
 
 /// Returns the checkers that apply to every run, in addition to those of its workload, with its `waivers` applied.
@@ -64,6 +65,10 @@ pub fn checkers<'a>(
     }
     if one_leader::OneLeader::applies_to(history) {
         checkers.push(Box::new(one_leader::OneLeader));
+    }
+    let trusts_polls = !plan.system.failed_instruments.contains(&Instrument::Primaries);
+    if guarantees.one_leader_per_epoch && trusts_polls {
+        checkers.push(Box::new(epoch_claims::EpochClaims));
     }
     checkers.into_iter().map(|checker| waivers.apply(checker)).collect()
 }

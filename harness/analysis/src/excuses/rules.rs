@@ -6,7 +6,7 @@
 //! | a fault that | explains | on nodes | from its beginning until |
 //! |---|---|---|---|
 //! | restarts the store | `Kill` | own | healed |
-//! | stops the store | `Exit` | own | healing |
+//! | stops the store, or is a storm that kills it | `Exit` | own | healing |
 //! | fails a disk | `Abort` | own | 2 s after healed |
 //! | | `Outage` | own | the store's process ends |
 //! | starts the store on damage | `Abort`, `MemoryError` | own | 2 s after healed |

@@ -32,6 +32,7 @@ impl FaultsNeeded {
         let alone = |injection: &&Injected| match injection.family {
             FaultFamily::Damage => Self::DamagedFiles,
             _ if injection.hit.is_some() => Self::ExactCall,
+            FaultFamily::Storm => Self::SeveralFaults,
             FaultFamily::Disk => Self::FailingDisk,
             FaultFamily::PowerLoss => Self::PowerLoss,
             _ => Self::OrdinaryFault,

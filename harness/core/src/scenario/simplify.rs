@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Condition, Experiment, Scenario, Step};
+use crate::StormRule;
 
 /// Shorter waits and smaller counts than these are not worth a trial.
 const MIN_TIME: Duration = Duration::from_millis(500);
@@ -11,7 +12,7 @@ const MIN_WRITES: usize = 20;
 impl Scenario {
     /// Returns the scenarios that are one simplification away, the largest simplifications first:
     /// without half of its experiments, without one, without an ending, with only that, without half of an experiment's
-    /// faults, without one fault or trigger, under an even load, with all waits at their shortest, and with
+    /// faults, without one fault, trigger or rule of storms, under an even load, with all waits at their shortest, and with
     /// one wait halved. None has [errors](Self::errors), and repeating it ends. All [rounds](Self::round) are
     /// simplified alike. The halves make this delta debugging (Zeller and Hildebrandt, 2002).
     pub fn simpler(&self) -> Vec<Self> {
@@ -77,6 +78,9 @@ fn with_simpler_steps(experiment: &Experiment) -> Vec<Experiment> {
         matches!(step, Step::Load(_)) || step.conditions().contains(&Condition::Drained)
     };
     let mut variants = Vec::from_iter(one_at_a_time(untriggered));
+    variants.extend(
+        StormRule::ALL.map(|rule| experiment.map_steps(|_, step| Some(without(rule, step)))),
+    );
     variants.push(experiment.map_steps(|_, step| (!changes_load(step)).then(|| step.clone())));
     variants.push(experiment.map_steps(|_, step| Some(shortest(step))));
     variants.extend(one_at_a_time(halved));
@@ -91,6 +95,14 @@ fn untriggered(step: &Step) -> Step {
         && !fault.is_at_first_start()
     {
         fault.trigger = None;
+    }
+    step
+}
+
+fn without(rule: StormRule, step: &Step) -> Step {
+    let mut step = step.clone();
+    if let Step::Inject { fault, .. } = &mut step {
+        *fault = rule.take_from(fault);
     }
     step
 }
@@ -141,6 +153,20 @@ mod tests {
             Vec::from_iter(simpler[2].faults().map(ToString::to_string)),
             ["kill:victim"; 2]
         );
+    }
+
+    #[test]
+    fn a_storm_loses_its_rules_in_turn_but_not_the_last() {
+        let simpler = |storm: &str| {
+            let variants = scenario(json!([{ "inject": storm }])).simpler();
+            Vec::from_iter(variants.iter().flat_map(|it| it.faults()).map(ToString::to_string))
+        };
+        assert_eq!(
+            simpler("storm:without=late+keep:all"),
+            ["storm:without=restart+late+keep:all", "storm:without=late+keep+drop:all"]
+        );
+        assert_eq!(simpler("storm").len(), 4);
+        assert_eq!(simpler("storm:without=restart+late+keep"), [""; 0]);
     }
 
     #[test]

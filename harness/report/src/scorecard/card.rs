@@ -37,6 +37,9 @@ pub struct Scorecard {
     /// The name and address of each host of the first cluster. Empty for temporary labs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
+    /// The standing delays between the nodes, if they stood for several regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regions: Option<deposed_core::Regions>,
     /// The faults that do not work on the nodes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unsupported_faults: BTreeSet<String>,
@@ -180,6 +183,9 @@ pub struct Depth {
     pub operator_calls: u64,
     /// The progress in the table of crash points.
     pub crash_points: CrashPointTable,
+    /// The number of bits that were flipped in each kind of file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub flips: BTreeMap<String, u32>,
     /// The numbers of nodes that trials had.
     pub cluster_sizes: Vec<usize>,
     /// Whether the coverage includes that of earlier validations.

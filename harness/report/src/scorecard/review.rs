@@ -38,9 +38,13 @@ impl Scorecard {
     }
 
     fn place(&self) -> String {
-        match &self.hosts[..] {
+        let place = match &self.hosts[..] {
             [] => "A lab, whose nodes share one machine.".into(),
             hosts => format!("The hosts {}.", list(hosts)),
+        };
+        match &self.regions {
+            Some(regions) => format!("{place} Links were delayed for the regions {regions}."),
+            None => place,
         }
     }
 

@@ -124,6 +124,13 @@ fn clause(spec: &FaultSpec, family: FaultFamily, rule: Victim) -> String {
         (_, "disk-full") => format!("run{s} out of disk space"),
         (_, "disk-error") => format!("get{s} disk errors"),
         (_, "slow-disk") => format!("get{s} a slow disk"),
+        (_, "client-partition") => format!("{is} cut off from the clients"),
+        (_, "late-requests") => format!("get{s} the clients' requests late"),
+        (_, "lost-replies") => format!("lose{s} the replies to clients"),
+        (FaultFamily::Storm, _) => match spec.setting() {
+            Some((_, rules)) => format!("{is} in a storm without the rules {rules}"),
+            None => format!("{is} in a storm"),
+        },
         (FaultFamily::Packets, _) => format!("get{s} a slow or lossy network"),
         (FaultFamily::Clock, _) => format!("get{s} a wrong clock"),
         (FaultFamily::Membership, _) => format!("{is} removed and added again"),

@@ -156,6 +156,15 @@ impl Scorecard {
             faults +=
                 &format!("; an operator was needed {}", counted(self.depth.operator_calls, "time"));
         }
+        if !self.depth.flips.is_empty() {
+            let flips = self.depth.flips.values().copied();
+            faults += &format!(
+                "; {} in {} of file, at least {} in each",
+                counted(flips.clone().map(u64::from).sum(), "flipped bit"),
+                counted(flips.len() as u64, "kind"),
+                flips.min().unwrap_or(0),
+            );
+        }
         let points = self.depth.crash_points.describe(earlier);
         [("Trials", trials), ("Faults", faults), ("Crash points", points)]
     }

@@ -66,6 +66,7 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
         ("fault duration", plan.faults.duration.map(time)),
         ("cluster", Some(plan.cluster.origin.clone())),
         ("nodes", Some(plan.cluster.nodes.len().to_string())),
+        ("regions", plan.regions.as_ref().map(ToString::to_string)),
         ("clients", Some(load.concurrency.to_string())),
         ("clients on nodes", Some(load.on_nodes.to_string())),
         ("rate", Some(load.rate.map_or("unlimited".into(), |rate| format!("{rate}/s")))),

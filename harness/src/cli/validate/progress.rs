@@ -138,6 +138,8 @@ fn describe(Trial { purpose, config, .. }: &Trial) -> String {
         Purpose::Baseline => "baseline".into(),
         Purpose::Timers => "leases and locks without faults".into(),
         Purpose::CrashPoints => "crash points".into(),
+        Purpose::Storms => "storms".into(),
+        Purpose::Damage => "damaged files".into(),
         Purpose::Stall { trial } => format!("repeating the stall of trial {trial}"),
         Purpose::Walk => format!("walk on {}", counted(config.nodes as u64, "node")),
         Purpose::Reduction { finding } => {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
+use deposed_core::Regions;
 use deposed_lab::MAX_NODES;
 
 use crate::cli::hosts::Hosts;
@@ -43,6 +44,12 @@ pub(in crate::cli) struct TargetArgs {
     /// Nodes in each lab [default: the system's or 3, and also 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     pub(in crate::cli) lab_nodes: Option<u8>,
+    /// Delay the links between regions, as in east=n1+n2,west=n3,east/west=40ms
+    ///
+    /// The times are round trips. One without names is that of all other pairs. A fault can name a region
+    /// as its target.
+    #[arg(long, value_name = "LAYOUT", hide_short_help = true)]
+    regions: Option<Regions>,
 }
 
 impl TargetArgs {
@@ -59,6 +66,7 @@ impl TargetArgs {
         plan.system.path = self.store_path.as_deref().map(absolute).transpose()?;
         plan.system.image.clone_from(&self.store_image);
         plan.system.upgrade = upgrade_to(self.upgrade_to.as_deref())?;
+        plan.regions.clone_from(&self.regions);
         Ok(plan)
     }
 
@@ -182,6 +190,7 @@ impl TargetArgs {
         words.extend(self.guarantees.assignments().iter().map(|one| format!("--guarantee={one}")));
         words.extend(self.secrets.names().map(|name| format!("--secret-variable={name}")));
         words.extend(self.lab_nodes.map(|nodes| format!("--lab-nodes={nodes}")));
+        words.extend(self.regions.iter().map(|regions| format!("--regions={regions}")));
         Ok(words)
     }
 }

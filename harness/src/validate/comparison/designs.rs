@@ -63,6 +63,9 @@ fn traits(plan: &Plan, all: &[&Plan]) -> Vec<String> {
     if same_store.iter().any(|other| other.cluster.nodes.len() != nodes) {
         traits.push(deposed_report::counted(nodes as u64, "node"));
     }
+    if all.iter().any(|other| other.regions != plan.regions) {
+        traits.push(plan.regions.as_ref().map_or("one region".into(), ToString::to_string));
+    }
     traits
 }
 

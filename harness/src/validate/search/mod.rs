@@ -3,7 +3,9 @@
 //! The [baseline] comes first. After it, each [kind](Kind) of trial gets its [share](SHARES) of the time.
 
 mod crash_points;
+mod damage;
 mod load;
+mod storms;
 mod walks;
 
 use std::collections::BTreeSet;
@@ -37,17 +39,21 @@ enum Kind {
     FullLoad,
     CrashPoints,
     Walk,
+    Storms,
+    Damage,
 }
 
 /// The share of each kind in the time. The next trial is of the kind that has had the least of its share,
 /// so one that has nothing to do leaves its time to the others.
-const SHARES: [(Kind, f64); 6] = [
+const SHARES: [(Kind, f64); 8] = [
     (Kind::Baseline, 40.0),
     (Kind::Reduction, 30.0),
     (Kind::Stall, 15.0),
     (Kind::FullLoad, 6.0),
     (Kind::CrashPoints, 30.0),
     (Kind::Walk, 35.0),
+    (Kind::Storms, 30.0),
+    (Kind::Damage, 15.0),
 ];
 /// The part of the budget after which reduction trials come before everything else.
 const SEARCH_UNTIL: f64 = 0.8;
@@ -77,6 +83,8 @@ impl Purpose {
             Self::FullLoad => Kind::FullLoad,
             Self::CrashPoints => Kind::CrashPoints,
             Self::Walk => Kind::Walk,
+            Self::Storms => Kind::Storms,
+            Self::Damage => Kind::Damage,
         }
     }
 }
@@ -117,6 +125,8 @@ impl<'a> Search<'a> {
                 Kind::Baseline => self.baseline(avoided, time_left, rng),
                 Kind::CrashPoints => self.crash_points(avoided, time_left, rng),
                 Kind::Walk => Some(self.walk(avoided, time_left, rng)),
+                Kind::Storms => self.storms(avoided, time_left, rng),
+                Kind::Damage => self.damage(avoided, time_left, rng),
             }?;
             if trial.purpose != Purpose::Contention {
                 self.share_load(&mut trial.config);
@@ -273,8 +283,10 @@ impl<'a> Search<'a> {
     fn repeat_stall(&self, most: Duration) -> Option<Trial> {
         let is_open = |record: &&Record| {
             let again = Purpose::Stall { trial: record.number };
-            matches!(record.trial.purpose, Purpose::Baseline | Purpose::CrashPoints | Purpose::Walk)
-                && record.violations().next().is_none()
+            matches!(
+                record.trial.purpose,
+                Purpose::Baseline | Purpose::CrashPoints | Purpose::Walk | Purpose::Storms
+            ) && record.violations().next().is_none()
                 && self.trials().all(|trial| trial.purpose != again)
         };
         self.records.iter().filter(is_open).find_map(|record| {

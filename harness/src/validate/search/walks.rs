@@ -34,6 +34,7 @@ const WALK_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from
 const INJECTIONS_PER_SECOND: f64 = 1.5;
 
 const UPGRADES: Column = Column::Family(FaultFamily::Upgrade);
+const STORMS: Column = Column::Family(FaultFamily::Storm);
 
 /// A cell of the scorecard that is neither decided nor inapplicable.
 pub(super) struct OpenCell {
@@ -91,7 +92,7 @@ impl<'a> Search<'a> {
         let walk = walk::plan(&request, coverage, rng);
         let config = TrialConfig {
             workloads,
-            settings: self.settings(avoided, rng),
+            settings: self.settings(Purpose::Walk, avoided, rng),
             nodes: cluster.nodes,
             faults: walk.faults,
             concurrency,
@@ -173,8 +174,9 @@ impl<'a> Search<'a> {
         let is_own = |cell: &&OpenCell| {
             own.contains(&cell.guarantee) || !of_workloads.contains(&cell.guarantee)
         };
-        // The table of crash points fills its own column.
-        let cells = cells.iter().filter(|cell| cell.column != Column::CrashPoints);
+        // These have trials of their own.
+        let cells =
+            cells.iter().filter(|cell| ![Column::CrashPoints, STORMS].contains(&cell.column));
         let counts = cells.filter(is_own).map(|cell| (cell.challenges, cell.column));
         let counts = BTreeSet::from_iter(counts);
         let fewest = counts.first().map_or(u64::MAX, |it| it.0);
@@ -212,14 +214,20 @@ impl<'a> Search<'a> {
         faults
     }
 
-    /// Draws the settings of a walk: mostly all stress values, and the next of the alternatives.
-    fn settings(&self, avoided: &Avoidance, rng: &mut ChaCha8Rng) -> BTreeMap<String, String> {
+    /// Draws the settings of the next trial of some purpose: mostly all stress values, and the next of the
+    /// alternatives.
+    pub(super) fn settings(
+        &self,
+        purpose: Purpose,
+        avoided: &Avoidance,
+        rng: &mut ChaCha8Rng,
+    ) -> BTreeMap<String, String> {
         let mut settings = self.store.stress.clone();
         if rng.random_ratio(1, 5) {
             settings.retain(|_, _| rng.random());
         }
-        let walks = self.trials().filter(|it| it.purpose == Purpose::Walk);
-        let earlier = Vec::from_iter(walks.map(|it| &it.config.settings));
+        let alike = self.trials().filter(|trial| trial.purpose == purpose);
+        let earlier = Vec::from_iter(alike.map(|it| &it.config.settings));
         settings.extend(alternatives::choose(&self.store.alternatives, &earlier, rng));
         settings.retain(|name, _| !avoided.settings.contains(name));
         settings
@@ -237,11 +245,11 @@ impl<'a> Search<'a> {
             let is_own = cluster.nodes == own.nodes;
             let time =
                 self.spent(|it| it.purpose == Purpose::Walk && it.config.nodes == cluster.nodes);
-            // The other sizes begin once the user's has had a few walks.
+            // The other sizes begin once the user's has had two walks, which even a short budget has room for.
             match cluster.replicas {
                 _ if is_own => time / OWN_SIZE_WEIGHT,
-                1 => time * 2 + self.usual_walk_time() * 3 / 4,
-                _ => time + self.usual_walk_time() / 2,
+                1 => time * 2 + self.usual_walk_time() / 2,
+                _ => time + self.usual_walk_time() * 3 / 8,
             }
         };
         let others = self.store.clusters[1..].iter().filter(|cluster| !has_failed(cluster));

@@ -12,28 +12,28 @@ use super::planner::{PlannedFault, Planner};
 use crate::validate::cluster::{TargetRule, UsableFault};
 use crate::validate::trial::Topic;
 
+/// The option of `corrupt` for the rows of the table of damage, and the name of their situation.
+pub(in crate::validate) const FLIP: &str = "flip";
+
 /// Damages one node after another in each way, since surviving a wipe says nothing about corruption.
 pub(super) fn of_a_minority(p: &mut Planner<'_>) {
-    p.faults.iter().filter(|it| it.family == Damage).for_each(|fault| play(p, fault));
+    p.faults.iter().filter(|it| it.family == Damage).for_each(|fault| play(p, fault, None));
 }
 
-fn play<'a>(p: &mut Planner<'a>, fault: &'a UsableFault) {
+/// Plays one experiment that damages a node in some way. Without an `option`, the fault draws the way.
+pub(super) fn play<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, option: Option<&str>) {
     let describe = |&target: &TargetRule| (fault.move_name(target), 1.0);
     let Some(target) = p.pick(Topic::Move, fault.targets.clone(), describe) else { return };
     let (mut choice, kill) = (std::mem::take(&mut p.pending), p.cluster.plain(Crash));
-    // A store refuses most corruptions within seconds, and each tries only one place in one file.
-    let rounds = if fault.erases_data() { 1 } else { p.count(2, 10) };
-    for _ in 0..rounds {
-        p.aim_at(target);
-        let damage = damage(p, fault, target, kill);
-        // The choice is credited to the damage itself, and not to a kill before it.
-        p.pending.append(&mut choice);
-        p.credit(&damage);
-        p.optionally(|p| rely_on_victim(p, target, kill));
-        // There is no ending: the victim has been relied on, and healing restarts it.
-        p.restore();
-        p.finish();
-    }
+    p.aim_at(target);
+    let damage = damage(p, fault, target, option, kill);
+    // The choice is credited to the damage itself, and not to a kill before it.
+    p.pending.append(&mut choice);
+    p.credit(&damage);
+    p.optionally(|p| rely_on_victim(p, target, kill));
+    // There is no ending: the victim has been relied on, and healing restarts it.
+    p.restore();
+    p.finish();
 }
 
 /// Damages the victim and starts it. Sometimes its partners are gone by then, so that it stands for
@@ -42,11 +42,12 @@ fn damage<'a>(
     p: &mut Planner<'a>,
     fault: &'a UsableFault,
     target: TargetRule,
+    option: Option<&str>,
     kill: Option<&'a UsableFault>,
 ) -> PlannedFault<'a> {
     // A store that survives amnesia waits for the partners even if the spares lack what the victim had.
     let may_forget = p.cluster.survives_amnesia && target == TargetRule::FOLLOWER;
-    let (mut lag, mut option) = (None, None);
+    let (mut lag, mut option) = (None, option.map(String::from));
     if let Some(kill) = kill.filter(|_| may_forget && fault.erases_data()) {
         (lag, option) = (
             Some(p.prepare(|p| p.inject(kill, TargetRule::Role(Role::Spares)))),

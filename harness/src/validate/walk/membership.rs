@@ -54,7 +54,7 @@ pub(super) fn replace_minority(p: &mut Planner<'_>) {
 /// Begins a removal, and mostly waits until the node is out.
 fn remove<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, relation: Relation) -> PlannedFault<'a> {
     let is_cut_off =
-        |it: &PlannedFault<'_>| it.fault.holds_network() && it.target.victim().is_some();
+        |it: &PlannedFault<'_>| it.fault.is_between_nodes() && it.target.victim().is_some();
     let may_be_same = relation == Relation::Overlap && p.last.as_ref().is_some_and(is_cut_off);
     let targets = fault.targets.iter().filter(|&&it| it != TargetRule::SameNode || may_be_same);
     let removals = targets.map(|&target| (fault, target)).collect();

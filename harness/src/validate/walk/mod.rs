@@ -25,6 +25,7 @@ mod operations;
 mod phase;
 mod planner;
 mod quorum;
+mod storm;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,11 +34,12 @@ use deposed_analysis::validation::Column;
 use deposed_core::scenario::{Condition, Load, Role, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan};
 
+pub(super) use self::damage::FLIP;
 use self::moves::Relation;
 pub(super) use self::phase::Phase;
 use self::planner::Planner;
 pub(super) use self::planner::{Walk, log_uniform};
-use super::baseline::{LongFault, Subject};
+use super::baseline::{CLIENTS_GIVE_UP, LongFault, Subject};
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
 use super::crash_points::{Row, Site};
@@ -65,7 +67,7 @@ const SITUATIONS: [Situation; 7] = [
     ("phase under a fault", 18.0, phase::under_fault),
     DAMAGE,
 ];
-const DAMAGE: Situation = ("damage", 12.0, damage::of_a_minority);
+const DAMAGE: Situation = ("damage", 6.0, damage::of_a_minority);
 
 /// The time for which every client works before the first fault, which gives the analysis its baseline.
 pub(super) const WARM_UP: Duration = Duration::from_secs(2);
@@ -192,6 +194,15 @@ pub(super) fn baseline(
                 long::play(p, long, false);
                 ending::after_fault(p);
             }
+            Subject::ClientLinks { fault, target } => {
+                let fault = cluster.faults.iter().find(|usable| usable.name == *fault);
+                p.sleep(WARM_UP);
+                p.aim_at(*target);
+                p.inject(fault.expect("it is one of the cluster's"), *target);
+                p.sleep(CLIENTS_GIVE_UP);
+                p.recover();
+                p.finish();
+            }
             Subject::Storage { fault, target } => {
                 let fault = cluster.faults.iter().find(|usable| usable.name == *fault);
                 p.sleep(WARM_UP);
@@ -218,6 +229,50 @@ pub(super) fn table<'a>(
     surveys.iter().for_each(|&site| crash_points::survey(p, site));
     rows.iter().for_each(|row| crash_points::play_row(p, row));
     planner.into_walk("crash-points", true)
+}
+
+/// Plans episodes of a storm until they fill `room`, and returns them with the time that they are expected
+/// to take. Returns `None` if the cluster has no such fault.
+pub(super) fn storms(
+    cluster: &SizedCluster,
+    timers: Timers,
+    room: Duration,
+    avoided: &BTreeSet<FaultFamily>,
+    coverage: Coverage,
+    rng: &mut ChaCha8Rng,
+) -> Option<(Walk, Duration)> {
+    let fault = cluster.storm()?;
+    let mut planner = Planner::new((cluster, &cluster.faults), timers, coverage, rng);
+    let p = &mut planner;
+    p.avoided.clone_from(avoided);
+    p.situation = Some("storm");
+    p.sleep(WARM_UP);
+    let first = storm::episode(p, fault);
+    let mut time = WARM_UP + first;
+    while time + first <= room {
+        time += storm::episode(p, fault);
+    }
+    Some((planner.into_walk("storms", true), time))
+}
+
+/// Plans some flips of the table of damage. Returns `None` if the cluster has no fault that flips bits.
+pub(super) fn flips(
+    cluster: &SizedCluster,
+    timers: Timers,
+    count: usize,
+    coverage: Coverage,
+    rng: &mut ChaCha8Rng,
+) -> Option<Walk> {
+    let fault =
+        cluster.faults.iter().find(|fault| fault.name == "corrupt" && !fault.targets.is_empty())?;
+    let mut planner = Planner::new((cluster, &cluster.faults), timers, coverage, rng);
+    let p = &mut planner;
+    p.situation = Some(FLIP);
+    p.sleep(WARM_UP);
+    for _ in 0..count {
+        damage::play(p, fault, Some(FLIP));
+    }
+    Some(planner.into_walk("damage", true))
 }
 
 /// Plans a walk of administrative operations alone. The plan is empty if the store has none.

@@ -94,9 +94,8 @@ pub(super) fn make(
     let mut moves = possible(p, relation);
     moves.retain(|&(fault, target)| allows(fault, target));
     let Some((fault, target)) = pick(p, relation, moves) else { return false };
-    let is_in_the_way = |it: &PlannedFault<'_>| fault.holds_network() && it.fault.holds_network();
     if relation == Relation::AtOnce {
-        p.heal_where(|it| !it.fault.lingers() || is_in_the_way(it));
+        p.heal_where(|it| !it.fault.lingers());
         p.sleep_briefly();
     }
     p.aim_at(target);
@@ -110,7 +109,6 @@ pub(super) fn make(
         let load = if p.sometimes() { Load::Idle } else { Load::Full };
         p.set_load(load);
     }
-    p.heal_where(is_in_the_way);
     // What follows closely on another fault may find no node or no leader to strike.
     let injection = match relation {
         Relation::AfterRecovery => p.inject(fault, target),
@@ -190,13 +188,11 @@ fn is_possible(
         }
         _ => p.has_majority(),
     };
-    let shares_network =
-        fault.holds_network() && p.active.iter().any(|it| it.fault.holds_network());
     match relation {
         Relation::AfterRecovery | Relation::AtOnce => {
             !needs_earlier && p.active.iter().any(|it| !it.fault.lingers())
         }
-        Relation::Overlap => has_place && !shares_network && p.active.len() + p.running.len() > 0,
+        Relation::Overlap => has_place && p.active.len() + p.running.len() > 0,
         Relation::Swap => has_place && p.away() > 0 && fault.family.is_disruptive(),
     }
 }

@@ -201,8 +201,8 @@ pub(super) fn under_fault(p: &mut Planner<'_>) {
     for (fault, _) in moves::on(p, TargetRule::FOLLOWER, UsableFault::leaves_machine_up) {
         let suits = |phase: &Phase<'_>| match phase {
             Phase::Serving => false,
-            // The phase needs the network for itself.
-            Phase::Reconnect | Phase::StepDown if fault.holds_network() => false,
+            // These begin when a partition ends, which a second one would prevent.
+            Phase::Reconnect | Phase::StepDown if fault.family == Partition => false,
             _ => matches!(fault.family, Disk | Partition | Packets | Clock),
         };
         meetings.extend(Phase::all(p.cluster).into_iter().filter(suits).map(|it| (fault, it)));

@@ -29,12 +29,6 @@ pub(super) fn succession(p: &mut Planner<'_>) {
     let mut relation = Relation::AfterRecovery;
     for _ in 0..p.count(3, 10) {
         let Ok(&(family, _)) = families.choose_weighted(p.rng, |it| it.1) else { return };
-        // There is only one partition at a time, so a crash keeps its victim away until the next.
-        let is_cut_off = p.active.iter().any(|it| it.fault.holds_network());
-        if let Some(kill) = p.plain(Crash).filter(|_| family == Partition && is_cut_off) {
-            p.optionally(|p| p.inject(kill, TargetRule::LEADER));
-            p.heal_where(|it| it.fault.holds_network());
-        }
         moves::make(p, relation, work, |fault, target| {
             fault.is_plain() && fault.family == family && target == TargetRule::LEADER
         });

@@ -6,7 +6,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::sys::tool::{Running, Tool};
-use crate::{Observation, Result};
+use crate::{AgentError, Observation, Result};
+
+/// The beginning of the name of every chain of deposed's.
+const PREFIX: &str = "DEPOSED";
+/// The longest name that iptables takes.
+const NAME_MAX: usize = 28;
+/// The tables that faults use, each with the built-in chains that may jump to theirs.
+const TABLES: [(&str, &[&str]); 2] =
+    [("filter", &["INPUT", "FORWARD"]), ("mangle", &["PREROUTING", "POSTROUTING"])];
 
 /// The maximum number of duplicate jumps to remove.
 const JUMPS_MAX: u32 = 8;
@@ -30,6 +38,11 @@ impl Family {
         Tool::new(self.tool()).args(["-w", "5", "-t", table, "-vS", chain]).run()
     }
 
+    /// Lists the chains and rules of a table. A node without this family's tools has none.
+    fn list_table(self, table: &str) -> String {
+        Tool::new(self.tool()).args(["-w", "5", "-t", table, "-S"]).run().unwrap_or_default()
+    }
+
     const fn tool(self) -> &'static str {
         match self {
             Self::V4 => "iptables",
@@ -49,10 +62,48 @@ pub struct Chain {
     families: Vec<Family>,
 }
 
+/// Returns the name of the chain of an injection, whose own name ends in its number: `DEPOSED-partition-3`.
+pub fn chain_name(injection: &str) -> String {
+    let room = NAME_MAX - PREFIX.len() - 1;
+    let skipped = injection.chars().count().saturating_sub(room);
+    format!("{PREFIX}-{}", String::from_iter(injection.chars().skip(skipped)))
+}
+
+/// Removes deposed's chains apart from those that are `kept`. Some are in no journal, as after a reboot
+/// that restored saved rules.
+pub(crate) fn remove_stray_rules(kept: &[String]) -> Result<()> {
+    for (table, hooks) in TABLES {
+        let listings = Family::ALL.map(|family| family.list_table(table));
+        let lines = listings.iter().flat_map(|listing| listing.lines());
+        let names = lines.filter_map(|line| line.strip_prefix("-N "));
+        let strays = names.filter(|name| !kept.iter().any(|own| own == name));
+        for chain in strays.filter_map(|name| Chain::new(table, name, hooks).ok()) {
+            chain.remove();
+            if !chain.observe(false).holds {
+                let attempted = format!("remove the chain {}", chain.name);
+                return Err(AgentError::new(attempted, "iptables refuses"));
+            }
+        }
+    }
+    Ok(())
+}
+
 impl Chain {
-    pub(super) fn new(table: &str, name: &str, hooks: &[&str]) -> Self {
+    /// Refers to a chain. Fails unless its name is one of deposed's.
+    pub(super) fn new(table: &str, name: &str, hooks: &[&str]) -> Result<Self> {
+        let is_word = |text: &str| {
+            !text.is_empty()
+                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        };
+        let is_own = name
+            .strip_prefix(PREFIX)
+            .is_some_and(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_word));
+        if !is_own {
+            let reason = format!("the chain {name:?} does not belong to deposed");
+            return Err(AgentError::new("add firewall rules", reason));
+        }
         let hooks = hooks.iter().map(|&hook| hook.into()).collect();
-        Self { table: table.into(), name: name.into(), hooks, families: Family::ALL.into() }
+        Ok(Self { table: table.into(), name: name.into(), hooks, families: Family::ALL.into() })
     }
 
     /// Limits the chain to the families of some addresses.

@@ -11,27 +11,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::chain::{Chain, Family};
-use crate::{AgentError, Observation, Primitive, Result, StateDir};
+use crate::{Observation, Primitive, Result, StateDir};
 
 /// The built-in chains from which the rules are entered.
 const HOOKS: [&str; 2] = ["INPUT", "FORWARD"];
-
-/// Removes the chains of cuts that are in no journal, as after a reboot that restored saved rules.
-pub(crate) fn remove_stray_rules() -> Result<()> {
-    for name in ["DEPOSED", "DEPOSED-REJECT"] {
-        let chain = Chain::new("filter", name, &HOOKS);
-        if !chain.observe(false).holds {
-            chain.remove();
-            if !chain.observe(false).holds {
-                return Err(AgentError::new(
-                    format!("remove the chain {name}"),
-                    "iptables refuses",
-                ));
-            }
-        }
-    }
-    Ok(())
-}
 
 /// SSH traffic of the controller that must pass although its source is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,6 +44,15 @@ impl SshExemption {
             Self::FromSshd { from, port } => (from, "sport", port),
         };
         family.contains(&from).then(|| format!("-s {from} -p tcp --{side} {port} -j RETURN"))
+    }
+
+    /// Returns the rule for the other direction of the same connections.
+    pub(super) fn rule_for_replies(self, family: Family) -> Option<String> {
+        let (to, side, port) = match self {
+            Self::ToSshd { from, port } => (from, "sport", port),
+            Self::FromSshd { from, port } => (from, "dport", port),
+        };
+        family.contains(&to).then(|| format!("-d {to} -p tcp --{side} {port} -j RETURN"))
     }
 }
 
@@ -144,7 +136,7 @@ pub struct Roaming {
 /// Blocks packets from some source addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// The chain, `DEPOSED` or `DEPOSED-SUFFIX`.
+    /// The [name of its chain](super::chain_name). Each cut has its own, so any number can be active.
     pub chain: String,
     /// The traffic that always passes.
     pub exemptions: BTreeSet<SshExemption>,
@@ -163,28 +155,15 @@ pub struct Cut {
 }
 
 impl Cut {
-    /// Returns the place of the rules in an iptables table.
-    pub(super) fn chain_in(&self, table: &str) -> Result<Chain> {
-        let is_suffix =
-            |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_uppercase());
-        if self.chain != "DEPOSED" && !self.chain.strip_prefix("DEPOSED-").is_some_and(is_suffix) {
-            return Err(AgentError::new(
-                "add firewall rules",
-                format!("the chain {:?} does not belong to deposed", self.chain),
-            ));
-        }
-        Ok(Chain::new(table, &self.chain, &HOOKS).for_addresses(self.sources.iter()))
-    }
-
     /// Returns the rules of one family, of which the first that matches decides: the exemptions,
-    /// then for each source the store's traffic and the rest. `drop` is the target that drops.
-    pub(super) fn rules(&self, family: Family, drop: &str) -> Vec<String> {
+    /// then for each source the store's traffic and the rest.
+    fn rules(&self, family: Family) -> Vec<String> {
         let sources = Vec::from_iter(self.sources.iter().filter(|ip| family.contains(ip)));
         if sources.is_empty() {
             return Vec::new();
         }
         let mut rules = Vec::from_iter(self.exemptions.iter().filter_map(|it| it.rule(family)));
-        let (mut tcp, mut other) = (drop, drop);
+        let (mut tcp, mut other) = ("DROP", "DROP");
         if self.action == BlockAction::Reject {
             (tcp, other) = ("REJECT --reject-with tcp-reset", "REJECT");
             // When both ends reject, each must still receive the other's rejections.
@@ -235,11 +214,11 @@ impl Primitive for Cut {
     type Undo = Chain;
 
     fn plan(&self, _: &StateDir) -> Result<Chain> {
-        self.chain_in("filter")
+        Ok(Chain::new("filter", &self.chain, &HOOKS)?.for_addresses(self.sources.iter()))
     }
 
     fn apply(&self, chain: &Chain) -> Result<()> {
-        chain.install(|family| self.rules(family, "DROP"))
+        chain.install(|family| self.rules(family))
     }
 
     /// The controller reads the counters itself.
@@ -282,11 +261,11 @@ mod tests {
     #[test]
     fn each_family_gets_only_its_own_addresses() {
         assert_eq!(
-            cut().rules(Family::V4, "DROP"),
+            cut().rules(Family::V4),
             ["-s 10.0.0.2 -p tcp --dport 2222 -j RETURN", "-s 10.0.0.2 -j DROP"]
         );
         assert_eq!(
-            Cut { action: BlockAction::Reject, ..cut() }.rules(Family::V6, "DROP"),
+            Cut { action: BlockAction::Reject, ..cut() }.rules(Family::V6),
             [
                 "-s fd00::2 -p tcp --sport 22 -j RETURN",
                 "-p tcp --tcp-flags RST RST -j RETURN",
@@ -303,6 +282,6 @@ mod tests {
         for chain in ["INPUT", "DEPOSED-", "DEPOSED x", "DEPOSED-X -j", "deposed", ""] {
             assert!(plan(chain).is_err(), "{chain}");
         }
-        assert!(plan("DEPOSED-REJECT").is_ok());
+        assert!(plan(&crate::network::chain_name("a-fault-with-a-long-name-12")).is_ok());
     }
 }

@@ -1,17 +1,19 @@
-//! Network faults: partitions and degraded links. All of them select packets with iptables, which
+//! Network faults: cuts, and the entries of the table of links. All select packets with iptables, which
 //! is a front end to nftables on current distributions.
 
 mod chain;
 pub(crate) mod cut;
 mod inspection;
+pub(crate) mod links;
 mod ping;
-pub(crate) mod queue;
 
-pub(crate) use cut::remove_stray_rules;
+pub use chain::chain_name;
+pub(crate) use chain::remove_stray_rules;
 pub use inspection::{
     Firewall, InspectFirewall, Interface, ListConnections, ListInterfaces, ListListeners,
     ListRules, Listener,
 };
+pub use links::forwarder::forward;
 pub use ping::Ping;
 
 pub use crate::sys::sockets::Connection;

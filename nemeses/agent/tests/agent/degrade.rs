@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::node::{Namespace, Node, until};
-use deposed_agent::{Degrade, Shape, Spec};
+use deposed_agent::{LinkEffect, LinkFault, Roaming, Shape, Spec};
 
 const HERE: [&str; 2] = ["10.98.0.1", "fd98::1"];
 const PEER: [&str; 2] = ["10.98.0.2", "fd98::2"];
@@ -111,7 +111,17 @@ impl Link {
 
 fn bad(shape: Shape) -> Spec {
     let peers = PEER.iter().map(|peer| peer.parse().unwrap()).collect();
-    Spec::Degrade(Degrade { peers: vec![peers], shape, exemptions: [].into(), seed: 11 })
+    Spec::Links(LinkFault {
+        chain: "DEPOSED-test".into(),
+        peers: [("peer".into(), peers)].into(),
+        roaming: Roaming::default(),
+        exemptions: [].into(),
+        ports: [].into(),
+        ip_protocols: [].into(),
+        all_traffic: true,
+        effect: LinkEffect::Shape { shape, seed: 11 },
+        is_standing: false,
+    })
 }
 
 #[test]
@@ -124,10 +134,9 @@ fn packets_are_delayed() {
         let slow = link.ping_without_loss(peer, 50);
         assert!(slow.least_ms >= 29.0, "{slow:?}");
     }
-    let seen = node.prove();
-    assert!(seen.holds && seen.summary.contains("packets held for"), "{}", seen.summary);
+    assert!(node.prove().holds);
     until("all of them are counted", || {
-        node.prove().figures["from"][PEER[0]]["passed"].as_u64().unwrap() >= 100
+        node.prove().figures["links"]["peer"]["passed"].as_u64().unwrap() >= 100
     });
     node.undo();
     assert!(link.ping(PEER[0], 20).least_ms < 20.0);

@@ -168,12 +168,6 @@ impl Handle {
         if progress.stage == Stage::Active { progress.damaged.clone() } else { Vec::new() }
     }
 
-    /// Returns whether the fault has a cluster-wide resource that `other` needs.
-    pub(super) fn blocks(&self, other: &Self) -> bool {
-        self.footprint.shares_network_with(other.footprint)
-            && self.progress.borrow().stage == Stage::Active
-    }
-
     /// Returns whether this is a pause of a process that must run for `clock` to be healed.
     pub(super) fn holds_up(&self, clock: &Self) -> bool {
         let wrong = clock.progress.borrow().clone();
@@ -363,7 +357,9 @@ impl AnnouncedInjection<'_> {
         link.ended().await;
         // Another fault on the same nodes may have removed what the evidence rests on.
         let undisturbed = nested == run.locks.nested_within(driver.index);
-        if applied.is_ok() && (undisturbed || effect != Effect::Proven) {
+        // The evidence of a storm is all that has happened in it.
+        let is_storm = driver.fault.kind.family() == FaultFamily::Storm;
+        if applied.is_ok() && (undisturbed || is_storm || effect != Effect::Proven) {
             let evidence = conclude(driver.fault.nemesis.verify(&run.cx, choice, name).await);
             // So may a store that has given up because of the fault. The first evidence then stands.
             let is_lost = effect == Effect::Proven && evidence.effect != Effect::Proven;

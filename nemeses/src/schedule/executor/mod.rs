@@ -92,11 +92,12 @@ impl Executor {
         &self.pool.unsupported
     }
 
-    /// Measures the healthy cluster. Call this after the setup, and before [`Self::run`].
+    /// Moves its regions apart, and measures the healthy cluster. Call this after the setup, and before [`Self::run`].
     ///
     /// # Errors
     /// If a measurement fails, or shows that a demanded fault cannot work on this cluster.
     pub async fn baseline(&mut self) -> Result<()> {
+        self.run.apply_standing_delays().await?;
         self.pool.baseline(&self.run.cx, &self.demanded).await
     }
 

@@ -92,10 +92,8 @@ impl Pool {
         for (spec, count) in needed {
             let first = build(&spec)?;
             let (need, footprint) = (first.need(), first.footprint());
-            // Two equal faults of the network are never active together.
-            let count = if footprint.is_on_links() { 1 } else { count.min(COPIES_MAX) };
             let mut copies = vec![Mutex::new(first)];
-            while copies.len() < count {
+            while copies.len() < count.min(COPIES_MAX) {
                 copies.push(Mutex::new(build(&spec)?));
             }
             pool.entries.insert(spec, Entry { need, footprint, copies });

@@ -338,9 +338,6 @@ impl<'a> Sequencer<'a> {
             own[index].primaries.clone_from(&self.assignment.primaries);
         }
         let injection = &self.injections[&position][index];
-        if self.handles().any(|other| other.blocks(injection)) {
-            return Err(Interruption::Skipped("it conflicts with an active fault".into()));
-        }
         let nodes = self.run.cx.node_names();
         let removed = self.run.shared.removed.nodes();
         let mut available = injection.available(self.run, &nodes, &removed);

@@ -165,6 +165,7 @@ impl<'a> Accesses<'a> {
             || window.strikes_storage && window.disk_decides_from.is_ok();
         let (time, invoked) = match window.state {
             State::Serving => (window.and_after(), window.during.from),
+            State::InStorm => (window.during, window.during.from),
             _ if is_total => (window.before, 0),
             _ => (window.during, window.during.from),
         };
@@ -183,7 +184,7 @@ impl<'a> Accesses<'a> {
         let is_refused = was_sent && access.call.outcome() == Outcome::Fail;
         let (time, back) = (access.time, window.back());
         let counts = match window.state {
-            State::Serving => access.succeeded(),
+            State::Serving | State::InStorm => access.succeeded(),
             // Silence is the right answer of a node that cannot ask its peers.
             State::CutOff => was_sent && time.from <= back,
             // The node learns what it has missed within moments, so only a waiting request counts.

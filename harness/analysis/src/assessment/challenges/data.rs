@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::Function;
+use deposed_core::{FaultFamily, Function};
+use deposed_history::disturbance::Links;
 use deposed_history::fencing::LogEvent;
-use deposed_history::{History, Outcome, Position, ValueRef};
+use deposed_history::{Disturbance, History, Outcome, Position, ValueRef};
 
 use super::accesses::{Access, Accesses, Role};
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
@@ -44,6 +45,7 @@ impl<'a> ReadBack<'a> {
                 Interval { to: window.end, ..window.before }
             }
             State::Serving => window.and_after(),
+            State::InStorm => window.during,
             _ => window.before,
         };
         let mut writes = self.accesses.acknowledged_in(time).peekable();
@@ -55,9 +57,18 @@ impl<'a> ReadBack<'a> {
     /// A write can take effect twice if a fault interrupts it, so that somebody sends it again.
     pub(super) fn writes_once(&self, window: &FaultWindow<'_>) -> Challenged {
         require(!window.spared_leader, SPARED_LEADER)?;
+        let is_cut_off = |effect: Disturbance| effect.links == Links::ClientsCutOff;
+        let lets_requests_in = window.fault.is_none_or(|fault| !fault.has(is_cut_off));
+        require(lets_requests_in, "the requests that it interrupted may never have arrived")?;
         let pending = self.accesses.pending_in(window.during);
-        let mut writes =
-            pending.filter(|it| !it.is_read() && it.call.outcome() != Outcome::Fail).peekable();
+        let is_interrupted = |write: &&Access<'_>| match window.family {
+            // The writes of the other nodes' clients went on as usual.
+            FaultFamily::Clients => {
+                write.call.outcome() == Outcome::Info && window.hits(write.node)
+            }
+            _ => write.call.outcome() != Outcome::Fail,
+        };
+        let mut writes = pending.filter(|it| !it.is_read()).filter(is_interrupted).peekable();
         require(writes.peek().is_some(), "no write was in flight")?;
         let missing = "no read and no log of the resource shows which writes took effect";
         require(writes.any(|write| self.shows(write, window, 0)), missing)

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use deposed_checkers::{Challenges, Guarantee};
-use deposed_core::{FaultFamily, SUSPENSION_OPTION, wrong_times};
+use deposed_core::{FaultFamily, SUSPENSION_OPTION, elections_in, wrong_times};
 use deposed_history::disturbance::Disk;
 use deposed_history::fencing::final_phase;
 use deposed_history::{Disturbance, Effect, Injection, Position};
@@ -214,6 +214,7 @@ impl<'a> Scene<'a> {
                 .map_or(decided, |passed| passed.ended_ns);
         }
         require(decided <= until, "the guarantee was no longer promised")?;
+        require(elections_in(fault) != Some(0), "no election was seen in it")?;
         // The checker of leases does not know which node keeps their time.
         require(guarantee != Guarantee::LeaseExpiry || !window.spared_leader, SPARED_LEADER)?;
 

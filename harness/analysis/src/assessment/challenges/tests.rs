@@ -27,7 +27,7 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 ///
 /// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
 /// of that family, and `heal:` ends all, or `heal:2` those on n2. `compare:123` has those nodes give digests.
-/// All faults are in one experiment. `check:` is a checkpoint that passes, `check:2` one that n2 fails, and
+/// `storm:123:4` is a storm with four elections. All faults are in one experiment. `check:` is a checkpoint that passes, `check:2` one that n2 fails, and
 /// `turn:2` the turn of that node after its first fault. Faults after `ending:` are in that part.
 /// `write:2` is an operation of n2's client on the key `k`, and
 /// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
@@ -41,8 +41,12 @@ fn history(script: &str) -> History {
         let parts = Vec::from_iter(word.split(':'));
         let nodes = Vec::from_iter(parts[1].chars().map(|digit| format!("n{digit}")));
         let fault = |event: &FaultEvent, action| {
-            let proven =
-                Evidence { effect: Effect::Proven, summary: "".into(), figures: Value::Nil };
+            let elections = parts.get(2).and_then(|count| count.parse::<u64>().ok());
+            let figures = match elections.filter(|_| event.fault == "storm") {
+                Some(count) => json!({ "n1": { deposed_core::ELECTIONS_FIGURE: count } }).into(),
+                None => Value::Nil,
+            };
+            let proven = Evidence { effect: Effect::Proven, summary: "".into(), figures };
             [None, Some(proven)]
                 .map(|evidence| FaultEvent { action, evidence, ..event.clone() }.to_op())
         };
@@ -110,11 +114,14 @@ fn history(script: &str) -> History {
                 [question].into_iter().chain(nodes.iter().map(|it| digest(it).to_op())).collect()
             }
             ")" => Vec::from_iter(waiting.take()),
-            family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock") => {
+            family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
+            | "storm" | "lost-replies") => {
                 let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
                 let disturbance: Disturbance = match family {
                     "partition" => Links::CutOff.into(),
                     "pause" => Processes::Paused.into(),
+                    "storm" => Links::Stormy.into(),
+                    "lost-replies" => Links::ClientsUnanswered.into(),
                     "crash" => Processes::Stopped.into(),
                     "power-loss" => Disk::LosesUnsynced.into(),
                     "disk-full" => Disk::Failing.into(),
@@ -227,6 +234,30 @@ fn durability_needs_a_fresh_write_on_the_nodes_that_were_hit_and_a_later_read() 
             ("write:1 power-loss:1 heal: read:2", "never had to serve"),
             ("write:1 power-loss:12 heal: read:2", "power-loss"),
             ("write:1 read:1", "no fault"),
+        ],
+    );
+}
+
+#[test]
+fn a_storm_needs_an_election_and_a_write_in_its_midst() {
+    assert_challenges(
+        Durability,
+        &[
+            ("storm:123:4 write:1 heal: read:2", "storm"),
+            ("storm:123:0 write:1 heal: read:2", "no election"),
+            ("write:1 storm:123:4 heal: write:1 read:2", "no write had just"),
+        ],
+    );
+}
+
+#[test]
+fn a_lost_reply_challenges_only_if_some_client_gave_up_a_write() {
+    assert_challenges(
+        Guarantee::WritesOnce,
+        &[
+            ("lost-replies:2 append:2? heal: read:1", "lost-replies"),
+            ("lost-replies:2 append:1? heal: read:1", "no write was in flight"),
+            ("lost-replies:2 append:1 heal: read:1", "no write was in flight"),
         ],
     );
 }

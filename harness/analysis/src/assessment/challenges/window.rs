@@ -36,6 +36,8 @@ pub(super) enum State {
     Paused,
     /// They end, and start again from their disks.
     Stopped,
+    /// They keep losing and regaining their peers, and may restart. They serve in between.
+    InStorm,
 }
 
 /// A proven injection, or a whole run regardless of its faults. Times are in nanoseconds.
@@ -80,13 +82,15 @@ impl<'a> FaultWindow<'a> {
 
     pub(super) fn new(assessment: &Assessment<'_>, fault: &'a Injection) -> Self {
         use FaultFamily::{
-            Damage, Membership, Operation, Other, Partition, Pause, Suspend, Upgrade,
+            Clients, Damage, Membership, Operation, Other, Partition, Pause, Storm, Suspend,
+            Upgrade,
         };
         let plan = assessment.run.plan;
         let family = FaultFamily::of_injection(fault);
         // A store on a failing disk may end too, but it need not.
         let stops = fault.has(|it| it.restarts_store() && it.disk != Disk::Failing);
         let state = match (stops, family) {
+            (_, Storm) => State::InStorm,
             (true, _) => State::Stopped,
             (_, Partition) => State::CutOff,
             (_, Pause | Suspend) if !fault.absent_nodes().is_empty() => State::Paused,
@@ -100,7 +104,9 @@ impl<'a> FaultWindow<'a> {
         let from = if family.is_disruptive() { applied } else { begin };
         let healed = fault.healed.map_or(u64::MAX, |healed| healed.time);
         let to = match state {
-            State::CutOff | State::Paused => fault.heal.map_or(healed, |heal| heal.time),
+            State::CutOff | State::Paused | State::InStorm => {
+                fault.heal.map_or(healed, |heal| heal.time)
+            }
             State::Serving | State::Stopped => healed,
         };
         let before = Interval { from: begin.saturating_sub(JUST_BEFORE), to: from };
@@ -115,8 +121,9 @@ impl<'a> FaultWindow<'a> {
         let knows_leader = !plan.system.failed_instruments.contains(&Instrument::Primaries);
         let hit_leader = knows_leader
             && terms.iter().any(|it| it.time.overlaps(before) && hit.contains(&&*it.node));
-        // These change the cluster as a whole, whichever node they begin with.
-        let is_general = matches!(family, Membership | Damage | Operation | Upgrade | Other);
+        // These change the cluster as a whole or concern its clients, whichever node they begin with.
+        let is_general =
+            matches!(family, Membership | Damage | Operation | Upgrade | Clients | Other);
         let is_crash_point = stops && !fault.hits().is_empty();
         let mut window = Self {
             fault: Some(fault),
@@ -156,7 +163,7 @@ impl<'a> FaultWindow<'a> {
     /// Returns the time from which the nodes that it hit were in the cluster, and could do harm.
     pub(super) const fn back(&self) -> u64 {
         match self.state {
-            State::Serving => self.during.from,
+            State::Serving | State::InStorm => self.during.from,
             _ => self.during.to,
         }
     }

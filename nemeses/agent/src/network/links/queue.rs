@@ -1,10 +1,9 @@
 //! The netfilter queue protocol (`linux/netfilter/nfnetlink_queue.h`): the kernel sends each queued
 //! packet to the bound socket and waits for a verdict.
 
-use std::ops::Range;
+use std::io;
 use std::os::fd::AsFd;
 use std::time::Duration;
-use std::{fs, io};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
@@ -12,10 +11,11 @@ use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 
 use super::netlink::{ACKNOWLEDGE, Answer, Attributes, Netfilter};
-use crate::{AgentError, Result};
+use super::packet::{Headers, Packet};
+use crate::Mac;
 
-/// The queue numbers to choose from.
-const NUMBERS: Range<u16> = 29_500..29_800;
+/// The number of deposed's queue.
+const NUMBER: u16 = 29_500;
 
 /// Messages of the subsystem.
 const SUBSYSTEM: u16 = 3 << 8;
@@ -26,8 +26,12 @@ const CONFIGURE: u16 = SUBSYSTEM | 2;
 /// Attributes of packets and verdicts.
 const PACKET_HEADER: u16 = 1;
 const VERDICT_HEADER: u16 = 2;
+const HARDWARE_ADDRESS: u16 = 9;
 const PAYLOAD: u16 = 10;
 const WHOLE_LENGTH: u16 = 13;
+
+/// The hook through which packets leave.
+const POST_ROUTING: u8 = 4;
 
 /// Attributes of a configuration.
 const COMMAND: u16 = 1;
@@ -45,44 +49,26 @@ const QUEUE_MAX: u32 = 1 << 16;
 /// The size of the socket's receive buffer, in bytes.
 const BUFFER: usize = 32 << 20;
 
-/// The number of bytes copied per packet. Only its length is of interest.
-const HEAD: u32 = 64;
+/// The number of bytes copied per packet, which is enough for its headers.
+const HEAD: u32 = 96;
+
+/// The size of the verdicts that are sent together, in bytes. It is far below a socket's send buffer.
+const VERDICTS_MAX: usize = 8 << 10;
 
 /// Largest packet, and what surrounds it in a message.
 const MESSAGE_MAX: usize = (64 << 10) + 512;
 
-/// A packet that waits in the kernel.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Packet {
-    pub(super) queue: u16,
-    pub(super) id: u32,
-    /// The full length in bytes.
-    pub(super) length: u64,
-}
-
-/// A connection to the kernel's queues.
-pub(super) struct Queues {
+/// A connection to the kernel's queue.
+pub(super) struct Queue {
     netfilter: Netfilter,
     /// Verdicts that were not sent yet.
     verdicts: Vec<u8>,
     buffer: Vec<u8>,
 }
 
-/// Returns the first of `wanted` consecutive queue numbers that are not in use.
-pub(super) fn find_free(wanted: u16) -> Result<u16> {
-    // The file is missing until some queue has been bound.
-    let taken = fs::read_to_string("/proc/net/netfilter/nfnetlink_queue").unwrap_or_default();
-    let taken: Vec<u16> =
-        taken.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect();
-    NUMBERS
-        .step_by(usize::from(wanted))
-        .find(|first| !taken.iter().any(|queue| (*first..first + wanted).contains(queue)))
-        .ok_or_else(|| AgentError::new("find a queue of packets", "all are in use"))
-}
-
-/// Returns the iptables target of a queue. If its holder dies, packets bypass it.
-pub(super) fn target(queue: u16) -> String {
-    format!("NFQUEUE --queue-num {queue} --queue-bypass")
+/// Returns the iptables target of the queue. If the forwarder dies, packets bypass it.
+pub(super) fn target() -> String {
+    format!("NFQUEUE --queue-num {NUMBER} --queue-bypass")
 }
 
 fn number(bytes: &[u8]) -> Option<u32> {
@@ -93,48 +79,49 @@ fn parse_packet(answer: Answer<'_>) -> Option<Packet> {
     if answer.kind()? != PACKET {
         return None;
     }
-    let (queue, attributes) = answer.body()?;
-    let (mut id, mut whole, mut copied) = (None, None, 0);
-    for (kind, payload) in attributes {
-        match kind {
-            PACKET_HEADER => id = number(payload),
-            WHOLE_LENGTH => whole = number(payload),
-            PAYLOAD => copied = payload.len() as u64,
-            _ => {}
-        }
-    }
-    let length = whole.map_or(copied, u64::from);
-    Some(Packet { queue, id: id?, length })
+    let (_, attributes) = answer.body()?;
+    let attributes = Vec::from_iter(attributes);
+    let attribute = |wanted| Some(attributes.iter().find(|(kind, _)| *kind == wanted)?.1);
+    let header = attribute(PACKET_HEADER)?;
+    let head = attribute(PAYLOAD).unwrap_or_default();
+    let length = attribute(WHOLE_LENGTH).and_then(number).map_or(head.len() as u64, u64::from);
+    let mac = attribute(HARDWARE_ADDRESS).and_then(|address| address.get(4..10)?.try_into().ok());
+    Some(Packet {
+        id: number(header)?,
+        length,
+        is_outgoing: *header.get(6)? == POST_ROUTING,
+        sender_mac: mac.map(Mac),
+        headers: Headers::parse(head, length),
+    })
 }
 
-impl Queues {
-    /// Connects to the kernel.
-    pub(super) fn open() -> io::Result<Self> {
-        let netfilter = Netfilter::open()?;
-        setsockopt(&netfilter, sockopt::RcvBufForce, &BUFFER)?;
-        Ok(Self { netfilter, verdicts: Vec::new(), buffer: vec![0; MESSAGE_MAX] })
-    }
-
-    /// Binds a queue, whose packets then come to this connection.
-    pub(super) fn bind(&self, queue: u16) -> io::Result<()> {
+impl Queue {
+    /// Binds the queue, whose packets then come to this connection.
+    pub(super) fn bind() -> io::Result<Self> {
         const BIND: u8 = 1;
         const COPY_PACKET: u8 = 2;
-        self.configure(queue, Attributes::new().bytes(COMMAND, &[BIND, 0, 0, 0]))?;
+        let netfilter = Netfilter::open()?;
+        setsockopt(&netfilter, sockopt::RcvBufForce, &BUFFER)?;
+        let mut queue = Self { netfilter, verdicts: Vec::new(), buffer: vec![0; MESSAGE_MAX] };
+        queue.configure(Attributes::new().bytes(COMMAND, &[BIND, 0, 0, 0]))?;
         let settings = Attributes::new()
             .bytes(PARAMETERS, &[&HEAD.to_be_bytes()[..], &[COPY_PACKET]].concat())
             .number(LENGTH_MAX, QUEUE_MAX)
             .number(FLAGS, FAIL_OPEN | GSO)
             .number(MASK, FAIL_OPEN | GSO);
-        self.configure(queue, settings)
+        queue.configure(settings)?;
+        Ok(queue)
     }
 
-    fn configure(&self, queue: u16, attributes: Attributes) -> io::Result<()> {
-        self.netfilter.send(&attributes.message(CONFIGURE, ACKNOWLEDGE, queue))?;
-        let mut buffer = vec![0; MESSAGE_MAX];
-        // Skip packets from queues that are already bound.
-        while let Some(answer) = self.netfilter.receive(&mut buffer)? {
+    fn configure(&mut self, attributes: Attributes) -> io::Result<()> {
+        self.netfilter.send(&attributes.message(CONFIGURE, ACKNOWLEDGE, NUMBER))?;
+        while let Some(answer) = self.netfilter.receive(&mut self.buffer)? {
             if let Some(outcome) = answer.outcome() {
                 return outcome;
+            }
+            // The rules of an earlier forwarder's faults may still be there.
+            if let Some(packet) = parse_packet(answer) {
+                self.decide(packet.id, true)?;
             }
         }
         Err(io::Error::other("the kernel does not answer"))
@@ -166,11 +153,12 @@ impl Queues {
         }
     }
 
-    /// Buffers a verdict until [`Queues::flush`].
-    pub(super) fn decide(&mut self, queue: u16, id: u32, passes: bool) {
+    /// Gives a verdict, which may stay in a buffer until [`Queue::flush`].
+    pub(super) fn decide(&mut self, id: u32, passes: bool) -> io::Result<()> {
         let header = [u32::from(passes).to_be_bytes(), id.to_be_bytes()].concat();
         let decision = Attributes::new().bytes(VERDICT_HEADER, &header);
-        self.verdicts.extend(decision.message(VERDICT, 0, queue));
+        self.verdicts.extend(decision.message(VERDICT, 0, NUMBER));
+        if self.verdicts.len() >= VERDICTS_MAX { self.flush() } else { Ok(()) }
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
@@ -195,7 +183,8 @@ mod tests {
             .bytes(PAYLOAD, &[0x45, 1, 2, 3, 4]);
         let bytes = packet.message(PACKET, 0, 7301);
         let packet = parse_packet(Answer::new(&bytes)).unwrap();
-        let expected = Packet { queue: 7301, id: 258, length: 1500 };
+        let expected =
+            Packet { id: 258, length: 1500, is_outgoing: false, sender_mac: None, headers: None };
         assert_eq!(packet, expected);
     }
 

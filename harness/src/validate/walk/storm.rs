@@ -1,0 +1,81 @@
+//! The situation in which the nodes disturb their own links and restart the store, faster than a controller
+//! could order it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use deposed_core::FaultFamily::{Crash, Membership, Operation};
+use deposed_core::StormRule;
+use deposed_core::scenario::{Condition, Load};
+use deposed_history::disturbance::Processes;
+use rand::seq::IndexedRandom;
+
+use super::planner::Planner;
+use crate::validate::cluster::{TargetRule, UsableFault};
+use crate::validate::trial::Topic;
+
+/// The bounds of the length of an episode, in failover times. It is to have room for many elections.
+const LENGTH: (f64, f64) = (12.0, 36.0);
+/// The longest episode on a slow store, which must also leave time for others with other rates.
+const LENGTH_MAX: Duration = Duration::from_secs(150);
+/// The number of operations in an episode that has any.
+const OPERATIONS: u32 = 4;
+
+/// What else happens during a storm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Company {
+    None,
+    Operations,
+    /// A node leaves and returns. That stops and starts it in an order which restarts must not disturb.
+    ChangeOfMembers,
+}
+
+/// Plays one episode, and returns the time that it is expected to take.
+pub(super) fn episode<'a>(p: &mut Planner<'a>, storm: &'a UsableFault) -> Duration {
+    let length = p.time(LENGTH.0, LENGTH.1).min(LENGTH_MAX);
+    let mut operations = Vec::from_iter(p.faults.iter().filter(|fault| {
+        let keeps_store_running = fault.effect.processes == Processes::Operated;
+        fault.operation.is_some()
+            && keeps_store_running
+            && fault.targets.contains(&TargetRule::SameNode)
+    }));
+    operations.retain(|_| !p.avoided.contains(&Operation));
+    let removal = p.cluster.membership().filter(|_| !p.avoided.contains(&Membership));
+
+    let mut companies = vec![(Company::None, 6.0)];
+    companies.extend((!operations.is_empty()).then_some((Company::Operations, 2.0)));
+    companies.extend(removal.map(|_| (Company::ChangeOfMembers, 1.0)));
+    let describe = |&(company, weight): &_| (format!("storm: {company:?}"), weight);
+    let (company, _) = p.pick(Topic::Parameter, companies, describe).expect("there is one");
+
+    let mut rules = BTreeSet::from(StormRule::ALL);
+    let may_crash = p.cluster.plain(Crash).is_some() && !p.avoided.contains(&Crash);
+    if !may_crash || company == Company::ChangeOfMembers {
+        rules.remove(&StormRule::Restart);
+    }
+    // The node for an operation or a removal is chosen while the store can still say who leads.
+    p.aim_at(TargetRule::FOLLOWER);
+    p.set_load(Load::Normal);
+    p.inject_with(storm, TargetRule::All, StormRule::option_for(&rules), None);
+    match (company, removal) {
+        (Company::Operations, _) => {
+            for _ in 0..OPERATIONS {
+                let operation = *operations.choose(p.rng).expect("there is one");
+                p.sleep(length / OPERATIONS);
+                p.optionally(|p| p.inject(operation, TargetRule::SameNode));
+            }
+        }
+        (Company::ChangeOfMembers, Some(removal)) => {
+            let removal =
+                p.optionally(|p| p.inject_with(removal, TargetRule::SameNode, None, None));
+            p.wait([Condition::Fired(removal.name.clone())], length / 2);
+            p.heal(&removal);
+            p.running.push(removal.name);
+            p.sleep(length / 2);
+        }
+        _ => p.sleep(length),
+    }
+    p.restore();
+    p.finish();
+    length + p.failovers(2)
+}

@@ -1,0 +1,188 @@
+//! The faults between the clients and some nodes: `client-partition`, `late-requests` and `lost-replies`.
+//!
+//! The nodes act on the packets between the controller, on which the clients run, and the store's ports. So
+//! these faults work with any client. Each is proven if it has affected such a packet.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_agent::{LinkEffect, Spec, SshExemption};
+use deposed_core::{
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Node,
+    Steps, Target,
+};
+use rand_chacha::ChaCha8Rng;
+use serde_json::json;
+
+use super::links;
+use super::topology::Topology;
+use crate::Result;
+use crate::agents::Agents;
+use crate::evidence::{ensure, eventually, on_nodes};
+use crate::kind::{Built, FaultArgs};
+use crate::target::among;
+
+/// The time that the clients get to use a link.
+const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
+/// The name of the peer in a node's table of links.
+const CLIENTS: &str = "clients";
+
+/// What goes wrong between the clients and a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mishap {
+    /// Nothing passes.
+    Partition,
+    /// Requests arrive only when the fault is healed, when their clients have mostly given up.
+    LateRequests,
+    /// Requests arrive and take effect, but their replies do not.
+    LostReplies,
+}
+
+pub(super) fn build(mishap: Mishap, args: &FaultArgs<'_>) -> Built {
+    if !args.spec.services.is_empty() {
+        return Err("this fault acts on whole links and cannot target a service or port".into());
+    }
+    let target = args.spec.target.as_ref().map(|target| among(target, &args.node_names()));
+    Ok(Box::new(ClientLinks {
+        mishap,
+        target: target.transpose()?,
+        agents: args.shared.agents.clone(),
+        topology: Topology::default(),
+    }))
+}
+
+struct ClientLinks {
+    mishap: Mishap,
+    target: Option<Target>,
+    agents: Agents,
+    topology: Topology,
+}
+
+impl ClientLinks {
+    /// Returns the addresses from which the clients may reach a node, and the controller's SSH traffic.
+    fn controller_for(&self, node: &Node) -> Result<(BTreeSet<IpAddr>, SshExemption)> {
+        let unsupported =
+            |reason: &str| FaultError::Unsupported(format!("{}: {reason}", node.name));
+        let ssh = self.topology.hosts[&*node.name].ssh;
+        let ssh = ssh
+            .ok_or_else(|| unsupported("its SSH connection is unknown, so it cannot be spared"))?;
+        // Behind NAT, only the node knows the address. With a jump host, only the controller does.
+        let mut addresses = BTreeSet::from([ssh.ip()]);
+        addresses.extend(own_address_towards(node.client_addr()));
+        let is_of_a_node = |ip: &IpAddr| ip.is_loopback() || self.topology.owner(*ip).is_some();
+        if addresses.iter().any(is_of_a_node) {
+            return Err(unsupported(
+                "the clients' packets cannot be told from a node's; run deposed on another machine",
+            ));
+        }
+        Ok((addresses, SshExemption::ToSshd { from: ssh.ip(), port: ssh.port() }))
+    }
+
+    async fn count_affected(
+        &self,
+        cx: &FaultContext,
+        nodes: &[String],
+        name: &str,
+    ) -> Result<Evidence> {
+        let statuses = on_nodes(nodes, |node| links::status(&self.agents, cx, node, name)).await?;
+        let mut figures = json!({});
+        let mut total = 0;
+        for (node, status) in statuses {
+            let packets = status.links.get(CLIENTS).map_or(0, |counts| counts.store_packets);
+            figures[node]["packets"] = packets.into();
+            total += packets;
+        }
+        ensure!(total > 0, "no packet of the store's clients was affected");
+        let nodes = nodes.join(" ");
+        let summary = match self.mishap {
+            Mishap::Partition => format!("{total} packets between the clients and {nodes} dropped"),
+            Mishap::LateRequests => {
+                format!("{total} packets from the clients to {nodes} kept back")
+            }
+            Mishap::LostReplies => format!("{total} packets from {nodes} to the clients dropped"),
+        };
+        Ok(Evidence { effect: Effect::Proven, summary, figures })
+    }
+}
+
+/// Asks the routing table for the controller's address on the way to another. It sends nothing.
+fn own_address_towards(address: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind(SocketAddr::new(any, 0)).ok()?;
+    socket.connect(SocketAddr::new(address, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+#[async_trait]
+impl Nemesis for ClientLinks {
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
+        let target = self.target.clone().unwrap_or_else(|| Target::draw(view, rng));
+        let nodes = target.select(view, rng);
+        if nodes.is_empty() {
+            return Err(FaultError::NoTarget(format!("no available node matches `{target}`")));
+        }
+        Ok(Choice { nodes, parameters: json!({}) })
+    }
+
+    /// The agent journals the undo of what it applies.
+    fn undo_steps(&self, _: &Choice) -> Vec<(String, Steps)> {
+        Vec::new()
+    }
+
+    async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
+        let this = &*self;
+        let apply = |node| async move {
+            let remote = cx.remote(node)?;
+            let (addresses, ssh) = this.controller_for(remote.node())?;
+            let effect = match this.mishap {
+                Mishap::Partition => LinkEffect::Drop,
+                Mishap::LateRequests => LinkEffect::KeepData,
+                Mishap::LostReplies => LinkEffect::DropSentData,
+            };
+            let peers = [(CLIENTS.into(), addresses)].into();
+            let mut entry = links::entry_for_addresses(name, peers, effect, &this.topology);
+            entry.exemptions.insert(ssh);
+            // The address may be that of a gateway, through which the node has other business.
+            entry.all_traffic = false;
+            this.agents.on(remote).await?.apply(name, Spec::Links(entry)).await
+        };
+        on_nodes(&choice.nodes, apply).await.map(drop)
+    }
+
+    async fn verify(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
+        eventually(TRAFFIC_WAIT, || self.count_affected(cx, &choice.nodes, name)).await
+    }
+
+    async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
+        let removed = on_nodes(&choice.nodes, |node| links::remove(&self.agents, cx, node, name));
+        let statuses = removed.await?;
+        let mut summary = String::from("rules removed");
+        if self.mishap == Mishap::LateRequests {
+            let all_counts = statuses.values().flat_map(|status| status.links.values());
+            let delivered: u64 = all_counts.map(|counts| counts.passed).sum();
+            summary.insert_str(0, &format!("{delivered} packets delivered, "));
+        }
+        Ok(Evidence::new(Effect::Proven, summary))
+    }
+}
+
+#[async_trait]
+impl NemesisHooks for ClientLinks {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        if cx.has_clients_on_nodes {
+            return Err(FaultError::Unsupported(
+                "clients on the nodes share the links of their nodes; use `partition` or `delay`"
+                    .into(),
+            ));
+        }
+        self.topology = Topology::survey(cx).await?;
+        cx.cluster.nodes().try_for_each(|node| self.controller_for(node).map(drop))
+    }
+
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology.discover_store_ports(cx).await
+    }
+}

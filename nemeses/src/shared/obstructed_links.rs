@@ -1,0 +1,33 @@
+//! The links between nodes on which active faults lose or hold packets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A link as the names of its two ends.
+type Link = (String, String);
+
+/// The links that each active injection obstructs. A healed link has to answer pings only if no other
+/// injection is still on it. Clones share the record.
+#[derive(Clone, Default)]
+pub struct ObstructedLinks(Arc<Mutex<BTreeMap<String, BTreeSet<Link>>>>);
+
+impl ObstructedLinks {
+    pub(crate) fn add<'a>(&self, injection: &str, links: impl Iterator<Item = (&'a str, &'a str)>) {
+        let links = links.map(|(first, second)| (first.to_owned(), second.to_owned()));
+        self.by_injection().insert(injection.into(), links.collect());
+    }
+
+    pub(crate) fn remove(&self, injection: &str) {
+        self.by_injection().remove(injection);
+    }
+
+    /// Returns whether either direction between two nodes is obstructed.
+    pub(crate) fn separate(&self, first: &str, second: &str) -> bool {
+        let directions = [(first.into(), second.into()), (second.into(), first.into())];
+        self.by_injection().values().flatten().any(|link| directions.contains(link))
+    }
+
+    fn by_injection(&self) -> MutexGuard<'_, BTreeMap<String, BTreeSet<Link>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
