@@ -654,6 +654,24 @@ fn a_validation_tries_every_family_and_size_and_surveys_every_site() {
 }
 
 #[test]
+fn storms_and_the_table_of_damage_get_trials_and_no_storm_restarts_a_node_that_leaves() {
+    for_each_seed(|seed| {
+        let of = |purpose| {
+            let own = healthy(seed).iter().filter(move |record| record.trial.purpose == purpose);
+            let scenarios = own.flat_map(|record| &record.trial.config.faults.scenario);
+            Vec::from_iter(scenarios.flat_map(|scenario| &scenario.experiments))
+        };
+        assert!(!of(Purpose::Storms).is_empty() && !of(Purpose::Damage).is_empty());
+        for episode in of(Purpose::Storms) {
+            let faults = Vec::from_iter(episode.faults().map(ToString::to_string));
+            let changes_members = faults.contains(&"remove-member:victim".into());
+            let expected = if changes_members { "storm:without=restart:all" } else { "storm:all" };
+            assert_eq!(faults[0], expected);
+        }
+    });
+}
+
+#[test]
 fn a_validation_tries_most_moves() {
     for_each_seed(|seed| {
         let records = healthy(seed);
