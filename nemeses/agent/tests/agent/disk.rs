@@ -403,13 +403,15 @@ fn heal_undoes_persistent_faults_after_a_reboot() {
 }
 
 /// The writer acknowledges each block before syncing it, and spends nearly all its time in fsync.
-/// A cut that lets the sync finish would never lose the acknowledged block. The first 8 MiB of the
-/// file are rewritten each time, so that a sync takes a while even on a fast disk.
+/// A cut that lets the sync finish would never lose the acknowledged block. A sync can be
+/// interrupted only while it writes data, and not once it commits. So every other page of the first 32 MiB is
+/// changed each time, which takes thousands of requests to write even on a fast disk.
 #[test]
 fn power_cut_interrupts_a_sync_in_progress() {
-    const WRITER: &str = r#"open F, ">wal"; open A, ">../acked"; $head = "x" x (8 << 20);
+    const WRITER: &str = r#"open F, ">wal"; open A, ">../acked"; truncate F, 32 << 20;
         for (1..1e4) {
-            sysseek F, 0, 0; syswrite F, $head; sysseek F, 0, 2;
+            for $page (0..4095) { sysseek F, $page << 13, 0; syswrite F, "x" }
+            sysseek F, 0, 2;
             syswrite F, "x" x 512; syswrite A, "x"; F->sync
         }"#;
     let machine = Machine::new();
@@ -422,7 +424,7 @@ fn power_cut_interrupts_a_sync_in_progress() {
         let writer = Process::of(machine.sh("cat pid").parse().unwrap()).unwrap();
         let name = String::from("cut");
         node.try_request(&FaultRequest::Apply { name: name.clone(), spec: machine.cut(writer) }).unwrap();
-        // The preparation syncs the same disk, and so tends to end just when a sync of the writer has.
+        // The power is cut just after a sync has begun.
         let acknowledgements = || std::fs::metadata(machine.path().join("acked")).unwrap().len();
         let (before, deadline) = (acknowledgements(), Instant::now() + Duration::from_secs(60));
         while acknowledgements() == before {
@@ -431,7 +433,7 @@ fn power_cut_interrupts_a_sync_in_progress() {
         }
         node.try_request(&FaultRequest::Fire { name: name.clone() }).unwrap();
         node.undo_as(&name);
-        let (acknowledged, kept) = (size("acked"), (size("data/wal") - (8 << 20)) / 512);
+        let (acknowledged, kept) = (size("acked"), (size("data/wal") - (32 << 20)) / 512);
         assert!(kept + 1 >= acknowledged, "synced blocks were lost: {kept} of {acknowledged}");
         kept < acknowledged
     });
