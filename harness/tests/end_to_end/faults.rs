@@ -49,7 +49,7 @@ fn clocks_links_and_disks_fail_and_come_back() {
 fn the_links_of_clients_fail_and_writes_outlive_them() {
     let sandbox = Sandbox::new();
     let faults = ["client-partition", "late-requests", "lost-replies"];
-    let run = "run etcd --workload set --time 6s --op-timeout 1s --fault-duration 3s";
+    let run = "run etcd --workload set --time 12s --op-timeout 1s --fault-duration 3s";
     sandbox
         .run(&format!("{run} --faults client-partition:all,late-requests:n1,lost-replies:n2"))
         .exits(0)
@@ -60,14 +60,19 @@ fn the_links_of_clients_fail_and_writes_outlive_them() {
 #[test]
 fn a_storm_and_a_partition_of_a_region_add_to_the_standing_delays() {
     let sandbox = Sandbox::new();
-    let run =
-        "run etcd --time 6s --lab-nodes 3 --fault-duration 8s --regions east=n1,west=n2+n3,40ms";
-    sandbox.run(&format!("{run} --faults partition:east,storm")).exits(0).prints(&[
-        "valid",
-        "n1 | n2 n3",
-        "restarts",
-        "elections seen",
-    ]);
+    let scenario = serde_json::json!({ "steps": [
+        { "wait": "writes:30" },
+        { "inject": "partition:east" },
+        { "wait": "2s" },
+        { "inject": "storm" },
+        { "heal": "partition:east" },
+        { "wait": "8s" },
+        { "heal": "storm" },
+        { "wait": "writes:30" },
+    ] });
+    let run = "run etcd --workload set --time 5m --lab-nodes 3 --regions east=n1,west=n2+n3,40ms";
+    let finished = sandbox.run(&format!("{run} --scenario {scenario}"));
+    finished.exits(0).prints(&["valid", "n1 | n2 n3", "restarts", "elections seen"]);
     sandbox.assert_proven_and_healed(&["partition", "storm"]);
     assert_eq!(sandbox.json("plan.json")["regions"], "east=n1,west=n2+n3,40ms");
 }
