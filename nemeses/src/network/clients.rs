@@ -29,9 +29,9 @@ const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
 /// The name of the peer in a node's table of links.
 const CLIENTS: &str = "clients";
 
-/// What goes wrong between the clients and a node.
+/// The kind of fault on the link between the clients and a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mishap {
+pub(super) enum ClientFault {
     /// Nothing passes.
     Partition,
     /// Requests arrive only when the fault is healed, when their clients have mostly given up.
@@ -40,13 +40,13 @@ pub(super) enum Mishap {
     LostReplies,
 }
 
-pub(super) fn build(mishap: Mishap, args: &FaultArgs<'_>) -> Built {
+pub(super) fn build(fault: ClientFault, args: &FaultArgs<'_>) -> Built {
     if !args.spec.services.is_empty() {
         return Err("this fault acts on whole links and cannot target a service or port".into());
     }
     let target = args.spec.target.as_ref().map(|target| among(target, &args.node_names()));
     Ok(Box::new(ClientLinks {
-        mishap,
+        fault,
         target: target.transpose()?,
         agents: args.shared.agents.clone(),
         topology: Topology::default(),
@@ -54,7 +54,7 @@ pub(super) fn build(mishap: Mishap, args: &FaultArgs<'_>) -> Built {
 }
 
 struct ClientLinks {
-    mishap: Mishap,
+    fault: ClientFault,
     target: Option<Target>,
     agents: Agents,
     topology: Topology,
@@ -96,12 +96,16 @@ impl ClientLinks {
         }
         ensure!(total > 0, "no packet of the store's clients was affected");
         let nodes = nodes.join(" ");
-        let summary = match self.mishap {
-            Mishap::Partition => format!("{total} packets between the clients and {nodes} dropped"),
-            Mishap::LateRequests => {
+        let summary = match self.fault {
+            ClientFault::Partition => {
+                format!("{total} packets between the clients and {nodes} dropped")
+            }
+            ClientFault::LateRequests => {
                 format!("{total} packets from the clients to {nodes} kept back")
             }
-            Mishap::LostReplies => format!("{total} packets from {nodes} to the clients dropped"),
+            ClientFault::LostReplies => {
+                format!("{total} packets from {nodes} to the clients dropped")
+            }
         };
         Ok(Evidence { effect: Effect::Proven, summary, figures })
     }
@@ -137,10 +141,10 @@ impl Nemesis for ClientLinks {
         let apply = |node| async move {
             let remote = cx.remote(node)?;
             let (addresses, ssh) = this.controller_for(remote.node())?;
-            let effect = match this.mishap {
-                Mishap::Partition => LinkEffect::Drop,
-                Mishap::LateRequests => LinkEffect::KeepData,
-                Mishap::LostReplies => LinkEffect::DropSentData,
+            let effect = match this.fault {
+                ClientFault::Partition => LinkEffect::Drop,
+                ClientFault::LateRequests => LinkEffect::KeepData,
+                ClientFault::LostReplies => LinkEffect::DropSentData,
             };
             let peers = [(CLIENTS.into(), addresses)].into();
             let mut entry = links::entry_for_addresses(name, peers, effect, &this.topology);
@@ -160,7 +164,7 @@ impl Nemesis for ClientLinks {
         let removed = on_nodes(&choice.nodes, |node| links::remove(&self.agents, cx, node, name));
         let statuses = removed.await?;
         let mut summary = String::from("rules removed");
-        if self.mishap == Mishap::LateRequests {
+        if self.fault == ClientFault::LateRequests {
             let all_counts = statuses.values().flat_map(|status| status.links.values());
             let delivered: u64 = all_counts.map(|counts| counts.passed).sum();
             summary.insert_str(0, &format!("{delivered} packets delivered, "));

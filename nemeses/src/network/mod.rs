@@ -11,7 +11,7 @@ mod storm;
 mod topology;
 mod traffic;
 
-use clients::Mishap;
+use clients::ClientFault;
 use deposed_core::STORM_FAULT;
 use deposed_history::Disturbance;
 use deposed_history::disturbance::{Links, Processes};
@@ -35,12 +35,12 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
     };
     let packets =
         NemesisKind::new("packets", "lose, delay, reorder or throttle packets", packets::build);
-    let on_client_links = |name, about, mishap| {
-        let links = match mishap {
-            Mishap::Partition => Links::ClientsCutOff,
-            Mishap::LateRequests | Mishap::LostReplies => Links::ClientsUnanswered,
+    let on_client_links = |name, about, fault| {
+        let links = match fault {
+            ClientFault::Partition => Links::ClientsCutOff,
+            ClientFault::LateRequests | ClientFault::LostReplies => Links::ClientsUnanswered,
         };
-        NemesisKind::new(name, about, move |args| clients::build(mishap, args))
+        NemesisKind::new(name, about, move |args| clients::build(fault, args))
             .causing(links)
             .on_any_nodes()
     };
@@ -57,16 +57,20 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
             abilities: on_links(Vec::new()),
             ..packets.with_options(&packets::OPTIONS)
         },
-        on_client_links("client-partition", "cut the clients off from nodes", Mishap::Partition),
+        on_client_links(
+            "client-partition",
+            "cut the clients off from nodes",
+            ClientFault::Partition,
+        ),
         on_client_links(
             "late-requests",
             "keep the clients' requests back, and deliver them when healed",
-            Mishap::LateRequests,
+            ClientFault::LateRequests,
         ),
         on_client_links(
             "lost-replies",
             "let requests take effect, but drop their replies",
-            Mishap::LostReplies,
+            ClientFault::LostReplies,
         ),
         NemesisKind::new(
             STORM_FAULT,

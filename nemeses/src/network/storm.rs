@@ -224,7 +224,7 @@ impl Storms {
     }
 }
 
-/// What a storm has done on the links that the store uses.
+/// The counts of a storm's restarts, and of its packets on the links that the store uses.
 #[derive(Default, Serialize)]
 struct Tally {
     dropped: u64,

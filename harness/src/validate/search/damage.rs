@@ -33,7 +33,8 @@ impl Search<'_> {
         let cluster = &self.store.clusters[0].usable(self.records);
         let timers = self.store.timers;
         let coverage = self.earlier.clone().with(self.records);
-        // The node spreads them evenly. Attempts are counted, so that a store in which no flip takes effect does not use up the time.
+        // The node spreads the flips evenly, so only their total matters. Attempts are counted, so that a
+        // store in which no flip takes effect does not use up the time.
         let wanted = FLIPS_PER_KIND * coverage.flips().len().max(1);
         let left = wanted.checked_sub(coverage.count(Topic::Situation, FLIP).tried as usize)?;
         let each = coverage.usual_time(FLIP, timers.failover + timers.ending());

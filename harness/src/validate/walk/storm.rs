@@ -21,9 +21,9 @@ const LENGTH_MAX: Duration = Duration::from_secs(150);
 /// The number of operations in an episode that has any.
 const OPERATIONS: u32 = 4;
 
-/// What else happens during a storm.
+/// The fault that is injected during an episode of a storm, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Company {
+enum OtherFault {
     None,
     Operations,
     /// A node leaves and returns. That stops and starts it in an order which restarts must not disturb.
@@ -42,30 +42,30 @@ pub(super) fn episode<'a>(p: &mut Planner<'a>, storm: &'a UsableFault) -> Durati
     operations.retain(|_| !p.avoided.contains(&Operation));
     let removal = p.cluster.membership().filter(|_| !p.avoided.contains(&Membership));
 
-    let mut companies = vec![(Company::None, 6.0)];
-    companies.extend((!operations.is_empty()).then_some((Company::Operations, 2.0)));
-    companies.extend(removal.map(|_| (Company::ChangeOfMembers, 1.0)));
-    let describe = |&(company, weight): &_| (format!("storm: {company:?}"), weight);
-    let (company, _) = p.pick(Topic::Parameter, companies, describe).expect("there is one");
+    let mut other_faults = vec![(OtherFault::None, 6.0)];
+    other_faults.extend((!operations.is_empty()).then_some((OtherFault::Operations, 2.0)));
+    other_faults.extend(removal.map(|_| (OtherFault::ChangeOfMembers, 1.0)));
+    let describe = |&(other_fault, weight): &_| (format!("storm: {other_fault:?}"), weight);
+    let (other_fault, _) = p.pick(Topic::Parameter, other_faults, describe).expect("there is one");
 
     let mut rules = BTreeSet::from(StormRule::ALL);
     let may_crash = p.cluster.plain(Crash).is_some() && !p.avoided.contains(&Crash);
-    if !may_crash || company == Company::ChangeOfMembers {
+    if !may_crash || other_fault == OtherFault::ChangeOfMembers {
         rules.remove(&StormRule::Restart);
     }
     // The node for an operation or a removal is chosen while the store can still say who leads.
     p.aim_at(TargetRule::FOLLOWER);
     p.set_load(Load::Normal);
     p.inject_with(storm, TargetRule::All, StormRule::option_for(&rules), None);
-    match (company, removal) {
-        (Company::Operations, _) => {
+    match (other_fault, removal) {
+        (OtherFault::Operations, _) => {
             for _ in 0..OPERATIONS {
                 let operation = *operations.choose(p.rng).expect("there is one");
                 p.sleep(length / OPERATIONS);
                 p.optionally(|p| p.inject(operation, TargetRule::SameNode));
             }
         }
-        (Company::ChangeOfMembers, Some(removal)) => {
+        (OtherFault::ChangeOfMembers, Some(removal)) => {
             let removal =
                 p.optionally(|p| p.inject_with(removal, TargetRule::SameNode, None, None));
             p.wait([Condition::Fired(removal.name.clone())], length / 2);

@@ -38,7 +38,7 @@ pub struct LinkFault {
     pub ip_protocols: BTreeSet<u8>,
     /// Whether it acts on all other traffic of the peers too.
     pub all_traffic: bool,
-    /// What happens to the packets.
+    /// The effect on the packets that it selects.
     pub effect: LinkEffect,
     /// Whether it is a part of the cluster's layout, which stays when the faults of a run are healed.
     pub is_standing: bool,

@@ -61,7 +61,7 @@ pub struct StormRates {
     pub restart_chance: f64,
 }
 
-/// What a closed link does with its packets.
+/// The treatment of the packets that arrive on a closed link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Closure {

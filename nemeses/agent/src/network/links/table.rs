@@ -38,7 +38,7 @@ pub struct LinkCounts {
     pub held_ns: u64,
 }
 
-/// What an entry has done so far: the figures of its fault's observations.
+/// The counters of one entry, which are the figures of its fault's observations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LinkStatus {
