@@ -94,8 +94,8 @@ pub use stop::{Stop, StopSender};
 pub use store_build::{BuildChoice, StoreBuild};
 pub use storm::{ELECTIONS_FIGURE, STORM_FAULT, StormRule, elections_in};
 pub use system::{
-    CustomFault, DeclaredEffect, FaultScripts, OpSet, Operation, RecoveryProcedure, RunDefaults,
-    System, SystemInfo, SystemSource,
+    CustomFault, DEFAULT_FAILOVER_TIME, DeclaredEffect, FaultScripts, OpSet, Operation,
+    RecoveryProcedure, RunDefaults, System, SystemInfo, SystemSource,
 };
 pub use target::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
 pub use upgrade::{Upgradable, UpgradePlan};

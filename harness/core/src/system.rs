@@ -18,6 +18,9 @@ use crate::{
     Service, SystemError,
 };
 
+/// The failover time of a system that declares none.
+pub const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);
+
 /// Names of operations, such as `read` and `cas`, that a system supports or a workload requires.
 pub type OpSet = BTreeSet<String>;
 

@@ -14,6 +14,7 @@ use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily::{
     self, Clients, Clock, Damage, Partition, Pause, PowerLoss, Suspend,
 };
+use deposed_history::disturbance::Links;
 
 use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::store::{Store, Variant};
@@ -70,6 +71,7 @@ pub(super) enum Subject {
     /// The fault of the clients' links with this name, until they have given up.
     ClientLinks {
         fault: String,
+        option: Option<&'static str>,
         target: TargetRule,
     },
     /// The largest minority leaves the cluster at once, and returns.
@@ -82,7 +84,12 @@ impl Subject {
         match self {
             Self::Long(long) => long.name(),
             Self::Storage { fault, target } => format!("{fault} on a needed {}", target.name()),
-            Self::ClientLinks { fault, target } => format!("{fault} on {}", target.name()),
+            Self::ClientLinks { fault, option: None, target } => {
+                format!("{fault} on {}", target.name())
+            }
+            Self::ClientLinks { fault, option: Some(option), target } => {
+                format!("{fault}:{option} on {}", target.name())
+            }
             Self::Minority => "a change of the largest minority".into(),
         }
     }
@@ -221,12 +228,22 @@ fn storage_experiments(cluster: &SizedCluster) -> Vec<Subject> {
     experiments
 }
 
-/// Returns the faults of the clients' links apart from the first, which is among the long faults.
+/// Returns the experiments on the clients' links. Their partition is among the long faults, so here it
+/// cuts only half of the clients off, from all nodes, while their rivals go on.
 fn client_experiments(cluster: &SizedCluster) -> Vec<Subject> {
     let target = if cluster.can_move_leader { TargetRule::LEADER } else { TargetRule::FOLLOWER };
-    let faults = cluster.faults.iter().filter(|fault| fault.family == Clients);
-    let usable = faults.filter(|fault| fault.targets.contains(&target)).skip(1);
-    usable.map(|fault| Subject::ClientLinks { fault: fault.name.clone(), target }).collect()
+    let mut experiments = Vec::new();
+    for usable in cluster.faults.iter().filter(|fault| fault.family == Clients) {
+        let fault = usable.name.clone();
+        if usable.effect.links == Links::ClientsCutOff {
+            let has_all = usable.targets.contains(&TargetRule::All);
+            let target = if has_all { TargetRule::All } else { target };
+            experiments.push(Subject::ClientLinks { fault, option: Some("half"), target });
+        } else if usable.targets.contains(&target) {
+            experiments.push(Subject::ClientLinks { fault, option: None, target });
+        }
+    }
+    experiments
 }
 
 /// The size of a store's baseline.

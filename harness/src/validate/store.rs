@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_checkers::{Guarantee, Guarantees};
-use deposed_core::FaultFamily;
 use deposed_core::plan::{Plan, Protection, WorkloadPlan};
+use deposed_core::{DEFAULT_FAILOVER_TIME, FaultFamily};
 use deposed_report::scorecard::Omission;
 
 use super::cluster::SizedCluster;
@@ -14,8 +14,6 @@ use super::timers::Timers;
 use crate::plan::{self, Consent, Search, Test};
 use crate::shrink::TrialConfig;
 
-/// The failover time of a system that declares none.
-const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);
 /// A walk waits for writes, so most of its clients must not wait long for a node that is gone.
 const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sizes of the smallest clusters that survive the loss of one node, and of two.

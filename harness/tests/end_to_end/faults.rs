@@ -58,6 +58,22 @@ fn the_links_of_clients_fail_and_writes_outlive_them() {
 }
 
 #[test]
+fn one_client_is_cut_off_while_the_others_of_its_node_go_on() {
+    let sandbox = Sandbox::new();
+    let scenario = serde_json::json!({ "steps": [
+        { "wait": "writes:60" },
+        { "inject": "client-partition:one:all" },
+        { "wait": "2s" },
+        { "wait": "writes:60" },
+        { "heal": "client-partition:one:all" },
+    ] });
+    let run = "run etcd --workload set --time 2m --lab-nodes 1 --concurrency 4 --op-timeout 1s";
+    let finished = sandbox.run(&format!("{run} --scenario {scenario}"));
+    finished.exits(0).prints(&["valid", "between some clients and n1 dropped"]);
+    sandbox.assert_proven_and_healed(&["client-partition"]);
+}
+
+#[test]
 fn a_storm_and_a_partition_of_a_region_add_to_the_standing_delays() {
     let sandbox = Sandbox::new();
     let scenario = serde_json::json!({ "steps": [

@@ -63,6 +63,7 @@ pub use holder::Holder;
 pub use journal::{Journal, Record};
 pub use lease::Lease;
 pub use network::cut::{BlockAction, Cut, Mac, Port, Protocol, Roaming, SshExemption};
+pub use network::links::connections::ConnectionShare;
 pub use network::links::fault::{LinkEffect, LinkFault};
 pub use network::links::shape::Shape;
 pub use network::links::storm::{Closure, Storm, StormRates, StormRestart};

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_agent::{LinkEffect, Spec, SshExemption};
+use deposed_agent::{ConnectionShare, LinkEffect, Spec, SshExemption};
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Node,
     Steps, Target,
@@ -22,7 +22,15 @@ use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
+use crate::syntax::{Keyword, option_index};
 use crate::target::among;
+
+/// The options of `client-partition`, in the order of [`SHARES`].
+pub(super) const PARTITION_OPTIONS: [Keyword; 2] = [
+    ("one", "cut off one busy client of each node, and let none connect anew"),
+    ("half", "the same for every second one"),
+];
+const SHARES: [ConnectionShare; 2] = [ConnectionShare::One, ConnectionShare::Half];
 
 /// The time that the clients get to use a link.
 const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
@@ -45,8 +53,13 @@ pub(super) fn build(fault: ClientFault, args: &FaultArgs<'_>) -> Built {
         return Err("this fault acts on whole links and cannot target a service or port".into());
     }
     let target = args.spec.target.as_ref().map(|target| among(target, &args.node_names()));
+    let share = match args.option() {
+        Some(word) => Some(SHARES[option_index(word, &PARTITION_OPTIONS)?]),
+        None => None,
+    };
     Ok(Box::new(ClientLinks {
         fault,
+        share,
         target: target.transpose()?,
         agents: args.shared.agents.clone(),
         topology: Topology::default(),
@@ -55,6 +68,8 @@ pub(super) fn build(fault: ClientFault, args: &FaultArgs<'_>) -> Built {
 
 struct ClientLinks {
     fault: ClientFault,
+    /// The clients that a partition cuts off, unless that is all of them.
+    share: Option<ConnectionShare>,
     target: Option<Target>,
     agents: Agents,
     topology: Topology,
@@ -98,7 +113,8 @@ impl ClientLinks {
         let nodes = nodes.join(" ");
         let summary = match self.fault {
             ClientFault::Partition => {
-                format!("{total} packets between the clients and {nodes} dropped")
+                let clients = if self.share.is_some() { "some clients" } else { "the clients" };
+                format!("{total} packets between {clients} and {nodes} dropped")
             }
             ClientFault::LateRequests => {
                 format!("{total} packets from the clients to {nodes} kept back")
@@ -142,7 +158,9 @@ impl Nemesis for ClientLinks {
             let remote = cx.remote(node)?;
             let (addresses, ssh) = this.controller_for(remote.node())?;
             let effect = match this.fault {
-                ClientFault::Partition => LinkEffect::Drop,
+                ClientFault::Partition => {
+                    this.share.map_or(LinkEffect::Drop, LinkEffect::DropConnections)
+                }
                 ClientFault::LateRequests => LinkEffect::KeepData,
                 ClientFault::LostReplies => LinkEffect::DropSentData,
             };

@@ -61,7 +61,8 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
             "client-partition",
             "cut the clients off from nodes",
             ClientFault::Partition,
-        ),
+        )
+        .with_options(&clients::PARTITION_OPTIONS),
         on_client_links(
             "late-requests",
             "keep the clients' requests back, and deliver them when healed",

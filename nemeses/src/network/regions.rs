@@ -40,7 +40,7 @@ impl StandingDelays {
         let remote = cx.remote(node)?;
         let active = remote.ask(ListFaults).await?;
         for (number, (peers, round_trip)) in self.other_regions(node).enumerate() {
-            let name = format!("region-{number}");
+            let name = entry_name(number);
             if active.contains(&name) {
                 continue;
             }
@@ -53,6 +53,14 @@ impl StandingDelays {
             let agent = self.agents.on(remote).await?;
             agent.renew().await?;
             agent.apply(&name, Spec::Links(entry)).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a node no longer applies its delays, as when its forwarder has died.
+    pub(crate) async fn verify(&self, cx: &FaultContext, node: &str) -> Result<()> {
+        for number in 0..self.other_regions(node).count() {
+            links::status(&self.agents, cx, node, &entry_name(number)).await?;
         }
         Ok(())
     }
@@ -88,4 +96,8 @@ impl StandingDelays {
             .map(move |(name, nodes)| (nodes, self.regions.round_trip(own, name)));
         all.filter(|(_, round_trip)| !round_trip.is_zero())
     }
+}
+
+fn entry_name(number: usize) -> String {
+    format!("region-{number}")
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::{Closure, LinkEffect, LinkStatus, Spec, Storm, StormRates, StormRestart};
 use deposed_core::{
-    Choice, ClusterView, ELECTIONS_FIGURE, Effect, Evidence, FaultContext, FaultError,
-    LEADER_POLL_INTERVAL, Nemesis, NemesisHooks, Node, Primary, Service, ServiceAction, Steps,
-    StormRule, Target,
+    Choice, ClusterView, DEFAULT_FAILOVER_TIME, ELECTIONS_FIGURE, Effect, Evidence, FaultContext,
+    FaultError, LEADER_POLL_INTERVAL, Nemesis, NemesisHooks, Node, Primary, Service, ServiceAction,
+    Steps, StormRule, Target,
 };
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
@@ -37,8 +37,6 @@ use crate::target::among;
 pub(super) const OPTIONS: [Keyword; 1] =
     [("without=restart+late", "leave out some of the rules restart, late, keep and drop")];
 
-/// The failover time of a system that declares none.
-const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);
 /// The time that a storm gets to meet the store's first packets.
 const TRAFFIC_WAIT: Duration = Duration::from_secs(5);
 

@@ -46,6 +46,18 @@ impl Coordinator {
         }
     }
 
+    /// Returns a message for each node that has lost its standing delays.
+    pub(super) async fn lost_standing_delays(&self) -> Vec<String> {
+        let mut messages = Vec::new();
+        let Some(delays) = self.standing_delays.get() else { return messages };
+        for node in self.cx.node_names() {
+            if let Err(error) = delays.verify(&self.cx, &node).await {
+                messages.push(format!("the delays between the regions ended on {node}: {error}"));
+            }
+        }
+        messages
+    }
+
     /// Returns an id for an injection.
     pub(super) fn allot_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)

@@ -1,5 +1,6 @@
 //! Restarting a node's services after a fault, and deciding when the store has failed to recover.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_core::ServiceAction;
@@ -27,7 +28,8 @@ pub(super) enum Restart {
 /// Starts the services of `node` and waits until they are ready.
 ///
 /// A failure counts against the store only if the whole attempt was free of faults, because a node
-/// may well be unable to start while it is partitioned.
+/// may well be unable to start while it is partitioned. For the same reason, a process that was started during
+/// the fault may exit once.
 pub(super) async fn restart(
     cx: &FaultContext,
     node: &str,
@@ -35,9 +37,20 @@ pub(super) async fn restart(
     mut stop: Stop,
 ) -> Restart {
     let attempts = async {
+        let mut excused = BTreeSet::new();
         loop {
             let period = locks.quiet_period();
-            match start_services(cx, node).await {
+            let inherited = running_services(cx, node).await;
+            let started = start_services(cx, node).await;
+            if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
+                && inherited.contains(service)
+                && !running_services(cx, node).await.contains(service)
+                && excused.insert(service.clone())
+            {
+                tracing::info!(node, service, "a process from the time of the fault has exited");
+                continue;
+            }
+            match started {
                 Ok(()) => return Restart::Ready,
                 Err(FaultError::System(
                     error @ (SystemError::NotReady { .. }
@@ -61,6 +74,18 @@ pub(super) async fn restart(
         outcome = attempts => outcome,
         () = async { stop.wait().await; sleep(GRACE_PERIOD).await } => Restart::Undecided,
     }
+}
+
+/// Returns the names of the services that are known to have a process on `node`.
+async fn running_services(cx: &FaultContext, node: &str) -> BTreeSet<String> {
+    let mut running = BTreeSet::new();
+    let Ok(remote) = cx.remote(node) else { return running };
+    for service in cx.system.services(remote.node()) {
+        if service.processes(&**remote).await.is_ok_and(|processes| !processes.is_empty()) {
+            running.insert(service.name);
+        }
+    }
+    running
 }
 
 async fn start_services(cx: &FaultContext, node: &str) -> Result<()> {

@@ -205,6 +205,18 @@ async fn a_failed_restart_is_recorded_as_a_finding_and_is_not_an_error() {
 }
 
 #[tokio::test]
+async fn a_process_that_was_started_in_a_storm_may_exit_after_it() {
+    let (net, cx) = cluster(2).await;
+    let mut run = Run::start(&cx, holding("storm", FOREVER), usize::MAX).await;
+    run.until_applied(1).await;
+    net.node(1).sh("touch /run/doomed; pkill -x store || true");
+    let is_started = || net.node(1).sh("ls /run/doomed || true").is_empty();
+    until("the storm has started the store again", is_started).await;
+    let injection = run.finish().await.unwrap().remove(0);
+    assert!(injection.is_healed() && injection.failed_restarts().is_empty(), "{injection:?}");
+}
+
+#[tokio::test]
 async fn an_unreachable_node_is_reported_and_later_healed_from_its_journal() {
     let scenario = async |fault| {
         let (net, cx) = cluster(1).await;

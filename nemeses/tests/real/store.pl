@@ -1,9 +1,11 @@
 # The test store. It appends to a data file, exchanges heartbeats with the peers in @ARGV over TCP,
-# and refuses to start on damaged data. It syncs only while /run/sync exists.
+# and refuses to start on damaged data. It syncs only while /run/sync exists. A start that finds
+# /run/doomed gives up shortly after the last fault of the links.
 use IO::File;
 use IO::Socket::INET;
 $0 = "store";
 $SIG{PIPE} = "IGNORE";
+if (unlink "/run/doomed") { sleep 1 while -e "/run/deposed/links"; sleep 2; die "no peers\n" }
 open my $old, "<", "beats";
 $_ eq "beat\n" or die "damaged data\n" while <$old>;
 close $old;

@@ -194,11 +194,12 @@ pub(super) fn baseline(
                 long::play(p, long, false);
                 ending::after_fault(p);
             }
-            Subject::ClientLinks { fault, target } => {
+            Subject::ClientLinks { fault, option, target } => {
                 let fault = cluster.faults.iter().find(|usable| usable.name == *fault);
                 p.sleep(WARM_UP);
                 p.aim_at(*target);
-                p.inject(fault.expect("it is one of the cluster's"), *target);
+                let fault = fault.expect("it is one of the cluster's");
+                p.inject_with(fault, *target, option.map(str::to_owned), None);
                 p.sleep(CLIENTS_GIVE_UP);
                 p.recover();
                 p.finish();

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_core::FaultFamily::{Crash, Membership, Operation};
+use deposed_core::FaultFamily::{Crash, Membership, Operation, Partition};
 use deposed_core::StormRule;
 use deposed_core::scenario::{Condition, Load};
 use deposed_history::disturbance::Processes;
@@ -25,6 +25,8 @@ const OPERATIONS: u32 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OtherFault {
     None,
+    /// The leader is cut off for a while. One with a long lease may outlast every closure of a single link.
+    Failover,
     Operations,
     /// A node leaves and returns. That stops and starts it in an order which restarts must not disturb.
     ChangeOfMembers,
@@ -42,7 +44,10 @@ pub(super) fn episode<'a>(p: &mut Planner<'a>, storm: &'a UsableFault) -> Durati
     operations.retain(|_| !p.avoided.contains(&Operation));
     let removal = p.cluster.membership().filter(|_| !p.avoided.contains(&Membership));
 
-    let mut other_faults = vec![(OtherFault::None, 6.0)];
+    let partition = p.plain(Partition).filter(|_| p.cluster.can_move_leader);
+
+    let mut other_faults = vec![(OtherFault::None, 4.0)];
+    other_faults.extend(partition.map(|_| (OtherFault::Failover, 3.0)));
     other_faults.extend((!operations.is_empty()).then_some((OtherFault::Operations, 2.0)));
     other_faults.extend(removal.map(|_| (OtherFault::ChangeOfMembers, 1.0)));
     let describe = |&(other_fault, weight): &_| (format!("storm: {other_fault:?}"), weight);
@@ -53,19 +58,29 @@ pub(super) fn episode<'a>(p: &mut Planner<'a>, storm: &'a UsableFault) -> Durati
     if !may_crash || other_fault == OtherFault::ChangeOfMembers {
         rules.remove(&StormRule::Restart);
     }
-    // The node for an operation or a removal is chosen while the store can still say who leads.
-    p.aim_at(TargetRule::FOLLOWER);
+    // The node for the other fault is chosen while the store can still say who leads.
+    let is_failover = other_fault == OtherFault::Failover;
+    p.aim_at(if is_failover { TargetRule::LEADER } else { TargetRule::FOLLOWER });
     p.set_load(Load::Normal);
     p.inject_with(storm, TargetRule::All, StormRule::option_for(&rules), None);
-    match (other_fault, removal) {
-        (OtherFault::Operations, _) => {
+    match other_fault {
+        OtherFault::None => p.sleep(length),
+        OtherFault::Failover => {
+            let partition = partition.expect("this was among the choices");
+            let cut = p.optionally(|p| p.inject(partition, TargetRule::SameNode));
+            p.sleep(length / 3);
+            p.heal(&cut);
+            p.sleep(length * 2 / 3);
+        }
+        OtherFault::Operations => {
             for _ in 0..OPERATIONS {
                 let operation = *operations.choose(p.rng).expect("there is one");
                 p.sleep(length / OPERATIONS);
                 p.optionally(|p| p.inject(operation, TargetRule::SameNode));
             }
         }
-        (OtherFault::ChangeOfMembers, Some(removal)) => {
+        OtherFault::ChangeOfMembers => {
+            let removal = removal.expect("this was among the choices");
             let removal =
                 p.optionally(|p| p.inject_with(removal, TargetRule::SameNode, None, None));
             p.wait([Condition::Fired(removal.name.clone())], length / 2);
@@ -73,7 +88,6 @@ pub(super) fn episode<'a>(p: &mut Planner<'a>, storm: &'a UsableFault) -> Durati
             p.running.push(removal.name);
             p.sleep(length / 2);
         }
-        _ => p.sleep(length),
     }
     p.restore();
     p.finish();

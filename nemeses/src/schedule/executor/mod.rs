@@ -103,7 +103,7 @@ impl Executor {
 
     /// Plays the experiments until they are over or `stop` is set. The last one is healed even if events can
     /// no longer be recorded, and has its checkpoint if the clients still work. Returns one message for each
-    /// reason why an experiment that is not optional was not finished.
+    /// reason why an experiment that is not optional was not finished, or the plan's regions did not last.
     ///
     /// # Errors
     /// [`FaultError::NotHealed`](deposed_core::FaultError::NotHealed) if a fault may still be active. An
@@ -118,6 +118,7 @@ impl Executor {
         if self.is_drawn && !course.is_beyond_repair {
             stop.wait().await;
         }
+        course.unfinished.extend(self.run.lost_standing_delays().await);
         Ok(course.unfinished)
     }
 }

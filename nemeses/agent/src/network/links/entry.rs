@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::connections::Connections;
 use super::fault::{LinkEffect, LinkFault};
 use super::packet::Packet;
 use super::restarts::Restarts;
@@ -22,6 +23,7 @@ pub(super) struct Entry {
     pub(super) fault: LinkFault,
     pub(super) status: LinkStatus,
     shaped_links: BTreeMap<String, Link>,
+    connections: Connections,
     gates: Option<Gates>,
     restarts: Option<Restarts>,
     /// The packets by the time at which they are due, and then in the order in which they came.
@@ -48,6 +50,7 @@ impl Entry {
             fault,
             status: LinkStatus { links, ..LinkStatus::default() },
             shaped_links: BTreeMap::new(),
+            connections: Connections::default(),
             gates,
             restarts,
             held: BTreeMap::new(),
@@ -66,13 +69,20 @@ impl Entry {
             }
             return output.passed.push(packet);
         }
+        if let LinkEffect::DropConnections(share) = self.fault.effect
+            && !self.connections.is_cut_off(&packet, share)
+        {
+            return output.passed.push(packet);
+        }
         let is_of_store =
             packet.headers.is_some_and(|headers| self.fault.is_store_traffic(&headers));
         let counts = self.counts(link);
         counts.packets += 1;
         counts.store_packets += u64::from(is_of_store);
         match self.fault.effect {
-            LinkEffect::Drop | LinkEffect::DropSentData => self.lose(link, packet, output),
+            LinkEffect::Drop | LinkEffect::DropConnections(_) | LinkEffect::DropSentData => {
+                self.lose(link, packet, output)
+            }
             LinkEffect::Keep | LinkEffect::KeepData => self.hold(link, packet, now, Duration::MAX),
             LinkEffect::Shape { shape, seed } => {
                 let seed = seed.wrapping_add(self.shaped_links.len() as u64);

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::connections::ConnectionShare;
 use super::packet::{Headers, Packet};
 use super::queue;
 use super::shape::Shape;
@@ -57,6 +58,8 @@ pub enum LinkEffect {
     },
     /// Packets are dropped in both directions.
     Drop,
+    /// The same for some of the connections, and for all new ones.
+    DropConnections(ConnectionShare),
     /// Arriving packets are kept, and delivered in order when the fault is undone.
     Keep,
     /// The same for those with data. So a peer can still connect, and send what will come late.
@@ -79,7 +82,7 @@ pub struct LinkUndo {
 
 impl LinkEffect {
     const fn sees_outgoing(&self) -> bool {
-        matches!(self, Self::Drop | Self::DropSentData | Self::Storm(_))
+        matches!(self, Self::Drop | Self::DropConnections(_) | Self::DropSentData | Self::Storm(_))
     }
 
     fn concerns(&self, packet: &Packet) -> bool {
@@ -87,7 +90,7 @@ impl LinkEffect {
             Self::Shape { .. } | Self::Keep => !packet.is_outgoing,
             Self::KeepData => !packet.is_outgoing && packet.has_data(),
             Self::DropSentData => packet.is_outgoing && packet.has_data(),
-            Self::Drop | Self::Storm(_) => true,
+            Self::Drop | Self::DropConnections(_) | Self::Storm(_) => true,
         }
     }
 }

@@ -15,6 +15,7 @@
 //! rest of its table, and must still pass the host's filter. Unlike netem, which many container and
 //! cloud kernels lack, this leaves the qdiscs of the host alone.
 
+pub(crate) mod connections;
 mod entry;
 pub(crate) mod fault;
 pub(crate) mod forwarder;

@@ -11,6 +11,7 @@ const ICMP_V6: u8 = 58;
 
 /// The TCP flags that end a connection.
 const FIN_OR_RST: u8 = 0x01 | 0x04;
+const SYN: u8 = 0x02;
 
 /// A packet that waits for its verdict.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub(super) struct Headers {
     /// Whether a program will get something from it: bytes, or the end of its connection. TCP's
     /// handshake, its bare acknowledgements and ICMP only concern the kernels.
     pub(super) has_data: bool,
+    /// Whether it is a TCP segment with the flag SYN.
+    pub(super) opens_connection: bool,
 }
 
 impl Packet {
@@ -61,6 +64,7 @@ impl Headers {
             ip_protocol,
             ports: None,
             has_data: !matches!(ip_protocol, ICMP | ICMP_V6),
+            opens_connection: false,
         };
         let is_later_fragment = is_ipv4 && u16::from_be_bytes(field(bytes, 6)?) & 0x1fff != 0;
         let protocol = match ip_protocol {
@@ -76,6 +80,7 @@ impl Headers {
             let [data_offset, flags] = field(transport, 12)?;
             let tcp_length = usize::from(data_offset >> 4) * 4;
             headers.has_data = length > (ip_length + tcp_length) as u64 || flags & FIN_OR_RST != 0;
+            headers.opens_connection = flags & SYN != 0;
         }
         Some(headers)
     }
@@ -97,6 +102,7 @@ pub(super) mod tests {
             ip_protocol: UDP,
             ports: Some((Protocol::Udp, [7000, 7000])),
             has_data: true,
+            opens_connection: false,
         };
         Packet { id, length: 100, is_outgoing: false, sender_mac: None, headers: Some(headers) }
     }
@@ -115,6 +121,7 @@ pub(super) mod tests {
         {
             let headers = Headers::parse(&segment(flags), length).unwrap();
             assert_eq!(headers.has_data, has_data, "{flags:#x}, {length} bytes");
+            assert_eq!(headers.opens_connection, flags == syn);
             assert_eq!(headers.ports, Some((Protocol::Tcp, [7000, 22])));
             assert_eq!(headers.source, IpAddr::from([10, 0, 0, 2]));
         }
