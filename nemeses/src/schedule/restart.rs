@@ -43,6 +43,7 @@ pub(super) async fn restart(
             let inherited = running_services(cx, node).await;
             let started = start_services(cx, node).await;
             if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
+                && period.is_some()
                 && inherited.contains(service)
                 && !running_services(cx, node).await.contains(service)
                 && excused.insert(service.clone())

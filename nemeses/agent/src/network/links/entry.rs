@@ -69,10 +69,14 @@ impl Entry {
             }
             return output.passed.push(packet);
         }
-        if let LinkEffect::DropConnections(share) = self.fault.effect
-            && !self.connections.is_cut_off(&packet, share)
-        {
-            return output.passed.push(packet);
+        if let LinkEffect::DropConnections(share) = self.fault.effect {
+            if !self.connections.is_cut_off(&packet, share) {
+                return output.passed.push(packet);
+            }
+            // A handshake may be that of a probe, so it is no evidence that a client was cut off.
+            if packet.headers.is_some_and(|headers| headers.opens_connection) {
+                return output.dropped.push(packet);
+            }
         }
         let is_of_store =
             packet.headers.is_some_and(|headers| self.fault.is_store_traffic(&headers));
