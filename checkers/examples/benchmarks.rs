@@ -93,7 +93,40 @@ fn rows() -> Vec<Row> {
         store("rw-register", "serializable store", StrictSerializable, strict, 100_000),
         replicated(StrictSerializable, "serializable"),
         replicated(Snapshot, "snapshot-isolation"),
+        row("stream", "transactions that send twice and poll", || stream(1_000_000)),
     ]
+}
+
+/// Transactions of eight clients. Each sends to two partitions, and polls the one that is its own.
+fn stream(operations: u32) -> History {
+    let mut random = Random::new(42);
+    let mut lengths = [0; 8];
+    let mut unpolled = [const { Vec::new() }; 8];
+    let mut builder = deposed_history::HistoryBuilder::new(Header::default());
+    for number in 0..i64::from(operations) {
+        let own = random.below(8) as usize;
+        let polled =
+            Value::Map(vec![(format!("p{own}").into(), std::mem::take(&mut unpolled[own]).into())]);
+        let mut request = vec![Value::List(vec!["poll".into()])];
+        let mut reply = vec![Value::pair("poll", polled)];
+        // The last transactions only poll, so that every record is delivered.
+        let sends = if number + 1000 < i64::from(operations) { 2 } else { 0 };
+        for value in (2 * number..).take(sends) {
+            let partition = random.below(8) as usize;
+            let record = Value::pair(lengths[partition], value);
+            let send =
+                |value| Value::List(vec!["send".into(), format!("p{partition}").into(), value]);
+            request.push(send(value.into()));
+            reply.push(send(record.clone()));
+            unpolled[partition].push(record);
+            lengths[partition] += 1;
+        }
+        for (kind, steps) in [(OpType::Invoke, request), (OpType::Ok, reply)] {
+            let op = Op::new(kind, Process::Client(own as u32), "txn", steps.into());
+            builder.push(&Op { index: 2 * number as u64 + u64::from(kind == OpType::Ok), ..op });
+        }
+    }
+    builder.finish()
 }
 
 /// Linearizable queue operations over five values, five at a time, 20% of them indeterminate.

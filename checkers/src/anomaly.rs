@@ -85,8 +85,8 @@ impl Anomaly {
     pub fn argument(&self) -> impl Iterator<Item = String> + '_ {
         let steps = || self.edges.iter().map(|edge| &*edge.because).filter(|why| !why.is_empty());
         let reports = |why: &str| self.sentences.iter().any(|sentence| sentence.contains(why));
-        let unreported =
-            steps().filter(|_| !steps().any(reports)).map(|why| format!("{}.", capital(why)));
+        let are_reported = steps().any(reports);
+        let unreported = steps().filter(|_| !are_reported).map(|why| format!("{}.", capital(why)));
         let unreported: Vec<String> = unreported.collect();
         self.sentences.iter().cloned().chain(unreported)
     }

@@ -102,6 +102,20 @@ anomaly_kinds! {
     ReorderedDelivery = "reordered-delivery" breaks [Fifo];
     /// A log listed two writes against their order in real time, or in another read.
     ReorderedLog = "reordered-log" breaks [LogOrder];
+    /// Two records of a partition have the same offset.
+    InconsistentOffsets = "inconsistent-offsets" breaks [LogOrder];
+    /// A consumer, or its group, passed over a record.
+    PollSkip = "poll-skip" breaks [Delivery];
+    /// A consumer got an offset that was no higher than its last.
+    NonmonotonicPoll = "nonmonotonic-poll" breaks [Delivery];
+    /// A consumer got a record before its transaction asked to commit.
+    UncommittedRead = "uncommitted-read" breaks [Isolation];
+    /// Only some records of a transaction took effect.
+    TornTransaction = "torn-transaction" breaks [Isolation];
+    /// Two transactions committed that they had consumed the same record.
+    ConsumedTwice = "consumed-twice" breaks [WritesOnce];
+    /// A producer or a consumer committed after a successor had taken over.
+    ZombieCommit = "zombie-commit" breaks [ZombieFencing];
     /// An element was returned before anyone tried to add it.
     UnexpectedElement = "unexpected-element" breaks [Integrity];
     /// Two operations generated the same id.

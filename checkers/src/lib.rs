@@ -41,6 +41,7 @@ mod prefix;
 #[path = "../tests/random/mod.rs"]
 mod random;
 mod registry;
+mod stream;
 pub mod transactions;
 mod waiving;
 
@@ -60,6 +61,7 @@ pub use invariants::{
 pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};
 pub use registry::{MODELS, ModelError, ModelOptions, NamedModel, checker, model_guarantees};
+pub use stream::{Stream, late_commits};
 pub use transactions::{ListAppend, LongFork, READ_RANGE, RwRegister};
 
 use deposed_history::History;

@@ -8,7 +8,7 @@ use crate::linearizable::models::{MultiRegister, Register};
 use crate::{
     Analysis, Bank, Budget, Checker, Consistency, CounterBounds, Fencing, Guarantee, Guarantees,
     LeaseExpiry, Linearizable, ListAppend, LogContents, LongFork, ModelKind, RwRegister, SetFull,
-    Staleness, TotalQueue, UniqueIds, Waived,
+    Staleness, Stream, TotalQueue, UniqueIds, Waived,
 };
 
 /// The user's options for a model.
@@ -77,7 +77,7 @@ pub fn checker(name: &str, options: &ModelOptions) -> Result<Box<dyn Checker>, M
     if model == "multi-register" {
         return linearizable(
             options,
-            Linearizable::with_model(MultiRegister { initial: Some(initial) }),
+            Linearizable::multi_register(MultiRegister { initial: Some(initial) }),
         );
     }
     let register = Register { cas: model == "cas-register", initial: Some(initial) };
@@ -89,7 +89,7 @@ pub fn checker(name: &str, options: &ModelOptions) -> Result<Box<dyn Checker>, M
 pub fn model_guarantees(name: &str, options: &ModelOptions) -> Vec<Guarantee> {
     use Guarantee::{
         CounterBounds, Durability, Fencing, Fifo, Isolation, LeaseExpiry, Linearizability,
-        MutualExclusion, WritesOnce,
+        MutualExclusion, WritesOnce, ZombieFencing,
     };
     match name.split(':').next().unwrap_or_default() {
         "register" | "cas-register" | "multi-register" => vec![Linearizability],
@@ -101,6 +101,7 @@ pub fn model_guarantees(name: &str, options: &ModelOptions) -> Vec<Guarantee> {
         "counter-bounds" => vec![CounterBounds],
         "lease-expiry" => vec![LeaseExpiry],
         "list-append" | "rw-register" => vec![Isolation],
+        "stream" => vec![Durability, WritesOnce, Isolation, ZombieFencing],
         "fenced-lock" => vec![Linearizability, WritesOnce, MutualExclusion, Fencing],
         _ => Vec::new(),
     }
@@ -279,6 +280,14 @@ pub static MODELS: &[NamedModel] = &[
         name: "bank:overdraft",
         about: "like bank, but balances may be negative",
         make: |options| by_key(options, Bank { negative_balances: true, ..Bank::default() }),
+    },
+    NamedModel {
+        name: "stream",
+        about: "partitions with offsets, as in Jepsen's kafka: send, poll, txn; read-committed by default",
+        make: |options| match options.consistency {
+            Some(_) => transactional(options, |consistency| Stream { consistency }),
+            None => plain(options, Stream::new(&options.guarantees)),
+        },
     },
     NamedModel {
         name: "long-fork",

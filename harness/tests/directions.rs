@@ -192,6 +192,7 @@ fn verifiers_import_nothing_from_the_checkers_that_they_verify() {
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
         ("fencing", &["Guarantees"][..]),
         ("invariants", &[]),
+        ("stream", &["stream::claim"]),
         (
             "linearizable",
             &[

@@ -10,11 +10,13 @@ from deposed_client import Fail, Ok, Session, classified
 
 SUPPORTS = """read write cas watch append acquire renew release fenced-write put-leased list-txn
 register-txn bank-transfer bank-read set-add set-read counter-add counter-read enqueue
-dequeue delete write-text read-text replica-txn range-txn""".split()
+dequeue delete write-text read-text replica-txn range-txn stream-send stream-poll stream-commit
+stream-read stream-txn stream-abort stream-begin stream-end""".split()
 
-registers, expiries, holders = {}, {}, {}
+registers, expiries, holders, open_txns = {}, {}, {}, {}
 lists = collections.defaultdict(list)
 numbers = collections.Counter()
+aborted = set()
 revisions = itertools.count(1)
 
 
@@ -32,6 +34,33 @@ def transaction_step(f, step):
         case _, ["w", key, value]:
             registers[key] = value
     return step
+
+
+def committed(partition):
+    """Returns the committed records before the first of an open transaction."""
+    pending = [value for sends in open_txns.values() for _, name, value in sends if name == partition]
+    records = itertools.takewhile(lambda record: record[1] not in pending, lists[partition])
+    return [record for record in records if (partition, record[1]) not in aborted]
+
+
+def stream_steps(steps):
+    """Every poll starts at the group's committed offsets, so it calls all partitions reassigned."""
+    commits = [step[1:] for step in steps if step[0] == "commit"]
+    if any(first < numbers[partition] for partition, (first, _) in commits):
+        raise Fail("stale-token")
+    for partition, (_, last) in commits:
+        numbers[partition] = last + 1
+    results = list(steps)
+    for index, (f, *arguments) in sorted(enumerate(steps), key=lambda step: step[1][0] != "poll"):
+        if f == "poll":
+            partitions = [f"{arguments[0]}-{number}" for number in range(4)]
+            unread = {name: [r for r in committed(name) if r[0] >= numbers[name]] for name in partitions}
+            results[index] = [f, {name: records[:9] for name, records in unread.items() if records}, partitions]
+        elif f == "send":
+            partition, value = arguments
+            results[index] = [f, partition, [len(lists[partition]), value]]
+            lists[partition].append(results[index][2])
+    return results
 
 
 @classified
@@ -88,6 +117,22 @@ def perform(session, f, value):
             lists["queue"].append(element)
         case "dequeue", _:
             return Ok(value=lists["queue"].pop(0) if lists["queue"] else None)
+        case "stream-send" | "stream-poll" | "stream-commit" | "stream-txn", steps:
+            return stream_steps(steps)
+        case "stream-abort", _:
+            raise Fail("rolled-back")
+        case "stream-read", [partition, _]:
+            return [partition, {"values": committed(partition)}]
+        case "stream-begin", [producer, sends]:
+            # In place of a timeout, any other transaction that has records is aborted too.
+            for other in [name for name in open_txns if open_txns[name]]:
+                aborted.update((partition, value) for _, partition, value in open_txns.pop(other))
+            open_txns[producer] = sends
+            return [producer, stream_steps(sends)]
+        case "stream-end", [producer, sends]:
+            if open_txns.get(producer) != sends:
+                raise Fail("stale-token")
+            del open_txns[producer]
 
 
 Session(SUPPORTS).serve(perform)

@@ -23,6 +23,7 @@ macro_rules! template {
 
 /// The protocols for which deposed has a client.
 pub static PROTOCOLS: &[ProtocolTemplate] = &[
+    template!("kafka", 9092),
     template!("mongodb", 27017),
     template!("mysql", 3306),
     template!("postgres", 5432),

@@ -54,12 +54,16 @@ pub enum Guarantee {
     CounterBounds,
     /// Watchers see every change in order.
     ChangeEvents,
+    /// Consumers get every record in order.
+    Delivery,
     /// One lock holder at a time.
     MutualExclusion,
     /// Leases expire on time.
     LeaseExpiry,
     /// Stale tokens are fenced.
     Fencing,
+    /// A producer or a consumer that has been replaced cannot commit.
+    ZombieFencing,
     /// One leader at a time.
     OneLeader,
     /// Replicas converge.
@@ -78,7 +82,7 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// All guarantees, in the order in which tables list them.
-    pub const ALL: [Self; 20] = *Self::VARIANTS.as_array().expect("one for each variant");
+    pub const ALL: [Self; 22] = *Self::VARIANTS.as_array().expect("one for each variant");
 
     /// Returns the name that files use: `linearizable_reads`.
     pub fn name(self) -> String {
@@ -98,9 +102,11 @@ impl Guarantee {
             Self::Integrity => "Only written data is returned",
             Self::CounterBounds => "A counter stays within its bounds",
             Self::ChangeEvents => "Watchers see every change in order",
+            Self::Delivery => "Consumers get every record in order",
             Self::MutualExclusion => "One lock holder at a time",
             Self::LeaseExpiry => "Leases expire on time",
             Self::Fencing => "Stale tokens are fenced",
+            Self::ZombieFencing => "Replaced clients cannot commit",
             Self::OneLeader => "One leader at a time",
             Self::Convergence => "Replicas converge",
             Self::Damage => "Damage is not served or spread",
@@ -122,10 +128,11 @@ impl Guarantee {
             Self::Fifo => &["fifo"],
             Self::LogOrder | Self::Integrity => &[],
             Self::CounterBounds => &["durability", "linearizable_reads"],
-            Self::ChangeEvents => &[],
+            Self::ChangeEvents | Self::Delivery => &[],
             Self::MutualExclusion => &["mutex", "lease"],
             Self::LeaseExpiry => &["lease"],
             Self::Fencing => &["fencing", "validated_tokens"],
+            Self::ZombieFencing => &["fencing"],
             Self::OneLeader => &["lease", "one_leader_per_epoch"],
             Self::Convergence => &["convergence"],
             Self::Damage => &["damage", "repairs_damage", "survives_amnesia"],
@@ -492,7 +499,7 @@ impl Guarantees {
             Guarantee::LinearizableReads | Guarantee::Linearizability => !self.linearizable_reads,
             Guarantee::WritesOnce => !self.checks_writes_once(),
             Guarantee::MutualExclusion => !self.mutex && !self.checks_leases(),
-            Guarantee::Fencing => !self.fencing,
+            Guarantee::Fencing | Guarantee::ZombieFencing => !self.fencing,
             Guarantee::OneLeader => !self.checks_leases(),
             Guarantee::Convergence => !self.convergence,
             Guarantee::Progress => !self.progress,

@@ -24,9 +24,9 @@ impl Waived {
     /// Waives what a setting promises, and every guarantee that needs that.
     pub(crate) fn lift(&mut self, setting: &'static str, reason: &'static str) {
         use Guarantee::{
-            ChangeEvents, Convergence, CounterBounds, Durability, Fencing, Fifo, Isolation,
-            LeaseExpiry, Linearizability, LinearizableReads, LogOrder, MutualExclusion, OneLeader,
-            Progress, WritesOnce,
+            ChangeEvents, Convergence, CounterBounds, Delivery, Durability, Fencing, Fifo,
+            Isolation, LeaseExpiry, Linearizability, LinearizableReads, LogOrder, MutualExclusion,
+            OneLeader, Progress, WritesOnce, ZombieFencing,
         };
         let guarantees: &[Guarantee] = match setting {
             // Locks and tokens have settings of their own, since a store may keep them and lose other writes.
@@ -40,13 +40,15 @@ impl Waived {
                 LogOrder,
                 CounterBounds,
                 ChangeEvents,
+                Delivery,
+                ZombieFencing,
                 LeaseExpiry,
             ],
             // The checks of transactions and counters go on, and ask less.
             "linearizable_reads" => &[LinearizableReads, LeaseExpiry],
             "lease" => &[MutualExclusion, OneLeader, LeaseExpiry],
             "mutex" => &[MutualExclusion],
-            "fencing" => &[Fencing],
+            "fencing" => &[Fencing, ZombieFencing],
             "isolation" => &[Isolation],
             "writes_once" => &[WritesOnce],
             "convergence" => &[Convergence],

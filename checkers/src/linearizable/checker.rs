@@ -11,7 +11,7 @@ use super::register::versions::without_versions;
 use super::search::effort::easy_keys_first;
 use super::search_checker::{LockChecker, SearchChecker};
 use super::time::Time;
-use super::unique_queue;
+use super::{unique_queue, unique_registers};
 use crate::analysis::counted;
 use crate::{Analysis, Anomaly, Budget, Checker, Undecided, Waived};
 
@@ -79,7 +79,7 @@ impl Linearizable {
             ModelKind::Register => Self::register(Register::new(false)),
             ModelKind::CasRegister => Self::register(Register::new(true)),
             ModelKind::Kv => Self::with_model(Kv).keyed(true),
-            ModelKind::MultiRegister => Self::with_model(MultiRegister::default()),
+            ModelKind::MultiRegister => Self::multi_register(MultiRegister::default()),
             ModelKind::Mutex => Self::with_model(Mutex),
             ModelKind::Lock => Self::with_checker(LockChecker),
             ModelKind::FifoQueue => {
@@ -93,6 +93,11 @@ impl Linearizable {
     /// Creates a checker for a register with a configurable initial value.
     pub fn register(model: Register) -> Self {
         Self::with_checker(RegisterChecker(model))
+    }
+
+    /// Creates a checker for several registers with a configurable initial value.
+    pub fn multi_register(model: MultiRegister) -> Self {
+        Self::with_checker(SearchChecker::after(unique_registers::decide, model))
     }
 
     /// Creates a checker for a custom model.

@@ -3,6 +3,7 @@
 use super::decide::{
     Decision, ObjectChecker, REDUCTION_SHARE, conclude, decide_unparsed, refute_window,
 };
+use super::model::Model;
 use super::models::Lock;
 use super::object::Scope;
 use super::operation::{ParseError, TimedOp, parse_all};
@@ -16,13 +17,13 @@ use crate::Exhausted;
 use crate::budget::Reservation;
 
 /// An algorithm that decides some histories without a search, and returns `None` for the others.
-type Direct<Op> = fn(Scope<'_>, &[TimedOp<Op>]) -> Option<Decision>;
+type Direct<M> = fn(&M, Scope<'_>, &[TimedOp<<M as Model>::Op>]) -> Option<Decision>;
 
 /// Checks any model by search.
 pub(crate) struct SearchChecker<M: Reductions> {
     model: M,
     /// Tried before the first search.
-    direct: Option<Direct<M::Op>>,
+    direct: Option<Direct<M>>,
 }
 
 impl<M: Reductions> SearchChecker<M> {
@@ -31,7 +32,7 @@ impl<M: Reductions> SearchChecker<M> {
     }
 
     /// Creates a checker that searches only if `direct` is inconclusive.
-    pub(crate) const fn after(direct: Direct<M::Op>, model: M) -> Self {
+    pub(crate) const fn after(direct: Direct<M>, model: M) -> Self {
         Self { model, direct: Some(direct) }
     }
 
@@ -43,7 +44,7 @@ impl<M: Reductions> SearchChecker<M> {
     ) -> Result<Decision, Exhausted> {
         let Self { model, direct } = self;
         let without_search = match effort {
-            Effort::Quick => direct.and_then(|direct| direct(scope, ops)),
+            Effort::Quick => direct.and_then(|direct| direct(model, scope, ops)),
             Effort::Full => {
                 let (automaton, entries) = ModelAutomaton::encode(model, ops, scope.budget)?;
                 refute_window(model, scope, (automaton.with_weakenings(), entries))

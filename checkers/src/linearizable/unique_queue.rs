@@ -36,17 +36,17 @@ type Operation = TimedOp<QueueOp>;
 
 /// Decides a queue from its unique values. If some values repeat, this can refute the history but
 /// not accept it.
-pub(crate) fn decide(scope: Scope<'_>, ops: &[Operation]) -> Option<Decision> {
+pub(crate) fn decide(model: &FifoQueue, scope: Scope<'_>, ops: &[Operation]) -> Option<Decision> {
     let repeated = repeated_values(ops);
     let violation = match check(ops, &repeated) {
         Ok(_) if !repeated.is_empty() => return None,
         Ok(lifetimes) => {
-            return Some(certify(&FifoQueue, scope, &linearize(ops, &lifetimes)?, Method::Direct));
+            return Some(certify(model, scope, &linearize(ops, &lifetimes)?, Method::Direct));
         }
         Err(violation) => violation,
     };
     let scope = Scope { budget: &scope.budget.share(VERIFICATION_SHARE), ..scope };
-    report(&FifoQueue, scope, &violation.witness(ops), |_| violation.kind).violation()
+    report(model, scope, &violation.witness(ops), |_| violation.kind).violation()
 }
 
 fn repeated_values(ops: &[Operation]) -> FxHashSet<&Value> {

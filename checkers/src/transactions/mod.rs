@@ -52,4 +52,5 @@ pub use list_append::ListAppend;
 pub use long_fork::LongFork;
 pub use predicates::READ_RANGE;
 pub use rw_register::RwRegister;
+pub(crate) use rw_register::serial_order;
 pub use witness::explain::txn_text;

@@ -40,6 +40,7 @@ const CASES: &[Case] = &[
     case("rw-register", ("txn", "[[:w :x 1]]"), &[("txn", "[[:r :x 7]]")]),
     case("bank", ("read", "{0 10}"), &[("read", "{0 -1}")]),
     case("bank:overdraft", ("read", "{0 10}"), &[("read", "{0 10}"), ("read", "{0 9}")]),
+    case("stream", ("send", "[[:send :p 1]]"), &[("poll", "[[:poll {:p [[0 7]]}]]")]),
     case(
         "long-fork",
         ("txn", "[[:r 0 nil] [:r 1 nil]]"),
@@ -65,6 +66,10 @@ const FUNCTIONS: &[&str] = &[
     "generate",
     "grant",
     "transfer",
+    "send",
+    "poll",
+    "begin",
+    "end",
     "frobnicate",
     "\"\"",
 ];

@@ -64,6 +64,7 @@ fn wrote_only_fresh_keys(history: &History, start: Position) -> bool {
     let (load, finals) = calls.split_at(calls.partition_point(|call| call.invocation() < start));
     let used: BTreeSet<_> = load.iter().filter_map(key).collect();
     // A transaction names its keys in its steps, and those of the final phase are always fresh.
+    // A stream has no fresh partitions, and its `send` or `begin` has no key.
     finals.iter().filter(|call| serves_write(history, call) == Some(true)).all(|call| {
         Function::of(history, call) == Some(Function::Txn)
             || key(call).is_some_and(|key| !used.contains(&key))

@@ -45,7 +45,9 @@ impl Column {
                 guarantee,
                 Guarantee::WritesOnce
                     | Guarantee::LogOrder
+                    | Guarantee::Delivery
                     | Guarantee::Fencing
+                    | Guarantee::ZombieFencing
                     | Guarantee::Recovery
                     | Guarantee::NoCrash
             ),
@@ -63,9 +65,10 @@ impl Column {
                 !matches!(self, Self::NoFaults)
             }
             // A crash point picks a moment between two file operations, not between two timers.
-            Guarantee::MutualExclusion | Guarantee::LeaseExpiry | Guarantee::Fencing => {
-                !matches!(self, Self::CrashPoints)
-            }
+            Guarantee::MutualExclusion
+            | Guarantee::LeaseExpiry
+            | Guarantee::Fencing
+            | Guarantee::ZombieFencing => !matches!(self, Self::CrashPoints),
             // Amid a storm's own restarts, an exit is excused and the store is started again.
             Guarantee::NoCrash => !matches!(self, Self::Family(FaultFamily::Storm)),
             // It takes a leader that was replaced without being asked.

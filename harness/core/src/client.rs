@@ -21,6 +21,8 @@ pub struct Invocation {
     /// If this operation succeeds, the client must then act like a stopped process until its next
     /// operation: no heartbeats or other background activity.
     pub then_suspend: bool,
+    /// After this operation the client ends without a word to the store, and a new process takes its place.
+    pub then_crash: bool,
     /// The operation only holds the value that it returns, until the same client gets an
     /// [`Invocation::ACK`] of it. That is sent before the client's next operation, and so only if
     /// the result was recorded. An operation with an unknown result is thus recorded as `fail`.
@@ -38,8 +40,16 @@ impl Invocation {
     /// Creates an invocation that is recorded under its own name.
     pub fn new(name: impl Into<Arc<str>>, value: Value) -> Self {
         let name = name.into();
-        let (then_suspend, then_ack, padding, patience) = Default::default();
-        Self { f: name.clone(), name, value, then_suspend, then_ack, padding, patience }
+        Self {
+            f: name.clone(),
+            name,
+            value,
+            then_suspend: false,
+            then_crash: false,
+            then_ack: false,
+            padding: 0,
+            patience: None,
+        }
     }
 
     /// Sets the function recorded in the history.

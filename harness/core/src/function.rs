@@ -70,6 +70,16 @@ pub enum Function {
     Release,
     /// Writes to a resource under a fencing token.
     FencedWrite,
+    /// Appends a record to a partition of a stream.
+    Send,
+    /// Takes the next records for a consumer.
+    Poll,
+    /// Marks offsets as consumed by a group.
+    Commit,
+    /// Takes over the identity of a producer, and leaves a transaction open.
+    Begin,
+    /// Commits that transaction.
+    End,
 }
 
 /// The outcome of an operation, as evidence about the store.
@@ -104,6 +114,11 @@ impl Function {
             "renew" => Self::Renew,
             "release" => Self::Release,
             "fenced-write" => Self::FencedWrite,
+            "send" => Self::Send,
+            "poll" => Self::Poll,
+            "commit" => Self::Commit,
+            "begin" => Self::Begin,
+            "end" => Self::End,
             _ => return None,
         })
     }
@@ -119,7 +134,8 @@ impl Function {
             matches!(step.as_list().and_then(|step| step.first()?.as_str()), Some("r" | READ_RANGE))
         };
         match self {
-            Self::Read | Self::Watch => false,
+            // A committed offset says nothing about whether partitions take records.
+            Self::Read | Self::Watch | Self::Poll | Self::Commit => false,
             Self::Txn => argument.as_list().is_some_and(|steps| !steps.iter().all(is_read)),
             _ => true,
         }
@@ -146,7 +162,14 @@ impl Answer {
             (_, OpType::Fail, Some(PRECONDITION | ROLLED_BACK))
             | (Some(Function::Acquire), OpType::Fail, Some(LOCKED))
             | (
-                Some(Function::FencedWrite | Function::Renew | Function::Release),
+                Some(
+                    Function::FencedWrite
+                    | Function::Renew
+                    | Function::Release
+                    | Function::Commit
+                    | Function::Txn
+                    | Function::End,
+                ),
                 OpType::Fail,
                 Some(STALE_TOKEN),
             ) => Self::Declined,

@@ -25,6 +25,9 @@ pub struct Protection {
     /// The faults that challenge it. If empty, those that depose a leader.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<FaultSpec>,
+    /// A fault that must come before each of those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<FaultSpec>,
     /// Its effect and its limits.
     pub note: Option<String>,
 }

@@ -719,7 +719,8 @@ impl Interpreter {
             Function::named(&op.f),
             Some(Function::Renew | Function::Release | Function::FencedWrite)
         );
-        if slot.is_stuck(&op, is_write, STUCK_NS.max(self.start_time)) && !holds_lock {
+        let is_stuck = slot.is_stuck(&op, is_write, STUCK_NS.max(self.start_time)) && !holds_lock;
+        if is_stuck || flight.op.then_crash {
             slot.replace_client(Worker::start(&self.context, thread, slot.node.clone()));
             // A new client is a new process, as after an indeterminate result.
             self.threads.end(thread, OpType::Info);

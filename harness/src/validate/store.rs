@@ -52,7 +52,8 @@ pub(crate) struct Store {
 }
 
 /// The operations of the client protocol that add a value to a collection.
-const ADDING_OPS: [&str; 4] = ["append", "set-add", "enqueue", "list-txn"];
+const ADDING_OPS: [&str; 6] =
+    ["append", "set-add", "enqueue", "list-txn", "stream-send", "stream-txn"];
 
 /// A workload that a store supports.
 #[derive(Debug, Clone)]

@@ -39,10 +39,11 @@ const ROWS: &[&[Guarantee]] = &[
         Fifo,
         Guarantee::LogOrder,
         ChangeEvents,
+        Delivery,
         MutualExclusion,
         LeaseExpiry,
     ],
-    &[Fencing],
+    &[Fencing, ZombieFencing],
 ];
 
 impl<'a> Violation<'a> {

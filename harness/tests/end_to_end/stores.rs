@@ -62,7 +62,9 @@ fn zookeeper_fences_a_suspended_lock_holder() {
 
 #[test]
 fn nats_returns_what_was_published() {
-    Sandbox::new().run(&format!("run nats {}", until_writes(100))).exits(0);
+    Sandbox::new()
+        .run(&format!("run nats --workload failover-log,stream {}", until_writes(200)))
+        .exits(0);
 }
 
 #[test]
@@ -114,6 +116,18 @@ fn mongodb_loses_writes_only_if_one_member_acknowledges_them() {
         .exits(1)
         .prints(&["acknowledged writes lost"]);
     sandbox.run(&run).exits(0);
+}
+
+#[test]
+#[ignore = "it needs Maven, and `.ci/soak` runs it"]
+fn kafka_loses_records_only_if_the_leader_alone_acknowledges_them() {
+    let run = "run kafka --faults partition:primaries --rate 60 --time 30s";
+    let sandbox = Sandbox::new();
+    sandbox
+        .run(&format!("{run} --set acks=1 --guarantee durability=true"))
+        .exits(1)
+        .prints(&["acknowledged writes lost"]);
+    sandbox.run(&format!("{run} --workload stream,stream-txn")).exits(0);
 }
 
 #[test]

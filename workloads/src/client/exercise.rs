@@ -74,6 +74,9 @@ fn for_round(name: &str, example: &str, round: u16) -> String {
     if round == 0 || text.is_empty() {
         return text;
     }
+    if name.starts_with("stream-") {
+        return text.replace("example", &format!("example{round}"));
+    }
     let moved = match name {
         "set-add" | "set-read" => shifted(&parse(&text), round),
         _ if name.ends_with("-txn") => with_shifted_keys(&parse(&text), round * 10),
@@ -157,6 +160,7 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
             Some(("object-0", _)) => has("write-text"),
             None if ["replica-txn", "range-txn"].contains(&&*op.name) => has("list-txn"),
             Some(("log-0", _)) => has("append"),
+            Some(("example-0", _)) => has("stream-send"),
             Some(("lock-0", _)) => has("acquire"),
             Some(("volume", _)) => has("fenced-write") && !has("acquire"),
             _ => true,
@@ -166,7 +170,10 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
 async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Result<Value, String> {
     let deadline = Instant::now() + MAX_LAG;
     let repeatable = ClientOperation::parse(op).is_ok_and(|operation| may_lag(&operation));
-    if matches!(ClientOperation::parse(op), Ok(ClientOperation::RollbackTxn(_))) {
+    if matches!(
+        ClientOperation::parse(op),
+        Ok(ClientOperation::RollbackTxn(_) | ClientOperation::StreamAbort(_))
+    ) {
         return match client.invoke(op).await {
             Err(ClientError::Definite(error)) if error == ROLLED_BACK => Ok(Value::Nil),
             Err(error) => Err(format!("failed: {error}")),
@@ -185,7 +192,14 @@ async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Resul
         {
             return Err("must fail with the error `precondition` when it is repeated".into());
         }
-        if expected.is_empty() || agrees(&parse(expected), &value) {
+        let is_as_expected = match expected {
+            "" => true,
+            _ if op.name.starts_with("stream-") => {
+                record_values(&parse(expected)) == record_values(&value)
+            }
+            _ => agrees(&parse(expected), &value),
+        };
+        if is_as_expected {
             return Ok(value);
         }
         if !repeatable || Instant::now() > deadline {
@@ -210,7 +224,21 @@ fn may_lag(operation: &ClientOperation<'_>) -> bool {
             | CounterRead
             | Watch { .. }
             | Dequeue
+            | StreamPoll { .. }
+            | StreamRead { .. }
     )
+}
+
+/// Returns the values of the records in a reply about a stream. The store chooses their offsets.
+fn record_values(reply: &Value) -> Vec<i64> {
+    match reply {
+        Value::List(items) => match items[..] {
+            [Value::Int(_), Value::Int(value)] => vec![value],
+            _ => items.iter().flat_map(record_values).collect(),
+        },
+        Value::Map(fields) => fields.iter().flat_map(|(_, field)| record_values(field)).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Compares a reply with the example, ignoring extra fields and numbers that the store chooses.

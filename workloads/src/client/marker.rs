@@ -49,6 +49,13 @@ impl Marker {
                 json!([["r", n, null]]),
                 json!(-n),
             ),
+            (
+                "stream-send",
+                json!([["send", "marker-0", n]]),
+                "stream-read",
+                json!(["marker-0", null]),
+                json!(n),
+            ),
             ("enqueue", json!(n), "dequeue", json!(null), json!(n)),
         ];
         let mut choices = choices.into_iter();

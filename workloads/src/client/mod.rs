@@ -31,7 +31,7 @@ use deposed_core::ClientKind;
 
 pub use exercise::{Mismatch, exercise};
 pub use marker::Marker;
-pub use operation::{ClientOperation, MicroOp};
+pub use operation::{ClientOperation, MicroOp, STREAM_PARTITIONS, StreamStep};
 pub(crate) use operation::{LOG_PREFIX, VOLUME};
 pub(crate) use programs::{BundledProgram, PROGRAMS};
 pub use stdio::{ClientSource, ClientSpec, OnNodes, marker_prefix, program_leaders, serve_client};

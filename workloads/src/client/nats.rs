@@ -4,6 +4,9 @@
 //! it, so a replica that lags cannot make messages look lost. JetStream's API is called through plain
 //! requests, which the driver never repeats.
 //!
+//! A partition is a subject too, and the offset of a record is its sequence number. Every consumer fetches all
+//! partitions, and starts at the offsets that were last committed to a subject beside each.
+//!
 //! | Error | Outcome |
 //! |---|---|
 //! | any error while connecting or reading | fail |
@@ -11,12 +14,15 @@
 //! | a publish has no responders | fail |
 //! | a publish times out, loses its connection or returns a JetStream error | **info** |
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_nats::connection::State;
 use async_nats::{Client, ConnectOptions, RequestError, RequestErrorKind};
 use async_trait::async_trait;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use deposed_core::{
     ClientError, ClientKind, DAMAGED, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe,
     ProbeError, SettingError,
@@ -26,15 +32,27 @@ use futures_util::StreamExt;
 use serde_json::{Value as Json, json};
 
 use super::driver::{Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, probe};
-use super::operation::ClientOperation;
+use super::operation::{ClientOperation, STREAM_PARTITIONS, StreamStep};
 
 const MARKER_PREFIX: &str = "marker ";
 const STREAM_NOT_FOUND: u32 = 10059;
+const MESSAGE_NOT_FOUND: u32 = 10037;
+/// The most messages that a poll fetches from one partition. Each takes a request.
+const POLLED_MAX: usize = 16;
 
 /// The client selected by `kind = "nats"`. Its stream must exist, with the subjects `STREAM.*`.
 pub(super) const KIND: ClientKind = ClientKind {
     name: "nats",
-    supports: &["append", "read", "set-add", "set-read"],
+    supports: &[
+        "append",
+        "read",
+        "set-add",
+        "set-read",
+        "stream-send",
+        "stream-poll",
+        "stream-commit",
+        "stream-read",
+    ],
     settings: &["stream"],
     namespace: Some("stream"),
     endpoint,
@@ -68,7 +86,11 @@ impl Nats {
         // Zero would mean no limit. A reconnection discards pending messages.
         let options = ConnectOptions::new().max_reconnects(1).ignore_discovered_servers();
         let client = options.request_timeout(None).connect(self.addr.to_string()).await;
-        Ok(Stream { client: client.map_err(unknown)?, name: self.stream.clone() })
+        Ok(Stream {
+            client: client.map_err(unknown)?,
+            name: self.stream.clone(),
+            positions: BTreeMap::new(),
+        })
     }
 
     /// Returns this server's name and the stream's state as seen through it.
@@ -110,6 +132,8 @@ impl Probe for Nats {
 struct Stream {
     client: Client,
     name: String,
+    /// The next offset to fetch from each partition that has been polled.
+    positions: BTreeMap<String, u64>,
 }
 
 #[async_trait]
@@ -124,14 +148,43 @@ impl Connection for Stream {
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
         match ClientOperation::parse(op)? {
-            ClientOperation::Append { key, id } => attempt.mutate(self.publish(key, id)).await,
-            ClientOperation::ReadLog { key } => {
-                let ids = attempt.query(self.read(key)).await?;
-                Ok(json!({ "values": ids }).into())
+            ClientOperation::Append { key, id } => {
+                attempt.mutate(self.publish(key, id)).await.map(|_| Value::Nil)
             }
-            ClientOperation::SetAdd(n) => attempt.mutate(self.publish("set", &n.to_string())).await,
-            ClientOperation::SetRead => {
-                Ok(Value::List(attempt.query(self.read("set")).await?.iter().map(decode).collect()))
+            ClientOperation::ReadLog { key } => {
+                let messages = attempt.query(self.read(key)).await?;
+                Ok(json!({ "values": Vec::from_iter(messages.iter().map(|(_, body)| body)) })
+                    .into())
+            }
+            ClientOperation::SetAdd(n) => {
+                attempt.mutate(self.publish("set", &n.to_string())).await.map(|_| Value::Nil)
+            }
+            ClientOperation::SetRead => Ok(Value::List(
+                attempt
+                    .query(self.read("set"))
+                    .await?
+                    .iter()
+                    .map(|(_, body)| decode(body))
+                    .collect(),
+            )),
+            ClientOperation::StreamSend { partition, value } => {
+                let offset = attempt.mutate(self.publish(partition, &value.to_string())).await?;
+                Ok(json!([["send", partition, [offset, value]]]).into())
+            }
+            ClientOperation::StreamRead { partition } => {
+                let messages = attempt.query(self.read(partition)).await?;
+                let records = messages.iter().map(|(offset, body)| json!([offset, decode(body)]));
+                Ok(json!({ "values": Vec::from_iter(records) }).into())
+            }
+            ClientOperation::StreamPoll { stream } => attempt.query(self.poll(stream)).await,
+            ClientOperation::StreamCommit(steps) => {
+                for step in steps {
+                    if let StreamStep::Commit { partition, last } = step {
+                        let next = (last + 1).to_string();
+                        attempt.mutate(self.publish(&committed(partition), &next)).await?;
+                    }
+                }
+                Ok(Value::Nil)
             }
             _ => Err(ClientOperation::unsupported(op)),
         }
@@ -149,8 +202,54 @@ impl Stream {
         self.request(subject, body).await?.get("error").map_or(Ok(()), |error| Err(unknown(error)))
     }
 
-    async fn publish(&self, key: &str, body: &str) -> Result<Value, DriverError> {
-        self.command(format!("{}.{key}", self.name), body).await.map(|()| Value::Nil)
+    /// Returns the sequence number of the message.
+    async fn publish(&self, key: &str, body: &str) -> Result<u64, DriverError> {
+        let reply = self.request(format!("{}.{key}", self.name), body).await?;
+        let sequence = reply["seq"].as_u64().filter(|_| reply.get("error").is_none());
+        sequence.ok_or_else(|| unknown(&reply["error"]))
+    }
+
+    /// Returns the sequence number and the body of the message that a query selects, if there is one.
+    async fn fetch(&self, query: Json) -> Result<Option<(u64, String)>, DriverError> {
+        let subject = format!("$JS.API.STREAM.MSG.GET.{}", self.name);
+        let reply = self.request(subject, &query.to_string()).await?;
+        if reply["error"]["err_code"] == MESSAGE_NOT_FOUND {
+            return Ok(None);
+        }
+        let sequence = reply["message"]["seq"].as_u64().ok_or_else(|| unknown(&reply["error"]))?;
+        let encoded = reply["message"]["data"].as_str().unwrap_or_default();
+        let body = BASE64_STANDARD.decode(encoded).map_err(unknown)?;
+        Ok(Some((sequence, String::from_utf8_lossy(&body).into_owned())))
+    }
+
+    /// Fetches the next records of each partition. The positions move only if all requests succeed.
+    async fn poll(&mut self, stream: &str) -> Result<Value, DriverError> {
+        let mut positions = self.positions.clone();
+        let mut polled = BTreeMap::<String, Vec<Json>>::new();
+        let mut reassigned = Vec::new();
+        for partition in (0..STREAM_PARTITIONS).map(|number| format!("{stream}-{number}")) {
+            if !positions.contains_key(&partition) {
+                let subject = format!("{}.{}", self.name, committed(&partition));
+                let last = self.fetch(json!({ "last_by_subj": subject })).await?;
+                let start = last.map_or(Ok(1), |(_, body)| body.parse()).map_err(unknown)?;
+                positions.insert(partition.clone(), start);
+                reassigned.push(partition.clone());
+            }
+            for _ in 0..POLLED_MAX {
+                let subject = format!("{}.{partition}", self.name);
+                let query = json!({ "seq": positions[&partition], "next_by_subj": subject });
+                let Some((offset, body)) = self.fetch(query).await? else { break };
+                positions.insert(partition.clone(), offset + 1);
+                if !body.starts_with(MARKER_PREFIX) {
+                    polled
+                        .entry(partition.clone())
+                        .or_default()
+                        .push(json!([offset, decode(body)]));
+                }
+            }
+        }
+        self.positions = positions;
+        Ok(json!([["poll", polled, reassigned]]).into())
     }
 
     /// Tells a stream that is gone from one that has no leader. Neither has responders.
@@ -164,7 +263,8 @@ impl Stream {
         error
     }
 
-    async fn read(&self, key: &str) -> Result<Vec<String>, DriverError> {
+    /// Returns the sequence number and the body of each message.
+    async fn read(&self, key: &str) -> Result<Vec<(u64, String)>, DriverError> {
         let inbox = self.client.new_inbox();
         let marker = format!("{MARKER_PREFIX}{inbox}");
         let messages = self.client.subscribe(inbox.clone()).await.map_err(unknown)?;
@@ -186,21 +286,29 @@ impl Stream {
         let (mut messages, mut bodies) = (messages.enumerate(), Vec::new());
         while let Some((index, message)) = messages.next().await {
             // Delivery is at most once, and a message dropped on the way is not lost by the stream.
-            if message.reply.as_deref().and_then(delivery_number) != Some(index + 1) {
+            let numbers = message.reply.as_deref().and_then(sequence_numbers);
+            let Some((sequence, _)) = numbers.filter(|&(_, delivery)| delivery == index + 1) else {
                 break;
-            }
+            };
             match String::from_utf8_lossy(&message.payload) {
                 body if body == marker => return Ok(bodies),
                 body if body.starts_with(MARKER_PREFIX) => {}
-                body => bodies.push(body.into_owned()),
+                body => bodies.push((sequence, body.into_owned())),
             }
         }
         Err(unknown("the delivery was interrupted"))
     }
 }
 
-/// Extracts the consumer sequence from a reply subject. The long form adds a domain and an account.
-fn delivery_number(reply: &str) -> Option<usize> {
+/// Returns the key under which the committed offsets of a partition are published.
+fn committed(partition: &str) -> String {
+    format!("{partition}-committed")
+}
+
+/// Extracts the sequence numbers in the stream and of the consumer from a reply subject. The long form adds a
+/// domain and an account.
+fn sequence_numbers(reply: &str) -> Option<(u64, usize)> {
     let tokens: Vec<&str> = reply.split('.').collect();
-    tokens.get(if tokens.len() == 9 { 6 } else { 8 })?.parse().ok()
+    let first = if tokens.len() == 9 { 5 } else { 7 };
+    Some((tokens.get(first)?.parse().ok()?, tokens.get(first + 1)?.parse().ok()?))
 }

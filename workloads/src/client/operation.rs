@@ -10,6 +10,9 @@ pub(crate) const LOG_PREFIX: &str = "log-";
 /// The key of the shared volume.
 pub(crate) const VOLUME: &str = "volume";
 
+/// The number of partitions of every stream. Those of `events` are `events-0` to `events-3`.
+pub const STREAM_PARTITIONS: usize = 4;
+
 /// A decoded [`Invocation`].
 ///
 /// Each variant names the result to pass to [`ClientOperation::complete`]; where it names none, pass
@@ -80,6 +83,56 @@ pub enum ClientOperation<'a> {
     /// `watch` for changes of a register after a revision. The result is
     /// `{after, events: [[revision, value], ...]}`, with nil as the value of a delete.
     Watch { key: &'a str, after: i64 },
+    /// `stream-send` of a record. The result is `[["send", partition, [offset, value]]]`.
+    StreamSend { partition: &'a str, value: i64 },
+    /// `stream-poll` for the next records. The result is
+    /// `[["poll", {partition: [[offset, value], ...]}, [reassigned partition, ...]]]`.
+    StreamPoll { stream: &'a str },
+    /// `stream-commit` of offsets as consumed. All steps are commits.
+    StreamCommit(Vec<StreamStep<'a>>),
+    /// `stream-read` of a whole partition. The result is `{values: [[offset, value], ...]}`.
+    StreamRead { partition: &'a str },
+    /// `stream-txn`. The result has all steps, with sends and polls filled in as above.
+    StreamTxn(Vec<StreamStep<'a>>),
+    /// `stream-abort`: a `stream-txn` that is aborted after its last step, and then fails with
+    /// [`ROLLED_BACK`](deposed_core::ROLLED_BACK).
+    StreamAbort(Vec<StreamStep<'a>>),
+    /// `stream-begin`: take over the identity of a producer, and send in a transaction that stays open. The
+    /// result has the sends, filled in.
+    StreamBegin { producer: &'a str, sends: Vec<StreamStep<'a>> },
+    /// `stream-end`: commit that transaction.
+    StreamEnd { producer: &'a str },
+}
+
+/// One step of an operation on a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields are described with their variants")]
+pub enum StreamStep<'a> {
+    /// Append a value to a partition.
+    Send { partition: &'a str, value: i64 },
+    /// Take the next records as a member of the stream's group.
+    Poll { stream: &'a str },
+    /// Mark the offsets of a partition up to and including `last` as consumed by the group.
+    Commit { partition: &'a str, last: i64 },
+}
+
+impl<'a> StreamStep<'a> {
+    fn decode_all(steps: &'a Value) -> Option<Vec<Self>> {
+        steps.as_list()?.iter().map(Self::decode).collect()
+    }
+
+    fn decode(step: &'a Value) -> Option<Self> {
+        let [name, subject, rest @ ..] = step.as_list()? else { return None };
+        let subject = subject.as_str()?;
+        Some(match (name.as_str()?, rest) {
+            ("send", [value]) => Self::Send { partition: subject, value: value.as_int()? },
+            ("poll", []) => Self::Poll { stream: subject },
+            ("commit", [offsets]) => {
+                Self::Commit { partition: subject, last: offsets.as_list()?.last()?.as_int()? }
+            }
+            _ => return None,
+        })
+    }
 }
 
 /// One step of a transaction.
@@ -126,6 +179,14 @@ impl<'a> ClientOperation<'a> {
             "counter-read" => Self::CounterRead,
             "enqueue" => Self::Enqueue(value.as_int()?),
             "dequeue" => Self::Dequeue,
+            "stream-send" | "stream-poll" => match StreamStep::decode_all(value)?[..] {
+                [StreamStep::Send { partition, value }] => Self::StreamSend { partition, value },
+                [StreamStep::Poll { stream }] => Self::StreamPoll { stream },
+                _ => return None,
+            },
+            "stream-commit" => Self::StreamCommit(StreamStep::decode_all(value)?),
+            "stream-txn" => Self::StreamTxn(StreamStep::decode_all(value)?),
+            "stream-abort" => Self::StreamAbort(StreamStep::decode_all(value)?),
             Invocation::ACK => Self::Ack(value.as_int()?),
             _ => {
                 let (key, argument) = split_key(value)?;
@@ -154,6 +215,11 @@ impl<'a> ClientOperation<'a> {
                 Self::FencedWrite { key, token: int("token"), id: id()?, value: int("value")? }
             }
             ("put-leased", _) => Self::PutLeased { key, lease_ms: int("lease_ms")? },
+            ("stream-end", _) => Self::StreamEnd { producer: key },
+            ("stream-read", _) => Self::StreamRead { partition: key },
+            ("stream-begin", _) => {
+                Self::StreamBegin { producer: key, sends: StreamStep::decode_all(argument)? }
+            }
             ("watch", _) => Self::Watch { key, after: int("after")? },
             _ => return None,
         })

@@ -73,6 +73,17 @@ pub(super) static SHAPES: &[Shape] = &[
     shape("enqueue", "9", "", Value::eq),
     shape("dequeue", "null", "9", |_, result| int_or_nil(result)),
     shape(Invocation::ACK, "9", "", Value::eq),
+    shape("stream-send", r#"[["send","example-0",5]]"#, r#"[["send","example-0",[0,5]]]"#, stream_steps),
+    shape("stream-poll", r#"[["poll","example"]]"#, r#"[["poll",{"example-0":[[0,5]]},["example-0"]]]"#,
+        stream_steps),
+    shape("stream-commit", r#"[["commit","example-0",[0,0]]]"#, "", Value::eq),
+    shape("stream-txn", r#"[["send","example-1",6]]"#, r#"[["send","example-1",[0,6]]]"#, stream_steps),
+    shape("stream-abort", r#"[["send","example-2",7]]"#, "", Value::eq),
+    shape("stream-begin", r#"["example-producer",[["send","example-3",8]]]"#,
+        r#"["example-producer",[["send","example-3",[0,8]]]]"#, stream_steps),
+    shape("stream-end", r#"["example-producer",[["send","example-3",8]]]"#, "", Value::eq),
+    shape("stream-read", r#"["example-0",null]"#, r#"["example-0",{"values":[[0,5]]}]"#,
+        |_, result| result.get("values").is_some_and(|records| list_of(records, record))),
 ];
 
 impl Shape {
@@ -180,6 +191,29 @@ fn events(argument: &Value, result: &Value) -> bool {
         matches!(event.as_list(), Some([Value::Int(_), Value::Int(_) | Value::Nil]))
     };
     after(result) >= after(argument) && result.get("events").is_some_and(|all| list_of(all, event))
+}
+
+fn record(record: &Value) -> bool {
+    matches!(record.as_list(), Some([Value::Int(_), Value::Int(_)]))
+}
+
+fn stream_steps(steps: &Value, result: &Value) -> bool {
+    let (Some(steps), Some(done)) = (steps.as_list(), result.as_list()) else { return false };
+    let fits = |(step, done): (&Value, &Value)| match (step.as_list(), done.as_list()) {
+        (Some([_, _]), Some([name, Value::Map(polled), reassigned])) => {
+            name.as_str() == Some("poll")
+                && polled.iter().all(|(_, records)| list_of(records, record))
+                && list_of(reassigned, text)
+        }
+        (Some([start @ .., value @ Value::Int(_)]), Some([same @ .., placed])) => {
+            start == same
+                && record(placed)
+                && placed.as_list().and_then(<[Value]>::last) == Some(value)
+        }
+        (Some([_, _, Value::List(_)]), _) => step == done,
+        _ => false,
+    };
+    steps.len() == done.len() && steps.iter().zip(done).all(fits)
 }
 
 fn balances(argument: &Value, result: &Value) -> bool {

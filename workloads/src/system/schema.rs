@@ -154,6 +154,10 @@ pub(super) struct ProtectionSection {
     #[serde(default)]
     #[schemars(with = "Vec<String>")]
     pub(super) faults: Vec<deposed_core::FaultSpec>,
+    /// A fault that must come first, such as one that lets followers fall behind. It ends once the other has begun.
+    /// Both may target `victim`, the leader at the start.
+    #[schemars(with = "Option<String>")]
+    pub(super) after: Option<deposed_core::FaultSpec>,
     /// A sentence on how it helps, or on its limits.
     pub(super) note: Option<String>,
 }
@@ -214,6 +218,10 @@ pub(super) struct BuildsSection {
     /// The Debian packages. The first determines the version.
     #[serde(default)]
     pub(super) debian: Vec<String>,
+    /// The Maven artifacts, as `GROUP:NAME` or, with a version of their own, `GROUP:NAME:VERSION`. The first
+    /// determines the version.
+    #[serde(default)]
+    pub(super) maven: Vec<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -8,6 +8,7 @@ use deposed_core::SystemSource;
 static BUNDLED: &[(&str, &str)] = &[
     ("etcd", include_str!("../../systems/etcd.toml")),
     ("galera", include_str!("../../systems/galera.toml")),
+    ("kafka", include_str!("../../systems/kafka.toml")),
     ("keepalived", include_str!("../../systems/keepalived.toml")),
     ("minio", include_str!("../../systems/minio.toml")),
     ("mongodb", include_str!("../../systems/mongodb.toml")),

@@ -140,6 +140,11 @@ impl Sequence {
         Self(Arc::new(first.into()))
     }
 
+    /// Returns the next number without using it.
+    pub(super) fn peek(&self) -> i64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     pub(super) fn next(&self) -> i64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }

@@ -12,6 +12,7 @@ mod lock;
 mod overwrite;
 mod per_thread;
 mod register;
+mod stream;
 mod transactions;
 mod watch;
 
@@ -37,6 +38,8 @@ pub fn workloads() -> Vec<Box<dyn Workload>> {
         collections::QUEUE,
         collections::COUNTER,
         watch::WATCH,
+        stream::STREAM,
+        stream::STREAM_TXN,
     ];
     all.into_iter().map(|workload| Box::new(workload) as _).collect()
 }

@@ -33,7 +33,7 @@ fn function_count(name: &str) -> usize {
     let required = workload(name).unwrap().requires().len();
     match name {
         "lock" | "overwrite" | "watch" => required + 1,
-        "predicates" | "replica-reads" => required - 1,
+        "predicates" | "replica-reads" | "stream-txn" => required - 1,
         _ => required,
     }
 }
@@ -54,6 +54,13 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
         ("queue", "lists[\"queue\"].append", "element == 77 or lists[\"queue\"].append"),
         ("counter", "+= amount", "+= 2 * amount"),
         ("watch", "if e[0] > after", "if e[0] > after and e[1] != 77"),
+        ("stream", "numbers[partition] = last + 1", "numbers[partition] = last + 2"),
+        ("stream-txn", "if any(first < numbers[partition]", "if any(False"),
+        (
+            "stream-txn",
+            "if open_txns.get(producer) != sends:",
+            "if not open_txns.setdefault(producer, sends) and sends:",
+        ),
     ] {
         let ops = run_program(name, REFERENCE).await;
         let analysis = check(name, &ops, &[]);

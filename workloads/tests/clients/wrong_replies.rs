@@ -111,8 +111,17 @@ const WATCH: &[Corruption] = &[
         list(&mut poll["events"], |events| events[0][1] = json!(UNWRITTEN))
     }),
 ];
+const STREAM: &[Corruption] = &[
+    ("a missing record", "read", |read| list(&mut read[1]["values"], |all| drop(all.remove(0)))),
+    ("a repeated record", "read", |read| list(&mut read[1]["values"], repeat_last)),
+    ("another order", "read", |read| list(&mut read[1]["values"], |all| all.reverse())),
+    ("another offset", "read", |read| list(&mut read[1]["values"], |all| all[0][0] = json!(-1))),
+    ("a record that nobody sent", "read", |read| {
+        list(&mut read[1]["values"], |all| all.push(json!([UNWRITTEN, UNWRITTEN])))
+    }),
+];
 
-const CORRUPTIONS: [(&str, &[Corruption]); 15] = [
+const CORRUPTIONS: [(&str, &[Corruption]); 17] = [
     ("register", REGISTER),
     ("overwrite", REGISTER),
     ("failover-log", LOG),
@@ -128,6 +137,8 @@ const CORRUPTIONS: [(&str, &[Corruption]); 15] = [
     ("queue", QUEUE),
     ("counter", COUNTER),
     ("watch", WATCH),
+    ("stream", STREAM),
+    ("stream-txn", STREAM),
 ];
 /// The replies of these are wrong only by their time or by the store's log. The oracles of their checkers vary both.
 const WITHOUT_DATA: [&str; 2] = ["external-calls", "lease-expiry"];

@@ -2,9 +2,9 @@
 
 use super::automaton::{RegisterAutomaton, search_register};
 use super::explain::explain_proof;
-use super::operation::RegisterHistory;
+use super::operation::{OpId, RegisterHistory};
 use super::precedence::{GraphOutcome, check_precedence};
-use super::proof::{Proof, prove};
+use super::proof::{Conclusion, Proof, prove};
 use super::shorten::shorten;
 use crate::Exhausted;
 use crate::linearizable::decide::{
@@ -16,7 +16,7 @@ use crate::linearizable::object::{CallId, Scope};
 use crate::linearizable::operation::{TimedOp, parse};
 use crate::linearizable::reductions::Reductions as _;
 use crate::linearizable::search::effort::Effort;
-use crate::linearizable::verify::verify;
+use crate::linearizable::verify::{VerifyError, verify, verify_unchanged};
 use crate::linearizable::witness::{Start, Witness};
 
 /// The number of optional operations above which even the quick search is slower than trying
@@ -85,15 +85,23 @@ impl RegisterChecker {
     /// Verifies and explains a proof about `register`.
     fn report(&self, scope: Scope<'_>, register: &RegisterHistory, proof: &Proof) -> Decision {
         let model = &self.0;
+        let call = |id: OpId| CallId::invoked_at(scope.history, register.ops[id].invoked);
         let ops = proof.ops.iter().filter_map(|(&id, action)| {
-            let call = CallId::invoked_at(scope.history, register.ops[id].invoked);
-            let timed = parse(model, scope, call).ok()??;
+            let timed = parse(model, scope, call(id)).ok()??;
             let relaxed = model.relaxed(&timed.op).filter(|_| action.observed().is_none());
             Some(TimedOp { op: relaxed.unwrap_or(timed.op), ..timed })
         });
         let witness = Witness { start: Start::Initial, until: proof.until, ops: ops.collect() };
-        match verify(model, scope, &witness) {
-            Ok(_) => Decision::Violation(Box::new(explain_proof(
+        let verified = match proof.conclusion {
+            Conclusion::Unchanged { before, failed, after, .. } => {
+                let holds =
+                    verify_unchanged(model, scope, before.map(call), call(failed), call(after));
+                if holds { Ok(()) } else { Err(VerifyError::Legal) }
+            }
+            _ => verify(model, scope, &witness).map(drop),
+        };
+        match verified {
+            Ok(()) => Decision::Violation(Box::new(explain_proof(
                 model, scope, &witness, register, proof,
             ))),
             Err(error) => Decision::unverified(&error),

@@ -66,6 +66,12 @@ impl Names {
                      precede the write that replaced it"
                 )
             }
+            (_, Conclusion::Unchanged { value, .. }) => {
+                let value = self.value(value);
+                format!(
+                    "the value was {value} only once, and {to} found it gone, but {from} still saw it"
+                )
+            }
             (_, Conclusion::Fork { value, .. }) => {
                 format!("{to} replaced {}, which {from} still saw", self.value(value))
             }
@@ -84,9 +90,12 @@ pub(super) fn explain_proof(
 ) -> Anomaly {
     let names = Names::new(model, witness, register);
     let mut explanation = Explanation::new(model, scope, witness);
+    let mut first_observers = FxHashMap::default();
+    for (observer, kept) in witness.ops.iter_enumerated() {
+        first_observers.entry(kept.op.observed()).or_insert(observer);
+    }
     for (writer, kept) in witness.ops.iter_enumerated().filter(|(_, kept)| kept.is_optional()) {
-        let saw_it = |other: &Label| witness.ops[*other].op.observed() == kept.op.written();
-        if let Some(observer) = witness.ops.indices().find(saw_it) {
+        if let Some(observer) = first_observers.get(&kept.op.written()) {
             explanation.say(format!(
                 "{writer} must have happened, because {observer} saw what only it wrote."
             ));
@@ -129,6 +138,10 @@ pub(super) fn explain_proof(
                 format!("The value {once}, and two operations replaced it"),
             )
         }
+        Conclusion::Unchanged { failed, value, .. } => (
+            format!("{}, although it was {} throughout", describe(failed), names.value(value)),
+            cycle(),
+        ),
         Conclusion::Cycle => (
             "several cas operations depend on each other in a cycle".to_owned(),
             "None of them can come first".to_owned(),

@@ -8,10 +8,42 @@
 //!                |- cas 1→3 fails -|
 //! ```
 //!
-//! If it fits nowhere, another linearization may have room for it, and the search has to decide.
+//! If the expected value was there before the cas began, the cas comes after all that saw this value. One that saw
+//! it after the cas had returned then closes a cycle. In any other case, another linearization may have room for
+//! the cas, and the search has to decide.
 
+use super::clusters::Clusters;
 use super::operation::{Action, OpId, RegisterHistory, ValueId};
+use super::precedence::Violation;
 use crate::linearizable::time::Time;
+
+/// Finds a failed cas whose expected value was there both before it and after it.
+pub(super) fn failed_without_change(
+    register: &RegisterHistory,
+    clusters: &Clusters,
+) -> Option<Violation> {
+    let ops = &register.ops;
+    let mut first_to_return = register.per_value(None::<OpId>);
+    let mut last_observer = register.per_value(None::<OpId>);
+    for (id, op, value) in clusters.members(register).filter(|(_, op, _)| !op.is_optional()) {
+        if first_to_return[value].is_none_or(|first| op.returned < ops[first].returned) {
+            first_to_return[value] = Some(id);
+        }
+        if let Some(observed) = op.action.observed() {
+            last_observer[observed] = Some(id);
+        }
+    }
+    ops.iter_enumerated().find_map(|(failed, cas)| {
+        let Action::FailedCas(value) = cas.action else { return None };
+        let after = last_observer[value].filter(|&after| cas.returned < ops[after].invoked)?;
+        if value == ValueId::INITIAL {
+            return Some(Violation::Unchanged { before: None, failed, after });
+        }
+        let mut candidates = [clusters[value].writer, first_to_return[value]].into_iter().flatten();
+        let before = candidates.find(|&before| ops[before].returned < cas.invoked)?;
+        Some(Violation::Unchanged { before: Some(before), failed, after })
+    })
+}
 
 /// Returns `order` with every failed cas, or `None` if one does not fit.
 pub(super) fn with_failed_cas(

@@ -23,7 +23,7 @@
 //! cas, failed cas and indeterminate operations. `PROOFS.md` proves lemmas R1 to R6.
 
 use super::clusters::Clusters;
-use super::failed_cas::with_failed_cas;
+use super::failed_cas::{failed_without_change, with_failed_cas};
 use super::operation::{OpId, Operation, RegisterHistory, ValueId};
 use crate::graph::{Graph, Node, Relation};
 use crate::linearizable::time::Time;
@@ -46,6 +46,8 @@ pub(super) enum Violation {
     NotYetWritten { observer: OpId },
     /// Two cas operations replaced the same value, so the values have no order.
     Fork { first: OpId, second: OpId },
+    /// A cas failed, although its expected value was there at `before`, or from the start, and still at `after`.
+    Unchanged { before: Option<OpId>, failed: OpId, after: OpId },
     /// The precedence graph, which has a cycle. Its primary nodes are the operations.
     Cycle(Graph),
 }
@@ -64,7 +66,11 @@ pub(super) fn check_precedence(register: &RegisterHistory) -> GraphOutcome {
     };
     let order = order.into_iter().map(OpId::from);
     let order = order.filter(|&op| clusters.value_of(op, &register.ops[op]).is_some());
-    with_failed_cas(register, order).map_or(GraphOutcome::Undecided, GraphOutcome::Linearizable)
+    match with_failed_cas(register, order) {
+        Some(order) => GraphOutcome::Linearizable(order),
+        None => failed_without_change(register, &clusters)
+            .map_or(GraphOutcome::Undecided, GraphOutcome::Violation),
+    }
 }
 
 fn precedence_graph(register: &RegisterHistory, clusters: &Clusters) -> Graph {

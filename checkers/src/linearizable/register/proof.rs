@@ -54,6 +54,8 @@ pub(super) enum Conclusion {
     Future { observer: OpId, writer: OpId },
     /// Two cas operations replaced a value that was written only once.
     Fork { first: OpId, second: OpId, value: ValueId },
+    /// The cas `failed` found another value than `value`, which was there at `before` and still at `after`.
+    Unchanged { before: Option<OpId>, failed: OpId, after: OpId, value: ValueId },
     /// The cas operations depend on each other in a cycle.
     Cycle,
     /// `op` saw or wrote a value although `newer`, a later one of its chain, had been seen.
@@ -131,6 +133,19 @@ impl Prover<'_> {
                 self.step(first, second, EdgeKind::ReadWrite);
                 self.step(second, first, EdgeKind::ReadWrite);
                 Some((AnomalyKind::LostUpdate, Conclusion::Fork { first, second, value }))
+            }
+            Violation::Unchanged { before, failed, after } => {
+                let value = self.action(after).observed()?;
+                if let Some(before) = before {
+                    self.keep_as_write(before);
+                    self.step(before, failed, EdgeKind::RealTime);
+                }
+                self.keep(failed);
+                self.keep(after);
+                self.step(failed, after, EdgeKind::RealTime);
+                self.step(after, failed, EdgeKind::ReadWrite);
+                let conclusion = Conclusion::Unchanged { before, failed, after, value };
+                Some((AnomalyKind::NotLinearizable, conclusion))
             }
             Violation::Cycle(graph) => {
                 match graph.short_cycle(Relations::DATA.with(Relation::Order)) {

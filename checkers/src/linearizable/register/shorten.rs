@@ -2,6 +2,7 @@
 //! which operations are removed one by one as long as a violation remains.
 
 use indexmap::IndexSet;
+use rustc_hash::FxHashSet;
 
 use super::operation::{Operation, RegisterHistory, ValueId};
 use super::precedence::{GraphOutcome, Violation, check_precedence};
@@ -16,7 +17,7 @@ pub(super) fn shorten(
     proof: &Proof,
 ) -> Option<(RegisterHistory, Proof)> {
     if proof.ops.len() > OPS_MAX {
-        return None;
+        return without_unseen_links(register, proof);
     }
     let kept = || proof.ops.keys().map(|&op| register.ops[op]);
     let has_source = |value| {
@@ -39,6 +40,29 @@ pub(super) fn shorten(
     }
     let proof = prove(&shortest, violation)?;
     Some((shortest, proof))
+}
+
+/// Tries to do without the chains of cas operations that timed out, which are what makes a proof long. Only those
+/// stay whose values a definite operation has seen, as plain writes.
+fn without_unseen_links(
+    register: &RegisterHistory,
+    proof: &Proof,
+) -> Option<(RegisterHistory, Proof)> {
+    let kept = || proof.ops.iter().map(|(&id, &action)| Operation { action, ..register.ops[id] });
+    let definite = kept().filter(|op| !op.is_optional());
+    let seen = FxHashSet::from_iter(definite.filter_map(|op| op.action.observed()));
+    let weaken = |op: Operation| {
+        if !op.is_optional() {
+            return Some(op);
+        }
+        let is_seen = op.action.written().is_some_and(|value| seen.contains(&value));
+        is_seen.then(|| Operation { action: op.action.relaxed(), ..op })
+    };
+    let weaker = RegisterHistory { ops: kept().filter_map(weaken).collect(), ..*register };
+    let GraphOutcome::Violation(violation) = check_precedence(&weaker) else { return None };
+    let shorter =
+        prove(&weaker, violation).filter(|shorter| shorter.ops.len() < proof.ops.len())?;
+    Some(shorten(&weaker, &shorter).unwrap_or((weaker, shorter)))
 }
 
 /// Removes one operation so that a violation remains. Later operations are tried first, since

@@ -67,7 +67,7 @@ fn a_queue_checker_that_ignores_real_time_is_refused() {
     let ops = [("enqueue", 1), ("enqueue", 2), ("dequeue", 2), ("dequeue", 1)].map(call).concat();
     with_scope(&History::from_ops(Header::default(), &ops), false, |scope| {
         let ops = without_real_time(parsed(&FifoQueue, scope));
-        assert_refused(unique_queue::decide(scope, &ops).unwrap(), "after it returned");
+        assert_refused(unique_queue::decide(&FifoQueue, scope, &ops).unwrap(), "after it returned");
     });
 }
 

@@ -251,3 +251,61 @@ fn cascading_prefix_cuts_do_not_overflow_the_stack() -> std::io::Result<()> {
     assert_eq!(thread.join().ok(), Some(Verdict::Unknown));
     Ok(())
 }
+
+#[test]
+fn writes_that_timed_out_stay_out_of_the_witness_of_a_failed_cas() {
+    let failed = [OpType::Invoke, OpType::Fail].map(|kind| Op {
+        error: if kind == OpType::Fail { deposed_history::PRECONDITION.into() } else { NIL },
+        ..Op::new(kind, Process::Client(0), "cas", Value::pair(-1, -2))
+    });
+    let lost = then(calls([done("write", -1)]), crashed("write", Value::Int));
+    let ops = [lost, failed.into(), then(Vec::new(), calls([read(-1)]))].concat();
+    assert_eq!(only_witness(&ops).len(), 3);
+}
+
+#[test]
+fn a_long_chain_of_cas_that_timed_out_is_left_out_or_abridged() {
+    let chain = || calls((0..500).map(|at| ("cas", Value::pair(at, at + 1), None)));
+    let reads = || {
+        Vec::from_iter(
+            calls([read(500), read(0)])
+                .into_iter()
+                .map(|op| Op { process: Process::Client(5000), ..op }),
+        )
+    };
+    let write = calls([done("write", 0)]);
+    assert!(only_witness(&[then(write.clone(), chain()), reads()].concat()).len() <= 4);
+
+    // If the first write may come at any time, only the whole chain shows that 500 is newer.
+    let ops = [then(write[..1].to_vec(), chain()), reads()].concat();
+    let history = History::from_ops(Header::default(), &ops);
+    let analysis =
+        Linearizable::new(ModelKind::CasRegister).check(&history, &crate::Budget::unlimited());
+    assert!(
+        analysis.anomalies[0].witness.len() > 500 && analysis.anomalies[0].argument().count() < 130
+    );
+}
+
+fn only_witness(ops: &[Op]) -> Vec<deposed_history::Position> {
+    let history = History::from_ops(Header::default(), ops);
+    let analysis =
+        Linearizable::new(ModelKind::CasRegister).check(&history, &crate::Budget::unlimited());
+    analysis.anomalies[0].witness.clone()
+}
+
+#[test]
+fn registers_with_unique_values_are_decided_without_a_search() {
+    let step = |f: &str, register: i64, value: i64| {
+        Value::List(vec![f.into(), register.into(), value.into()])
+    };
+    let writes =
+        || crashed("txn", |at| vec![step("w", at % 5, at + 1), step("w", 5, at + 1)].into());
+    let reads =
+        |values: [i64; 3]| calls(values.map(|value| done("txn", vec![step("r", 5, value)])));
+    for (values, expected) in [([7, 3, 9], Verdict::Valid), ([7, 3, 7], Verdict::Invalid)] {
+        let history = History::from_ops(Header::default(), &then(writes(), reads(values)));
+        let analysis = Linearizable::new(ModelKind::MultiRegister)
+            .check(&history, &crate::Budget::unlimited());
+        assert_eq!((analysis.verdict, &analysis.details["searched"]), (expected, &0.into()));
+    }
+}

@@ -257,8 +257,13 @@ pub(crate) fn fuzz<S: Spec>(
 /// Asserts that each anomaly has a sorted witness within the history and a conclusion.
 fn well_formed(analysis: &Analysis, history: &History) {
     for anomaly in &analysis.anomalies {
-        assert!(!anomaly.witness.is_empty() && anomaly.witness.is_sorted());
-        assert!(anomaly.witness.iter().all(|at| at.index() < history.len()));
+        assert!(!anomaly.witness.is_empty());
+        assert!(anomaly.witness.iter().all(|&at| history.call_at(at).is_some()));
+        // The graph of transactions lists a cycle in its own order, and has its own words.
+        if analysis.details["model"] == "multi-register" {
+            continue;
+        }
+        assert!(anomaly.witness.is_sorted());
         assert!(anomaly.sentences.last().is_some_and(|s| s.ends_with("a contradiction.")));
     }
 }

@@ -384,7 +384,7 @@ fn unique_queues_need_no_search() {
         let calls = random_calls(&spec, &mut Random::new(round), 11, round % 3 * 20);
         let history = history(&spec, &calls);
         let decision = with_scope(&history, false, |scope| {
-            unique_queue::decide(scope, &parsed(&FifoQueue, scope))
+            unique_queue::decide(&FifoQueue, scope, &parsed(&FifoQueue, scope))
         });
         let is_legal = decision.map(|decision| decision.violation().is_none());
         assert_eq!(is_legal, Some(is_linearizable(&spec, &calls)), "{}", show(&history));

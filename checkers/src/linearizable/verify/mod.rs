@@ -12,6 +12,7 @@
 //! Rules W1 to W7 and V1 to V4 are proved in `PROOFS.md`.
 
 mod linearization;
+mod unchanged;
 
 use std::iter::successors;
 
@@ -30,6 +31,7 @@ use crate::linearizable::witness::{Label, Start, Witness};
 use crate::{Budget, Exhausted};
 
 pub(crate) use linearization::{ReplayError, replay};
+pub(crate) use unchanged::verify_unchanged;
 
 /// The reason a witness was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

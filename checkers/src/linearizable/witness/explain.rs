@@ -15,6 +15,9 @@ const EDGES_MAX_OPS: usize = 24;
 /// The maximum number of operations introduced individually.
 const INTRODUCED_MAX: usize = 60;
 
+/// The most steps of an argument that are printed.
+const STEPS_MAX: usize = 60;
+
 /// The longest order that is printed in full.
 const ORDERED_MAX: usize = 12;
 
@@ -107,7 +110,13 @@ impl<'a, M: Reductions> Explanation<'a, M> {
         self.edges.push(Edge { from, to, kind, because });
     }
 
-    pub(crate) fn finish(self, kind: AnomalyKind, summary: String) -> Anomaly {
+    pub(crate) fn finish(mut self, kind: AnomalyKind, summary: String) -> Anomaly {
+        let first_step = self.witness.ops.len().min(INTRODUCED_MAX + 1);
+        if self.sentences.len() > first_step + STEPS_MAX + 1 {
+            let skipped = first_step + STEPS_MAX / 2..self.sentences.len() - STEPS_MAX / 2;
+            let note = format!("{} further steps are left out here.", skipped.len());
+            self.sentences.splice(skipped, [note]);
+        }
         let witness = self.witness.ops.indices().map(|op| self.call(op).invocation()).collect();
         Anomaly { kind, key: None, summary, sentences: self.sentences, witness, edges: self.edges }
     }

@@ -25,13 +25,19 @@ use crate::{Budget, Exhausted};
 /// The number of sets explored per transaction before giving up.
 const SETS_PER_TXN: usize = 16;
 
-/// Whether the events have a valid order, or `None` if the search gives up. The graph must include
-/// real time.
-pub(super) fn exists(events: &EventGraph<'_>, budget: &Budget) -> Result<Option<bool>, Exhausted> {
+/// The result of the search.
+pub(super) enum Extension {
+    Found(Vec<Node>),
+    Impossible,
+    GaveUp,
+}
+
+/// Searches for a valid order of the events. The graph must include real time.
+pub(super) fn find(events: &EventGraph<'_>, budget: &Budget) -> Result<Extension, Exhausted> {
     budget.check()?;
     // The search would only find this out by trying every way to reach the cycle.
     if !events.graph.is_acyclic() {
-        return Ok(Some(false));
+        return Ok(Extension::Impossible);
     }
     let index = Index::new(events);
     let mut schedule = Schedule::new(events, &index, budget);
@@ -42,17 +48,17 @@ pub(super) fn exists(events: &EventGraph<'_>, budget: &Budget) -> Result<Option<
         schedule.push_safe_events()?;
         let length = schedule.scheduled.len();
         if length == events.graph.node_count() {
-            return Ok(Some(true));
+            return Ok(Extension::Found(schedule.scheduled));
         }
         if explored.insert(schedule.fingerprint) {
             // Short histories get the allowance of 64 more transactions.
             if explored.len() > SETS_PER_TXN * (events.facts.spans.len() + 64) {
-                return Ok(None);
+                return Ok(Extension::GaveUp);
             }
             let ready = schedule.ready.iter().rev().map(|&(_, node)| node);
             untried.extend(ready.filter(|&node| schedule.may_go_next(node)).map(|n| (length, n)));
         }
-        let Some((length, node)) = untried.pop() else { return Ok(Some(false)) };
+        let Some((length, node)) = untried.pop() else { return Ok(Extension::Impossible) };
         while schedule.scheduled.len() > length {
             schedule.pop();
         }

@@ -17,6 +17,7 @@ mod polygraph;
 
 use deposed_history::Position;
 
+use self::linear_extension::Extension;
 use self::polygraph::{Choice, Polygraph, Ranks};
 use super::dependencies::events::Events;
 use super::dependencies::facts::{Facts, KeyFacts};
@@ -69,6 +70,16 @@ pub(crate) fn exists(
     }
 }
 
+/// Returns a serial order that respects real time and explains all reads, if the fast search finds one.
+pub(crate) fn in_real_time(facts: &Facts, budget: &Budget) -> Option<Vec<TxnId>> {
+    let events = EventGraph::new(facts, Isolation::Serial, OrderKind::RealTime);
+    let Ok(Extension::Found(mut order)) = linear_extension::find(&events, budget) else {
+        return None;
+    };
+    order.retain(|&node| events.graph.is_primary(node));
+    Some(order.into_iter().map(TxnId::from_node).collect())
+}
+
 /// Whether a serial or snapshot order exists that respects real time. Returns `None`
 /// instead of searching for long.
 fn exists_in_real_time(
@@ -78,7 +89,11 @@ fn exists_in_real_time(
 ) -> Result<Option<bool>, Exhausted> {
     let search = |isolation, budget: &Budget| -> Result<Option<bool>, Exhausted> {
         let events = EventGraph::new(facts, isolation, OrderKind::RealTime);
-        linear_extension::exists(&events, budget)
+        Ok(match linear_extension::find(&events, budget)? {
+            Extension::Found(_) => Some(true),
+            Extension::Impossible => Some(false),
+            Extension::GaveUp => None,
+        })
     };
     // A serial order is also a snapshot order, and is much faster to find.
     let is_serial = || search(Isolation::Serial, &budget.share(SHARE_OF_SERIAL)) == Ok(Some(true));

@@ -7,13 +7,14 @@
 
 mod scan;
 
-use deposed_history::History;
+use deposed_history::{History, Position};
 use index_vec::{IndexVec, index_vec};
 
 use super::decision::{Decider, RequiredOrder};
 use super::dependencies::cycles::find_cycles;
 use super::dependencies::facts::{ExternalRead, Facts};
 use super::dependencies::timing::OrderKind;
+use super::order;
 use super::report::{Report, check_with_prefixes};
 use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
@@ -56,6 +57,23 @@ impl Checker for RwRegister {
     ) -> Analysis {
         Self { consistency: self.consistency.under(waived) }.check(history, budget).waive(waived)
     }
+}
+
+/// Proposes a strictly serial order of the committed transactions, as their invocations. It ignores anomalies
+/// within a transaction, so the caller must verify it.
+pub(crate) fn serial_order(history: &History, budget: &Budget) -> Option<Vec<Position>> {
+    let registers = Registers::decode(history, false);
+    let txns = &registers.txns;
+    let mut is_committed: IndexVec<TxnId, bool> = index_vec![false; txns.len()];
+    txns.committed().for_each(|txn| is_committed[txn] = true);
+    let order = order::in_real_time(&registers.facts(), budget)?;
+    Some(
+        order
+            .into_iter()
+            .filter(|&txn| is_committed[txn])
+            .map(|txn| txns.invocation(txn))
+            .collect(),
+    )
 }
 
 /// The result of a read of a register, where `None` is the initial nil.

@@ -43,6 +43,9 @@ pub struct ComparedExperiment {
     pub workload: String,
     /// The fault, or `None` for a full load without any.
     pub fault: Option<FaultSpec>,
+    /// A fault that comes first, lasts as long, and ends once the other has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<FaultSpec>,
     /// The time for which the fault lasts, or else the load, in milliseconds.
     pub length_ms: u64,
     /// The number of clients.
@@ -51,6 +54,19 @@ pub struct ComparedExperiment {
     pub rate: Option<f64>,
     /// The designs that play it.
     pub designs: Vec<usize>,
+}
+
+impl ComparedExperiment {
+    /// Returns its faults in the order in which they begin.
+    pub fn faults(&self) -> impl Iterator<Item = &FaultSpec> {
+        self.after.iter().chain(&self.fault)
+    }
+
+    /// Names its faults for a reader: `kill:victim after partition:victim`. Without faults, the text is empty.
+    pub fn fault_names(&self) -> String {
+        let names = Vec::from_iter(self.fault.iter().chain(&self.after).map(ToString::to_string));
+        names.join(" after ")
+    }
 }
 
 /// A protection, with the designs that have it on and off.

@@ -191,10 +191,10 @@ impl Comparison {
     }
 }
 
-/// Returns whether a run got to its end, and had the fault of its experiment.
+/// Returns whether a run got to its end, and had the faults of its experiment.
 fn has_played(experiment: &ComparedExperiment, run: &RunSummary) -> bool {
-    let has_fault = run.injections.iter().any(|injection| injection.effect == Effect::Proven);
-    run.complete && (has_fault || experiment.fault.is_none())
+    let proven = run.injections.iter().filter(|injection| injection.effect == Effect::Proven);
+    run.complete && proven.count() >= experiment.faults().count()
 }
 
 /// Returns a row for each measure that some run of an experiment has a value of.

@@ -59,6 +59,7 @@ fn layout(designs: usize, faults: &[&str]) -> Layout {
     let experiment = |fault: &&str| ComparedExperiment {
         workload: "log".into(),
         fault: Some(fault.parse().unwrap()),
+        after: None,
         length_ms: 1,
         clients: 1,
         rate: Some(1.0),

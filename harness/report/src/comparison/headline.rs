@@ -192,7 +192,7 @@ impl ComparisonReport {
             faults
                 .entry(key)
                 .or_default()
-                .extend(experiment.fault.as_ref().map(ToString::to_string));
+                .extend(experiment.fault.is_some().then(|| experiment.fault_names()));
         }
         if faults.is_empty() {
             return vec![format!("{name} is not tested: no run has a result for its guarantees.")];

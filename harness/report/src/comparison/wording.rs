@@ -88,7 +88,10 @@ pub(crate) fn reliance(reliance: &Reliance) -> String {
 
 /// Names the fault of an experiment: `under partition:primaries`.
 pub(crate) fn circumstance(experiment: &ComparedExperiment) -> String {
-    experiment.fault.as_ref().map_or("without faults".into(), |fault| format!("under {fault}"))
+    match experiment.fault {
+        Some(_) => format!("under {}", experiment.fault_names()),
+        None => "without faults".into(),
+    }
 }
 
 /// Describes the load and the length of an experiment, in whole sentences.

@@ -83,7 +83,7 @@ fn protections(report: &ComparisonReport) -> Block {
             Text::new(style, wording::reliance(reliance)),
             guarantee.title().into(),
             experiment.workload.as_str().into(),
-            experiment.fault.as_ref().map(ToString::to_string).unwrap_or_default().into(),
+            experiment.fault_names().into(),
             broken_with.to_string().into(),
             broken_without.to_string().into(),
         ]);

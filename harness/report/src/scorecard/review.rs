@@ -15,13 +15,14 @@ pub(crate) const DEPOSING: [FaultFamily; 4] =
     [FaultFamily::Pause, FaultFamily::Suspend, FaultFamily::Partition, FaultFamily::Clock];
 
 /// The harm that it can then do, by the guarantee that rules it out.
-const HARMS: [(Guarantee, &str); 6] = [
+const HARMS: [(Guarantee, &str); 7] = [
     (Guarantee::OneLeader, "Two nodes lead at once"),
     (Guarantee::Durability, "An acknowledged write is lost"),
     (Guarantee::LinearizableReads, "A read is stale"),
     (Guarantee::MutualExclusion, "Two clients hold one lock"),
     (Guarantee::LeaseExpiry, "A lease ends early or late"),
     (Guarantee::Fencing, "A superseded token is accepted"),
+    (Guarantee::ZombieFencing, "A replaced producer or consumer commits"),
 ];
 
 impl Scorecard {
@@ -137,10 +138,11 @@ impl Scorecard {
         sentences.join(" ")
     }
 
-    /// Returns, for a store with a leader or locks, each harm that an old leader or holder might do
+    /// Returns, for a store with a leader, locks or producers, each harm that an old leader or holder might do
     /// and what was seen of it under each of the [`DEPOSING`] faults.
     pub(crate) fn old_leader(&self) -> Vec<(&'static str, [String; 4])> {
-        if !self.has_row(Guarantee::OneLeader) && !self.has_row(Guarantee::MutualExclusion) {
+        let roles = [Guarantee::OneLeader, Guarantee::MutualExclusion, Guarantee::ZombieFencing];
+        if !roles.into_iter().any(|guarantee| self.has_row(guarantee)) {
             return Vec::new();
         }
         let harms = HARMS.into_iter().filter(|(guarantee, _)| self.has_row(*guarantee));

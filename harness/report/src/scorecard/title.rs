@@ -69,6 +69,8 @@ pub(super) fn failure(signature: &Signature) -> String {
         Guarantee::LogOrder => "reorders its log",
         Guarantee::Integrity => "returns data that no successful write explains",
         Guarantee::ChangeEvents => "sends watchers a wrong series of changes",
+        Guarantee::Delivery => "lets consumers skip records or go back",
+        Guarantee::ZombieFencing => "lets a replaced client commit",
         Guarantee::MutualExclusion => "lets two clients hold one lock",
         Guarantee::LeaseExpiry => "does not end leases on time",
         Guarantee::Fencing => "breaks fencing",

@@ -257,6 +257,41 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A read listed two writes against their order in real time, or in another read.",
             DEFECT,
         ),
+        Kind::InconsistentOffsets => (
+            "offset{s} with two records",
+            "Two records of a partition were given the same offset, as happens when a log is truncated.",
+            QUORUM,
+        ),
+        Kind::PollSkip => (
+            "skipped record{s}",
+            "A consumer, or its group, passed over a record that another has got.",
+            DEFECT,
+        ),
+        Kind::NonmonotonicPoll => (
+            "poll{s} that went back",
+            "A consumer got an offset that was no higher than its last, although it was not moved.",
+            DEFECT,
+        ),
+        Kind::UncommittedRead => (
+            "read{s} of an open transaction",
+            "A consumer got a record before its transaction had asked to commit.",
+            READ_COMMITTED,
+        ),
+        Kind::TornTransaction => (
+            "record{s} missing from a transaction",
+            "Some records of a transaction took effect, and others did not.",
+            DEFECT,
+        ),
+        Kind::ConsumedTwice => (
+            "batch{es} consumed twice",
+            "Two transactions both committed that they had consumed a record.",
+            DEFECT,
+        ),
+        Kind::ZombieCommit => (
+            "commit{s} of a replaced client",
+            "A producer or a consumer committed after a successor had taken over from it.",
+            FENCING,
+        ),
         Kind::ReplicaDivergence => (
             "key{s} on which replicas diverged",
             "Nodes still returned different data long after all faults were healed.",
@@ -469,6 +504,9 @@ pub(crate) fn property(checker: &str, tested: &[Guarantee]) -> &'static str {
             "Every read lies between the certain and the possible sum of increments."
         }
         "lease-expiry" => "Leased keys expire on time. A failover may restart a lease.",
+        "stream" => {
+            "Partitions keep their acknowledged records, and consumers get them in order. A poll may lag."
+        }
         "unique-ids" => "No id is issued twice.",
         "watch" => "Watchers receive the same changes in the same order.",
         "fencing" if tested.contains(&Guarantee::MutualExclusion) => {

@@ -26,10 +26,14 @@ pub(crate) const fn outcome_name(outcome: Outcome) -> &'static str {
     }
 }
 
+const fn has_steps(function: Option<Function>) -> bool {
+    matches!(function, Some(Function::Txn | Function::Send | Function::Poll | Function::Commit))
+}
+
 /// Returns the key of an operation, or all keys of a transaction.
 pub(crate) fn keys(history: &History, op: &Call) -> Vec<String> {
     let (key, payload) = split(history, op.invocation());
-    match payload.as_list().filter(|_| Function::of(history, op) == Some(Function::Txn)) {
+    match payload.as_list().filter(|_| has_steps(Function::of(history, op))) {
         Some(steps) => steps.iter().filter_map(|step| step.as_list()?.get(1)).map(brief).collect(),
         None => key.into_iter().map(brief).collect(),
     }
@@ -48,7 +52,7 @@ pub(crate) fn describe(history: &History, op: &Call, with_key: bool) -> String {
     let (function, mut words) = (Function::named(f), vec![f.to_owned()]);
     words.extend(key.filter(|_| with_key).map(brief));
     match reply {
-        _ if function == Some(Function::Txn) => words = vec![txn_text(reply.unwrap_or(argument))],
+        _ if has_steps(function) => words = vec![txn_text(reply.unwrap_or(argument))],
         // The token comes first, because a diagram cuts long labels short.
         _ if token.is_some() => words[0] = token.unwrap_or_default(),
         // A reply to a write repeats its id and adds to it.

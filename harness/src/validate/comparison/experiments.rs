@@ -1,4 +1,5 @@
-//! The experiments of a comparison. Each has one fault, so that a run's figures are those of that fault.
+//! The experiments of a comparison. Each has one fault, so that a run's figures are those of that fault. Only a
+//! protection can ask for another to come first.
 
 use std::time::Duration;
 
@@ -27,8 +28,9 @@ const CALM_MAX: Duration = Duration::from_secs(10);
 const FULL_LOAD_TIME: Duration = Duration::from_secs(4);
 /// The fewest clients on each node.
 const CLIENTS_PER_NODE: usize = 3;
-/// The name of the injection in the steps.
+/// The names of the injections in the steps.
 const FAULT: &str = "fault";
+const EARLIER_FAULT: &str = "earlier";
 
 /// Returns the workload that all designs support, and that says the most about a failover.
 pub(super) fn default_workload(targets: &[&Target]) -> Result<String, Failure> {
@@ -76,16 +78,19 @@ pub(super) fn add(
     layout: &mut Layout,
     workload: &str,
     fault: Option<&FaultSpec>,
+    after: Option<&FaultSpec>,
     designs: &[usize],
 ) -> usize {
     let experiments = &mut layout.experiments;
-    let is_same =
-        |own: &ComparedExperiment| own.workload == workload && own.fault.as_ref() == fault;
+    let is_same = |own: &ComparedExperiment| {
+        own.workload == workload && own.fault.as_ref() == fault && own.after.as_ref() == after
+    };
     let position = experiments.iter().position(is_same).unwrap_or(experiments.len());
     if position == experiments.len() {
         experiments.push(ComparedExperiment {
             workload: workload.into(),
             fault: fault.cloned(),
+            after: after.cloned(),
             length_ms: 0,
             clients: 0,
             rate: fault.map(|_| RATE),
@@ -125,13 +130,18 @@ pub(super) fn configure(experiment: &mut ComparedExperiment, players: &[&Target]
     let ends_by_itself = kinds.any(|kind| kind.name == fault.kind && kind.is_event);
     let end =
         if ends_by_itself { Step::wait(Condition::Done(FAULT.into())) } else { Step::heal(FAULT) };
-    let steps = vec![
-        sleep(WARM_UP),
-        Step::inject_as(FAULT, fault.clone()),
-        sleep(length),
-        end,
-        sleep(calm),
-    ];
+    let inject = Step::inject_as(FAULT, fault.clone());
+    let mut steps = vec![sleep(WARM_UP)];
+    match &experiment.after {
+        Some(earlier) => steps.extend([
+            Step::inject_as(EARLIER_FAULT, earlier.clone()),
+            sleep(length),
+            inject,
+            Step::heal(EARLIER_FAULT),
+        ]),
+        None => steps.push(inject),
+    }
+    steps.extend([sleep(length), end, sleep(calm)]);
     config.faults = FaultPlan::of(Scenario {
         name: "comparison".into(),
         sync_first: true,

@@ -10,7 +10,7 @@ mod protections;
 mod tests;
 mod turns;
 
-use deposed_analysis::comparison::{Comparison, Layout, Observation};
+use deposed_analysis::comparison::{ComparedExperiment, Comparison, Layout, Observation};
 use deposed_core::FaultSpec;
 use deposed_core::plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl ComparisonPlan {
         for workload in &workloads {
             designs::refuse_unequal_levels(&targets, workload)?;
             for fault in faults.iter().map(Some).chain([None]) {
-                experiments::add(&mut layout, workload, fault, &all);
+                experiments::add(&mut layout, workload, fault, None, &all);
             }
         }
         Self::complete(layout, &targets, consent)
@@ -104,7 +104,7 @@ impl ComparisonPlan {
     pub(crate) fn search_of(&self, design: usize) -> Search {
         let experiments = self.layout.experiments.iter();
         let own = experiments.filter(|experiment| experiment.designs.contains(&design));
-        let faults = own.filter_map(|experiment| Some(experiment.fault.as_ref()?.kind.clone()));
+        let faults = own.flat_map(ComparedExperiment::faults).map(|fault| fault.kind.clone());
         Search { faults: faults.collect(), variations: Vec::new() }
     }
 

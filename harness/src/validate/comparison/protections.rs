@@ -101,11 +101,12 @@ impl Planner<'_> {
                     &mut self.layout,
                     workload,
                     Some(fault),
+                    protection.after.as_ref(),
                     &[with, without],
                 ));
             }
         }
-        experiments::add(&mut self.layout, &workloads[0], None, &[with, without]);
+        experiments::add(&mut self.layout, &workloads[0], None, None, &[with, without]);
 
         let mut covers = Vec::new();
         for other in others {

@@ -198,10 +198,7 @@ impl EtcdClient {
             ClientOperation::Dequeue => kv.deliver("queue").await,
             ClientOperation::Ack(n) => kv.acknowledge("queue", n).await,
             ClientOperation::Watch { key, after } => watcher.poll(kv, key, after).await,
-            ClientOperation::FencedWrite { .. }
-            | ClientOperation::ReadVolume
-            | ClientOperation::RangeTxn(_)
-            | ClientOperation::RollbackTxn(_) => Err(ClientOperation::unsupported(op)),
+            _ => Err(ClientOperation::unsupported(op)),
         }
     }
 }

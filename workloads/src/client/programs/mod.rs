@@ -25,6 +25,20 @@ pub(crate) struct BundledProgram {
 #[rustfmt::skip]
 pub(crate) static PROGRAMS: &[BundledProgram] = &[
     BundledProgram {
+        name: "kafka",
+        supports: &[
+            "stream-send", "stream-poll", "stream-commit", "stream-read", "stream-txn", "stream-abort",
+            "stream-begin", "stream-end",
+        ],
+        settings: &[
+            "prefix", "replicas", "acks", "idempotence", "isolation", "user", "password", "mechanism", "ca_file",
+            RETRIES_SETTING,
+        ],
+        namespace: "prefix",
+        package: "python3-confluent-kafka",
+        source: include_str!("kafka.py"),
+    },
+    BundledProgram {
         name: "mongodb",
         supports: &[
             "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add", "set-read",

@@ -52,6 +52,7 @@ pub(super) fn protections(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Protec
             off: section.off.clone(),
             workloads: section.workloads.clone(),
             faults: section.faults.clone(),
+            after: section.after.clone(),
             note: section.note.clone(),
         });
     }

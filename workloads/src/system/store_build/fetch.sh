@@ -1,10 +1,10 @@
-# Fetches one version of a store into the cache, through the mirrors that micromamba and apt are
+# Fetches one version of a store into the cache, through the mirrors that micromamba, Maven and apt are
 # configured with. Prints the directory, the full version and the origin, one per line, after a line
 # "progress: ..." for each slow step.
-# Arguments: NODE_DIR VERSION CONDA_PACKAGE [DEBIAN_PACKAGE...]
+# Arguments: NODE_DIR VERSION PROGRAM CONDA_PACKAGE MAVEN_ARTIFACTS [DEBIAN_PACKAGE...]
 
-node_dir=$1 version=$2 conda=$3
-shift 3
+node_dir=$1 version=$2 program=$3 conda=$4 maven=$5
+shift 5
 umask 022
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 progress() { echo "progress: $*"; }
@@ -31,6 +31,35 @@ from_conda() {
     found=$(ls "$dir/conda-meta" | sed -n "s/^$conda-\([0-9][^-]*\)-[^-]*\.json$/\1/p") origin=conda-forge
     # These records contain dates, which would make the checksum differ between fetches.
     rm -rf "$dir/conda-meta"
+}
+
+# Copies the artifacts of the version or range $1, and all that they need to run, into the build.
+resolve_artifacts() {
+    {
+        echo '<project><modelVersion>4.0.0</modelVersion><groupId>deposed</groupId><artifactId>store</artifactId>'
+        echo '<version>1</version><dependencies>'
+        for artifact in $maven; do
+            echo "$artifact:$1" | awk -F : '{
+                printf "<dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version></dependency>\n", $1, $2, $3
+            }'
+        done
+        echo '</dependencies></project>'
+    } >"$work/pom.xml" &&
+        mvn -B -q -f "$work/pom.xml" dependency:copy-dependencies -DincludeScope=runtime \
+            -DoutputDirectory="$dir/libs" >"$work/log" 2>&1
+}
+
+# The build has the jars in `libs`, and its program runs `java` with them as the class path.
+from_maven() {
+    [ -n "$maven" ] || return 1
+    command -v mvn >/dev/null || note "Maven: mvn is not installed; on Debian, install the package maven" || return
+    first=${maven%% *}
+    progress "fetching $first $version with Maven"
+    resolve_artifacts "$version" || resolve_artifacts "[$version,$version.99999]" ||
+        note "Maven:" "$(grep -m 1 ERROR "$work/log" | cut -c -400)" || return
+    found=$(ls "$dir/libs" | sed -n "s/^${first#*:}-\([0-9].*\)\.jar$/\1/p" | head -n 1) origin=Maven
+    mkdir "$dir/bin" && printf '#!/bin/sh\nexec java -cp "%s/libs/*" "$@"\n' "$node_dir" >"$dir/bin/$program" &&
+        chmod 755 "$dir/bin/$program"
 }
 
 # Runs an apt tool with state of its own, leaving the machine's untouched. It reads the machine's
@@ -114,9 +143,9 @@ from_debian() {
 
 # The origin is written last, and marks the entry as complete.
 if [ ! -s "$dir.origin" ] || [ ! -d "$dir" ]; then
-    [ -n "$conda$*" ] || note "[builds] names neither a \`conda\` nor a \`debian\` package" || exit
+    [ -n "$conda$maven$*" ] || note "[builds] names no \`conda\`, \`maven\` or \`debian\` package" || exit
     rm -rf "$dir" "$dir.origin"
-    from_conda || { rm -rf "$dir" && from_debian "$@"; } || { rm -rf "$dir" && exit 1; }
+    from_conda || { rm -rf "$dir" && from_maven; } || { rm -rf "$dir" && from_debian "$@"; } || { rm -rf "$dir" && exit 1; }
     printf '%s\n' "$found" "$origin" >"$dir.origin"
 fi
 printf '%s\n' "$dir" && cat "$dir.origin"

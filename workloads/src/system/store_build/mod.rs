@@ -13,7 +13,7 @@ use deposed_core::{Remote, StoreBuild, SystemError, SystemSource};
 use super::schema::{BuildsSection, SystemFile, is_identifier};
 use super::source::LoadError;
 
-/// Fetches a packaged version of the store from conda-forge or Debian, unless it is cached.
+/// Fetches a packaged version of the store from conda-forge, Maven or Debian, unless it is cached.
 /// `version` may be a prefix such as `3.5`. Blocks, and needs the host's network.
 ///
 /// `notice` is called with a description of each slow step as it begins.
@@ -38,7 +38,9 @@ pub fn fetch_store(
         return Err(unavailable("expected a version such as 3.5 or 3.5.16".into()));
     }
     let node_dir = format!("{BUILDS_DIR}/{name}");
-    let mut arguments = vec![&*node_dir, version, builds.conda.as_deref().unwrap_or_default()];
+    let conda = builds.conda.as_deref().unwrap_or_default();
+    let maven = builds.maven.join(" ");
+    let mut arguments = vec![&*node_dir, version, &builds.program, conda, &maven];
     arguments.extend(builds.debian.iter().map(String::as_str));
     let output = run_fetch(&arguments, notice).map_err(unavailable)?;
     let [dir, version, origin] = output.lines().collect::<Vec<_>>()[..] else {

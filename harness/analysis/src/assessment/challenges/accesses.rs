@@ -88,7 +88,7 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
         };
         let (key, argument) = split(history, call.invocation());
         match function {
-            Some(Function::Txn) => {
+            Some(Function::Txn | Function::Send) => {
                 let steps = argument.as_list().into_iter().flat_map(|steps| steps.iter());
                 for step in steps.filter_map(ValueRef::as_list) {
                     match step.get(0).and_then(ValueRef::as_str) {
@@ -102,10 +102,16 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
                                     .for_each(|key| add(Some(ValueRef::Int(key)), Role::Reads));
                             }
                         }
-                        Some("append") => add(step.get(1), Role::Adds),
+                        Some("append" | "send") => add(step.get(1), Role::Adds),
+                        Some("poll" | "commit") => {}
                         _ => add(step.get(1), Role::Replaces),
                     }
                 }
+            }
+            // A poll may lag and come from any leader, so only a read of a whole partition shows a loss.
+            Some(Function::Poll | Function::Commit | Function::Begin | Function::End) => {}
+            Some(Function::Read) if key.is_none() => {
+                add(argument.as_pair().map(|(partition, _)| partition), Role::Reads);
             }
             Some(Function::Read | Function::Watch | Function::Dequeue) => add(key, Role::Reads),
             Some(Function::Append | Function::Add | Function::Enqueue | Function::Transfer) => {

@@ -16,6 +16,7 @@ mod data;
 mod exclusion;
 mod instruments;
 mod liveness;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -128,6 +129,20 @@ impl<'a> Scene<'a> {
             Guarantee::WritesOnce | Guarantee::LogOrder => {
                 let reads = ReadBack::new(accesses, has_log);
                 Box::new(move |it| reads.writes_once(it))
+            }
+            // The reads of a stream may lag. A transaction that a fault interrupts may be torn.
+            Guarantee::Isolation if streams::are_all_sends(accesses) => {
+                let reads = ReadBack::new(accesses, has_log);
+                Box::new(move |it| reads.writes_once(it))
+            }
+            Guarantee::Delivery => {
+                let last_deliveries = streams::last_deliveries(assessment.run.history, until);
+                Box::new(move |it| streams::delivery(accesses, &last_deliveries, it))
+            }
+            Guarantee::ZombieFencing => {
+                let mut commits = streams::zombie_commits(assessment.run.history);
+                commits.retain(|time| time.to <= until);
+                Box::new(move |it| streams::zombie_fencing(&commits, it))
             }
             Guarantee::LinearizableReads
             | Guarantee::Linearizability
@@ -300,6 +315,9 @@ impl<'a> Scene<'a> {
                 "use --faults pause:primaries; a leader that stops in time sends no such write"
             }
             Guarantee::Fencing => "collect the resource's log",
+            Guarantee::ZombieFencing => {
+                "use at least three clients; they must report a fenced commit as `stale-token`"
+            }
             Guarantee::Recovery => "give the workload a final phase",
             _ => "see the errors of its operations, or raise --time or --rate",
         }

@@ -1,0 +1,274 @@
+//! Puts the claims about a stream into words.
+
+use std::fmt;
+
+use deposed_history::{History, Position};
+
+use super::claim::{Beyond, Claim, Committed, Dependency, Record, Sighting};
+use crate::{Anomaly, AnomalyKind, Edge, EdgeKind, introduction};
+
+impl fmt::Display for Record<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} in {}", self.value, self.partition)
+    }
+}
+
+impl fmt::Display for Sighting<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at offset {} of {}", self.record.value, self.offset, self.record.partition)
+    }
+}
+
+pub(super) fn kind_of(claim: &Claim<'_>) -> AnomalyKind {
+    let is_write_order = |edge: &Dependency<'_>| matches!(edge, Dependency::WriteWrite { .. });
+    match claim {
+        Claim::Unwritten(_) => AnomalyKind::UnexpectedElement,
+        Claim::Aborted { .. } => AnomalyKind::Transactional("G1a"),
+        Claim::Uncommitted { .. } => AnomalyKind::UncommittedRead,
+        Claim::Duplicated(_) => AnomalyKind::DuplicateApply,
+        Claim::Conflicting(_) => AnomalyKind::InconsistentOffsets,
+        Claim::Reordered { .. } => AnomalyKind::ReorderedLog,
+        Claim::Lost { .. } | Claim::PassedOver { .. } => AnomalyKind::LostElement,
+        Claim::Torn { .. } => AnomalyKind::TornTransaction,
+        Claim::Skipped { .. } | Claim::SkippedAtTakeover { .. } => AnomalyKind::PollSkip,
+        Claim::WentBack { .. } => AnomalyKind::NonmonotonicPoll,
+        Claim::ReplacedProducer { .. } | Claim::ConsumedTwice { is_replaced: true, .. } => {
+            AnomalyKind::ZombieCommit
+        }
+        Claim::ConsumedTwice { .. } => AnomalyKind::ConsumedTwice,
+        Claim::Cycle(edges) if edges.iter().all(is_write_order) => AnomalyKind::Transactional("G0"),
+        Claim::Cycle(_) => AnomalyKind::Transactional("G1c"),
+    }
+}
+
+/// The operations of a witness, each with all that it did.
+struct Witness<'h> {
+    history: &'h History,
+    members: Vec<(Position, Vec<String>)>,
+    edges: Vec<Edge>,
+}
+
+impl Witness<'_> {
+    /// Adds a deed of an operation, and returns the operation's name.
+    fn add(&mut self, call: Position, deed: String) -> String {
+        let known = self.members.iter().position(|(member, _)| *member == call);
+        let index = known.unwrap_or_else(|| {
+            self.members.push((call, Vec::new()));
+            self.members.len() - 1
+        });
+        let deeds = &mut self.members[index].1;
+        if !deeds.contains(&deed) {
+            deeds.push(deed);
+        }
+        format!("T{}", index + 1)
+    }
+
+    fn sent(&mut self, writer: Position, record: Record<'_>) -> String {
+        self.add(writer, format!("sent {} to {}", record.value, record.partition))
+    }
+
+    fn saw(&mut self, sighting: Sighting<'_>) -> String {
+        let verb = match self.history.op(sighting.call).f() {
+            "send" | "begin" => "wrote",
+            "poll" => "polled",
+            "read" => "read",
+            _ => "wrote or polled",
+        };
+        self.add(sighting.call, format!("{verb} {sighting}"))
+    }
+
+    /// Adds the operation whose completion shows that `writer` had written its records.
+    fn evidence(&mut self, evidence: Position, writer: Position, name: &str) -> String {
+        if evidence == writer {
+            name.into()
+        } else {
+            self.add(evidence, format!("got a record of {name}"))
+        }
+    }
+
+    /// Adds a transaction that has committed, with the reader that shows this if its own reply does not.
+    fn committed(&mut self, txn: Committed, deed: String) -> String {
+        let name = self.add(txn.writer, deed);
+        if let Some(reader) = txn.reader {
+            self.evidence(reader, txn.writer, &name);
+        }
+        name
+    }
+
+    fn dependency(&mut self, dependency: &Dependency<'_>) {
+        let (kind, because) = match *dependency {
+            Dependency::WriteRead { writer, delivery } => {
+                let from = self.sent(writer, delivery.record);
+                let to = self.add(delivery.call, format!("polled {delivery}"));
+                (EdgeKind::WriteRead, format!("{to} polled {}, which {from} sent", delivery.record))
+            }
+            Dependency::WriteWrite { writers, records: [lower, higher] } => {
+                let from = self.sent(writers[0], lower.record);
+                let to = self.sent(writers[1], higher.record);
+                (EdgeKind::WriteWrite, format!("{from} wrote {lower}, and {to} wrote {higher}"))
+            }
+        };
+        let [from, to] = dependency.ends();
+        self.edges.push(Edge { from, to, kind, because });
+    }
+
+    /// Adds the operations of a claim. Returns its summary, and the sentence that ends its proof.
+    fn argue(&mut self, claim: &Claim<'_>) -> (String, String) {
+        match *claim {
+            Claim::Unwritten(delivery) => {
+                let reader = self.saw(delivery);
+                let summary = format!("a consumer got {}, which nobody had sent", delivery.record);
+                (summary, format!("When {reader} completed, nobody had sent that value there"))
+            }
+            Claim::Aborted { writer, delivery } => {
+                let writer = self.sent(writer, delivery.record);
+                self.saw(delivery);
+                let summary =
+                    format!("a consumer got {}, which was not committed", delivery.record);
+                (summary, format!("{writer} failed, was aborted or never asked to commit"))
+            }
+            Claim::Uncommitted { writer, delivery } => {
+                let writer = self.sent(writer, delivery.record);
+                self.saw(delivery);
+                let summary = format!("a consumer got {} before it was committed", delivery.record);
+                (summary, format!("{writer} had not yet asked to commit"))
+            }
+            Claim::Duplicated([one, other]) => {
+                self.saw(one);
+                self.saw(other);
+                let summary =
+                    format!("{} has the offsets {} and {}", one.record, one.offset, other.offset);
+                (summary, "That value was sent only once".into())
+            }
+            Claim::Conflicting([one, other]) => {
+                self.saw(one);
+                self.saw(other);
+                let summary = format!("{} and {one} have the same offset", other.record.value);
+                (summary, "An offset has one record".into())
+            }
+            Claim::Reordered { first, second, evidence, is_one_txn } => {
+                self.saw(first);
+                self.saw(second);
+                let earlier = first.record.value;
+                let later = second.record.value;
+                let summary = format!("{} lies before {earlier}, which came first", second.record);
+                if is_one_txn {
+                    let writer = self.add(evidence, format!("sent {earlier} and then {later}"));
+                    return (summary, format!("The records of {writer} must keep that order"));
+                }
+                let shown = self.add(evidence, format!("showed that {earlier} was written"));
+                (summary, format!("{shown} did so before {later} was sent"))
+            }
+            Claim::Lost { writer: call, record, beyond } => {
+                let writer = self.sent(call, record);
+                let proof = match beyond {
+                    Beyond::ByOffset(last) => {
+                        let reader = self.saw(last);
+                        format!("{writer} was acknowledged with no higher offset, but {reader}")
+                    }
+                    Beyond::ByTime { later, evidence } => {
+                        let evidence = self.evidence(evidence, call, &writer);
+                        let reader = self.saw(later);
+                        let value = later.record.value;
+                        format!(
+                            "{writer} was acknowledged, and {value} was sent after {evidence}, but {reader}"
+                        )
+                    }
+                };
+                let summary = format!("{record} was acknowledged, but the last read lacks it");
+                (summary, format!("{proof} read the whole partition and lacks {}", record.value))
+            }
+            Claim::PassedOver { acknowledged, before, after } => {
+                self.saw(acknowledged);
+                self.saw(before);
+                self.saw(after);
+                let summary = format!("{acknowledged} was acknowledged, but never delivered");
+                let value = acknowledged.record.value;
+                (
+                    summary,
+                    format!("The consumer got nothing in between, and nobody ever got {value}"),
+                )
+            }
+            Claim::Torn { writer: call, record, later, evidence } => {
+                let writer = self.sent(call, record);
+                let evidence = self.evidence(evidence, call, &writer);
+                let reader = self.saw(later);
+                let summary = format!("a transaction took effect without {record}");
+                let proof = format!(
+                    "{evidence} shows that {writer} committed, before {} was sent. But {reader} read the whole \
+                     partition and lacks {}",
+                    later.record.value, record.value
+                );
+                (summary, proof)
+            }
+            Claim::Skipped { before, after, missed } => {
+                if let Some(before) = before {
+                    self.saw(before);
+                }
+                let reader = self.saw(after);
+                self.saw(missed);
+                let proof = match before {
+                    Some(_) => "The consumer got nothing in between, and was not moved".into(),
+                    None => format!("{reader} read from the start, and got nothing before that"),
+                };
+                (format!("a consumer skipped {missed}"), proof)
+            }
+            Claim::SkippedAtTakeover { after, missed } => {
+                let reader = self.saw(after);
+                self.saw(missed);
+                let proof = format!(
+                    "{reader} went on from its group's committed offset, but nobody had asked to commit {} by then",
+                    missed.record.value
+                );
+                (format!("a group of consumers skipped {missed}"), proof)
+            }
+            Claim::WentBack { before, after } => {
+                self.saw(before);
+                self.saw(after);
+                let summary = format!("a consumer got {after} after offset {}", before.offset);
+                (summary, "The consumer got these in a row, and was not moved".into())
+            }
+            Claim::ReplacedProducer { begin, successor, end } => {
+                let begin = self.committed(begin, "left a transaction open".into());
+                let successor = self.add(successor, format!("took over the identity of {begin}"));
+                let end = self.add(end, format!("committed {begin}"));
+                let summary = "a producer committed after a successor had taken over".into();
+                (summary, format!("{successor} had returned before {end} was invoked"))
+            }
+            Claim::ConsumedTwice { txns, partition, offset, is_replaced } => {
+                for txn in txns {
+                    self.committed(
+                        txn,
+                        format!("committed offset {offset} of {partition} as consumed"),
+                    );
+                }
+                let summary = if is_replaced {
+                    format!(
+                        "a consumer committed offset {offset} of {partition} after its successor had"
+                    )
+                } else {
+                    format!("two transactions consumed offset {offset} of {partition}")
+                };
+                (summary, "Both transactions committed, so that record was processed twice".into())
+            }
+            Claim::Cycle(ref dependencies) => {
+                dependencies.iter().for_each(|dependency| self.dependency(dependency));
+                let summary = format!("a cycle of {} transactions", dependencies.len());
+                (summary, "By these dependencies, none of them can come first".into())
+            }
+        }
+    }
+}
+
+pub(super) fn explain(history: &History, claim: &Claim<'_>) -> Anomaly {
+    let mut witness = Witness { history, members: Vec::new(), edges: Vec::new() };
+    let (summary, proof) = witness.argue(claim);
+    let mut sentences = Vec::new();
+    for (number, (call, deeds)) in (1..).zip(&witness.members) {
+        sentences.push(introduction(history, number, *call, &deeds.join(" and ")));
+    }
+    sentences.extend(witness.edges.iter().map(|edge| format!("{}.", edge.because)));
+    sentences.push(format!("{proof}: a contradiction."));
+    let calls = witness.members.iter().map(|(call, _)| *call).collect();
+    Anomaly { edges: witness.edges, ..Anomaly::new(kind_of(claim), summary, sentences, calls) }
+}

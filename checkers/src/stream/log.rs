@@ -1,0 +1,144 @@
+//! The rules for the contents of a partition: it keeps its committed records, in the order of their sends.
+//!
+//! A read that lacks a record may only lag. It proves a loss if it has got beyond that record, because it has a
+//! higher offset, or a record that was sent later. That is why a workload sends one more record to each partition
+//! before its final reads.
+
+use deposed_history::{Call, Outcome};
+
+use super::claim::{Beyond, Claim, Sighting};
+use super::findings::Findings;
+use super::operations::RecordId;
+use super::records::{Partition, Records};
+use crate::analysis::counted;
+use crate::{Consistency, Undecided};
+
+pub(super) fn check<'h>(
+    records: &mut Records<'_, 'h>,
+    level: Consistency,
+    findings: &mut Findings<'h>,
+) {
+    for index in 0..records.partitions.len() {
+        for id in missing_records(records, &records.partitions[index], level, findings) {
+            records.lives[id].is_lost = true;
+        }
+        check_order(records, &records.partitions[index], findings);
+    }
+}
+
+/// Finds the committed records that the last read lacks. Returns those that were acknowledged.
+fn missing_records<'h>(
+    records: &Records<'_, 'h>,
+    partition: &Partition<'h>,
+    level: Consistency,
+    findings: &mut Findings<'h>,
+) -> Vec<RecordId> {
+    let mut lost = Vec::new();
+    let Some((read, contents)) = &partition.last_read else { return lost };
+    let highest = contents.iter().copied().max_by_key(|delivery| delivery.offset);
+    let with_id = contents.iter().filter_map(|&found| Some((records.id_of(found.record)?, found)));
+    let last_sent = with_id.max_by_key(|&(id, _)| id);
+    for &id in &partition.records {
+        let life = &records.lives[id];
+        if life.last_reader >= Some(*read) {
+            continue;
+        }
+        let record = records.record(id);
+        let txn = records.writer(id);
+        let writer = txn.call.invocation();
+        let evidence = records.evidence[records.txn_of(id)];
+        let by_time = last_sent.zip(evidence).and_then(|((other, later), evidence)| {
+            let is_later = evidence.last_event() < records.writer(other).call.invocation();
+            is_later.then_some((later, evidence.invocation()))
+        });
+        match (txn.outcome(), by_time) {
+            (Outcome::Ok, _) => {
+                let offset = records.operations.sends[id.index()].offset;
+                let by_offset = highest.filter(|last| offset.is_some_and(|own| own <= last.offset));
+                let by_time = by_time.map(|(later, evidence)| Beyond::ByTime { later, evidence });
+                if let Some(beyond) = by_offset.map(Beyond::ByOffset).or(by_time) {
+                    findings.add(Claim::Lost { writer, record, beyond });
+                    lost.push(id);
+                }
+            }
+            // If the record itself was delivered once, the read has skipped it or replaced it.
+            (Outcome::Info, Some((later, evidence)))
+                if !level.allows_dirty_reads() && life.last_reader.is_none() =>
+            {
+                findings.add(Claim::Torn { writer, record, later, evidence });
+            }
+            _ => {}
+        }
+    }
+    lost
+}
+
+/// Finds the records that lie before one that was written before they were sent.
+fn check_order<'h>(
+    records: &Records<'_, 'h>,
+    partition: &Partition<'h>,
+    findings: &mut Findings<'h>,
+) {
+    // The offset of a lost record is used again, which is no anomaly of its own.
+    let kept = partition.records.iter().filter(|&&id| !records.lives[id].is_lost);
+    let placed = Vec::from_iter(kept.filter_map(|&id| Some((id, records.lives[id].place?))));
+    let with_evidence = |&(id, place): &(RecordId, Sighting<'h>)| {
+        Some((records.evidence[records.txn_of(id)]?, place))
+    };
+    let mut written = Vec::from_iter(placed.iter().filter_map(with_evidence));
+    written.sort_by_key(|(evidence, _)| evidence.last_event());
+    let mut written = written.into_iter().peekable();
+
+    let mut highest: Option<(Call, Sighting<'h>)> = None;
+    let mut previous: Option<(RecordId, Sighting<'h>)> = None;
+    for (id, second) in placed {
+        let sent = records.writer(id).call.invocation();
+        while let Some(earlier) = written.next_if(|(evidence, _)| evidence.last_event() < sent) {
+            if highest.is_none_or(|(_, place)| place.offset < earlier.1.offset) {
+                highest = Some(earlier);
+            }
+        }
+        let sibling = previous.filter(|&(other, _)| records.txn_of(other) == records.txn_of(id));
+        if let Some((evidence, first)) = highest.filter(|(_, first)| first.offset > second.offset) {
+            findings.add(Claim::Reordered {
+                first,
+                second,
+                evidence: evidence.invocation(),
+                is_one_txn: false,
+            });
+        } else if let Some((_, first)) = sibling.filter(|(_, first)| first.offset > second.offset) {
+            findings.add(Claim::Reordered { first, second, evidence: sent, is_one_txn: true });
+        }
+        previous = Some((id, second));
+    }
+}
+
+/// Reports the committed records that are neither known to be there nor known to be lost.
+pub(super) fn unseen(records: &Records<'_, '_>) -> Option<Undecided> {
+    let history = records.operations.history;
+    let is_unseen = |&id: &RecordId| {
+        let life = &records.lives[id];
+        let last_read = &records.partitions[&records.record(id).partition].last_read;
+        let is_there = match last_read {
+            Some((read, _)) => life.last_reader >= Some(*read),
+            None => life.last_reader.is_some(),
+        };
+        // Without a read, nobody need have looked for the other records of a transaction that was seen.
+        let is_seen_to_commit = records.writer(id).outcome() == Outcome::Info
+            && records.evidence[records.txn_of(id)]
+                .is_some_and(|shown| shown != records.writer(id).call)
+            && last_read.is_some();
+        (records.is_acknowledged(id) || is_seen_to_commit) && !is_there && !life.is_lost
+    };
+    let mut unseen = records.ids().filter(is_unseen);
+    let first = unseen.next().filter(|_| !history.header().is_prefix)?;
+    let record = records.record(first);
+    let reason = format!(
+        "the last reads did not get as far as {}, such as {} in {}: the store lags, has lost the end of a \
+         partition, or waits for a transaction that never ends",
+        counted(1 + unseen.count(), "committed record"),
+        record.value,
+        record.partition
+    );
+    Some(Undecided::since(history, records.writer(first).call.invocation(), reason))
+}
