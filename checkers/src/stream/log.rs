@@ -46,7 +46,11 @@ fn missing_records<'h>(
         let record = records.record(id);
         let txn = records.writer(id);
         let writer = txn.call.invocation();
-        let evidence = records.evidence[records.txn_of(id)];
+        let evidence = match txn.outcome() {
+            Outcome::Ok => records.evidence(id),
+            // The reply to a `begin` says nothing about its commit.
+            _ => records.first_readers[records.txn_of(id)],
+        };
         let by_time = last_sent.zip(evidence).and_then(|((other, later), evidence)| {
             let is_later = evidence.last_event() < records.writer(other).call.invocation();
             is_later.then_some((later, evidence.invocation()))
@@ -82,9 +86,8 @@ fn check_order<'h>(
     // The offset of a lost record is used again, which is no anomaly of its own.
     let kept = partition.records.iter().filter(|&&id| !records.lives[id].is_lost);
     let placed = Vec::from_iter(kept.filter_map(|&id| Some((id, records.lives[id].place?))));
-    let with_evidence = |&(id, place): &(RecordId, Sighting<'h>)| {
-        Some((records.evidence[records.txn_of(id)]?, place))
-    };
+    let with_evidence =
+        |&(id, place): &(RecordId, Sighting<'h>)| Some((records.evidence(id)?, place));
     let mut written = Vec::from_iter(placed.iter().filter_map(with_evidence));
     written.sort_by_key(|(evidence, _)| evidence.last_event());
     let mut written = written.into_iter().peekable();
@@ -125,8 +128,7 @@ pub(super) fn unseen(records: &Records<'_, '_>) -> Option<Undecided> {
         };
         // Without a read, nobody need have looked for the other records of a transaction that was seen.
         let is_seen_to_commit = records.writer(id).outcome() == Outcome::Info
-            && records.evidence[records.txn_of(id)]
-                .is_some_and(|shown| shown != records.writer(id).call)
+            && records.first_readers[records.txn_of(id)].is_some()
             && last_read.is_some();
         (records.is_acknowledged(id) || is_seen_to_commit) && !is_there && !life.is_lost
     };

@@ -40,8 +40,9 @@ pub(super) struct Records<'a, 'h> {
     pub(super) operations: &'a Operations<'h>,
     pub(super) lives: IndexVec<RecordId, Life<'h>>,
     pub(super) partitions: IndexMap<ValueRef<'h>, Partition<'h>, FxBuildHasher>,
-    /// For each transaction, the first operation whose completion shows that all its records were written.
-    pub(super) evidence: IndexVec<TxnId, Option<Call>>,
+    /// For each transaction, the first operation that got one of its records, which shows that it has committed.
+    /// A level that allows dirty reads has none.
+    pub(super) first_readers: IndexVec<TxnId, Option<Call>>,
 }
 
 impl<'a, 'h> Records<'a, 'h> {
@@ -50,12 +51,11 @@ impl<'a, 'h> Records<'a, 'h> {
         level: Consistency,
         findings: &mut Findings<'h>,
     ) -> Self {
-        let own_reply = |txn: &Txn<'_>| txn.call.acknowledgement().map(|_| txn.call);
         let mut records = Self {
             operations,
             lives: index_vec![Life::default(); operations.sends.len()],
             partitions: IndexMap::default(),
-            evidence: operations.txns.iter().map(own_reply).collect(),
+            first_readers: index_vec![None; operations.txns.len()],
         };
         for id in records.ids() {
             records.add_send(id);
@@ -122,9 +122,7 @@ impl<'a, 'h> Records<'a, 'h> {
         if !level.allows_dirty_reads() {
             claims.extend(dirty_read(self.writer(id), reader, delivery));
             let txn = self.txn_of(id);
-            if self.evidence[txn].is_none_or(|known| reader.last_event() < known.last_event()) {
-                self.evidence[txn] = Some(reader);
-            }
+            self.first_readers[txn].get_or_insert(reader);
         }
         claims
     }
@@ -168,6 +166,16 @@ impl<'a, 'h> Records<'a, 'h> {
 
     pub(super) fn writer(&self, id: RecordId) -> &'a Txn<'h> {
         &self.operations.txns[self.txn_of(id)]
+    }
+
+    /// Returns the first operation whose completion shows that a record was written. It need not have committed.
+    pub(super) fn evidence(&self, id: RecordId) -> Option<Call> {
+        let writer = self.writer(id).call;
+        let own_reply = writer.acknowledgement().map(|_| writer);
+        own_reply
+            .into_iter()
+            .chain(self.first_readers[self.txn_of(id)])
+            .min_by_key(|call| call.last_event())
     }
 
     pub(super) fn is_acknowledged(&self, id: RecordId) -> bool {

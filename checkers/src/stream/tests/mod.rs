@@ -149,6 +149,14 @@ fn a_transaction_is_seen_whole_and_only_once_it_commits() {
 }
 
 #[test]
+fn a_transaction_whose_end_is_unanswered_may_have_aborted_but_not_in_part() {
+    let begin = "1 begin ok [:x [[:send :q 1] [:send :r 2]]] => [:x [[:send :q [0 1]] [:send :r [0 2]]]]; 1 end info nil";
+    let later = "3 send ok [[:send :r 3]] => [[:send :r [1 3]]]; 9 read ok [:r nil] => [:r {:values [[1 3]]}]";
+    let torn = format!("2 poll ok [[:poll]] => [[:poll {{:q [[0 1]]}}]]; {later}");
+    assert_all(Consistency::ReadCommitted, begin, &[(later, "valid"), (&torn, "torn-transaction")]);
+}
+
+#[test]
 fn writes_may_interleave_only_at_a_weak_level() {
     let script = "1 txn ( [[:send :p 1] [:send :p 2]]; 2 send ok [[:send :p 3]] => [[:send :p [1 3]]];
         1 txn ) [[:send :p [0 1]] [:send :p [2 2]]]; 9 read ok [:p nil] => [:p {:values [[0 1] [1 3] [2 2]]}]";
