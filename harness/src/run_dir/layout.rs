@@ -17,7 +17,7 @@ use super::atomic_write::write_atomically;
 use super::compress::compress;
 use super::confine::resolve_inside;
 use super::ownership::{self, note_own_file};
-use super::read::{read_json, read_plan};
+use super::read::{read_json, read_plan, read_record};
 use crate::Failure;
 
 /// The default directory for runs.
@@ -238,7 +238,7 @@ impl RunDir {
     /// # Errors
     /// If the run has not been checked, or the file is malformed.
     pub fn results(&self) -> Result<Results, Failure> {
-        read_json(&self.input("results.json")?)
+        read_record(&self.input("results.json")?, deposed_analysis::RESULTS_SCHEMA)
     }
 
     /// Writes a file atomically.

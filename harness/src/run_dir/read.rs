@@ -5,8 +5,8 @@ use std::path::Path;
 use anyhow::{Context, anyhow};
 use deposed_core::plan::{PLAN_SCHEMA, Plan};
 use deposed_core::scenario::Scenario;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::Failure;
 
@@ -19,20 +19,39 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> 
     read().with_context(|| format!("read {}", path.display())).map_err(Failure::usage)
 }
 
+/// Reads a JSON file with a field `schema`, of which this build writes the version `current`. A file that is too
+/// new or too old is refused as such. One from before its format had a number has schema 0.
+pub(crate) fn read_record<T: DeserializeOwned>(path: &Path, current: u32) -> Result<T, Failure> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        #[serde(default)]
+        schema: u32,
+    }
+    let Versioned { schema } = read_json(path)?;
+    if schema > current {
+        return Err(Failure::usage(anyhow!(
+            "read {}: schema {schema} needs a newer version of deposed; this one reads up to {current}",
+            path.display()
+        )));
+    }
+    read_json(path).map_err(|error| {
+        if schema == current {
+            return error;
+        }
+        Failure::usage(anyhow!(
+            "{error}; the file has schema {schema}, not {current}, and may be too old: read it with the version \
+             of deposed that wrote it"
+        ))
+    })
+}
+
 /// Reads a plan.
 ///
 /// # Errors
 /// If the file cannot be read, has a newer schema, or has a malformed field, which the message
 /// names.
 pub fn read_plan(path: &Path) -> Result<Plan, Failure> {
-    let value: Value = read_json(path)?;
-    let plan = match value["schema"].as_u64() {
-        Some(schema) if schema > PLAN_SCHEMA.into() => {
-            Err(anyhow!("schema {schema} needs a newer version of deposed"))
-        }
-        _ => serde_path_to_error::deserialize(value).map_err(Into::into),
-    };
-    plan.with_context(|| format!("read {}", path.display())).map_err(Failure::usage)
+    read_record(path, PLAN_SCHEMA)
 }
 
 /// Reads a scenario from the path of a TOML file, or from a JSON object as in `plan.json`. One

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use deposed_analysis::{FAIL_FAST, FindingRecord, Metrics, Results, RunSummary, Severity};
+use deposed_analysis::{FAIL_FAST, FindingRecord, Metrics, RESULTS_SCHEMA, Results, RunSummary, Severity};
 use deposed_checkers::Verdict;
-use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
+use deposed_report::scorecard::{self, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard};
 use serde::{Deserialize, Serialize};
 
+use crate::Failure;
 use crate::child::ChildExit;
+use crate::run_dir::{read_record, resolve_inside};
 
 /// One `deposed run` process of a cell.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -19,6 +21,13 @@ pub(crate) struct Attempt {
     pub(crate) error: String,
     /// The results. The stored copy is used only if the run directory has been pruned.
     pub(crate) run: Option<RunSummary>,
+}
+
+impl Attempt {
+    /// Stands in for an attempt whose record cannot be read. That is an error which no retry mends.
+    pub(super) fn unreadable(failure: &Failure) -> Self {
+        Self { exit: Some(ChildExit::Code(failure.code())), error: failure.to_string(), run: None }
+    }
 }
 
 /// Summarizes a validation as if it were one run.
@@ -53,11 +62,10 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
 
 /// Reads the verdict and summary of a run or a validation, or `None` if it has no readable results.
 pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
-    let read = |name| crate::run_dir::resolve_inside(run_dir, name).and_then(std::fs::read);
-    if let Ok(json) = read(SCORECARD_FILE) {
-        let card: Scorecard = serde_json::from_slice(&json).ok()?;
+    if let Some(path) = resolve_inside(run_dir, SCORECARD_FILE).ok().filter(|path| path.exists()) {
+        let card: Scorecard = read_record(&path, SCORECARD_SCHEMA).ok()?;
         return Some((card.verdict(), summarize_scorecard(&card)));
     }
-    let results: Results = serde_json::from_slice(&read("results.json").ok()?).ok()?;
+    let results: Results = read_record(&resolve_inside(run_dir, "results.json").ok()?, RESULTS_SCHEMA).ok()?;
     Some((results.verdict, RunSummary::of(&results)))
 }

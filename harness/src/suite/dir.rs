@@ -8,24 +8,29 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
+use chrono::NaiveDateTime;
 use deposed_analysis::nightly::{CellResult, CellStatus, Night, Occurrence};
 use serde::Serialize;
 
 use super::attempt::{Attempt, summarize};
 use super::expectation::Evaluation;
-use super::manifest::{Cell, Manifest, Task, slug};
+use super::manifest::{Cell, Manifest, SUITE_SCHEMA, Task, slug};
 use crate::child::ChildExit;
-use crate::run_dir::{io_failure, link_latest, read_json, write_atomically};
+use crate::run_dir::{io_failure, link_latest, read_json, read_record, write_atomically};
 use crate::{Failure, exit};
 
 /// The directory below the results directory that holds all suites.
 pub(crate) const SUITES_DIR: &str = "suites";
 const MANIFEST: &str = "suite.json";
+/// The start of the name of an execution's directory.
+const TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%SZ";
 const PROBLEM: &str = "problem.txt";
 /// Exists from the start of an execution until its end. If nothing runs any more, the execution has died.
 const UNFINISHED: &str = "unfinished";
 /// Exists from the start of an execution until somebody has been told how it went.
 const UNTOLD: &str = "untold";
+/// The numbers of the cells that the budget has left for a later night.
+const DEFERRED: &str = "deferred.json";
 const DEATH: &str = "the suite was killed, or its machine went down";
 
 /// One execution of a suite on disk.
@@ -33,6 +38,8 @@ const DEATH: &str = "the suite was killed, or its machine went down";
 pub(crate) struct SuiteDir {
     pub(crate) path: PathBuf,
     pub(crate) manifest: Manifest,
+    /// The reason why its manifest cannot be read. It then has no cells, and is a night with this problem.
+    unreadable: Option<String>,
 }
 
 impl SuiteDir {
@@ -40,7 +47,7 @@ impl SuiteDir {
     pub(crate) fn create(results: &Path, manifest: Manifest) -> Result<Self, Failure> {
         let parent = results.join(SUITES_DIR).join(slug(&manifest.name));
         let name =
-            format!("{}-{}", manifest.started.format("%Y-%m-%dT%H-%M-%SZ"), slug(&manifest.id));
+            format!("{}-{}", manifest.started.format(TIME_FORMAT), slug(&manifest.id));
         let path = parent.join(&name);
         fs::create_dir_all(&path).map_err(io_failure("create", &path))?;
         write_json(&path.join(MANIFEST), &manifest)?;
@@ -49,17 +56,25 @@ impl SuiteDir {
     }
 
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
-        let manifest = read_json(&path.join(MANIFEST))?;
-        Ok(Self { manifest, path: path.canonicalize().map_err(io_failure("open", path))? })
+        let manifest = read_record(&path.join(MANIFEST), SUITE_SCHEMA)?;
+        let path = path.canonicalize().map_err(io_failure("open", path))?;
+        Ok(Self { path, manifest, unreadable: None })
     }
 
-    /// Finds the executions at or below `root`, oldest first. Unreadable ones are passed to `warn`.
+    /// Stands in for an execution that cannot be read, whose suite and start are known from its path. If it were
+    /// left out, an earlier night would pass for the latest.
+    fn unreadable(path: &Path, problem: String) -> Option<Self> {
+        let suite = path.parent()?.file_name()?.to_str()?;
+        let (started, _) = NaiveDateTime::parse_and_remainder(path.file_name()?.to_str()?, TIME_FORMAT).ok()?;
+        let manifest = Manifest { started: started.and_utc(), ..Manifest::new(suite) };
+        Some(Self { path: path.into(), manifest, unreadable: Some(problem) })
+    }
+
+    /// Finds the executions at or below `root`, oldest first. Unreadable ones are also named to `warn`.
     pub(crate) fn all(root: &Path, warn: &dyn Fn(&str)) -> Vec<Self> {
         if root.join(MANIFEST).is_file() {
-            return Self::open(root)
-                .inspect_err(|error| warn(&format!("skipped: {error}")))
-                .into_iter()
-                .collect();
+            let dir = Self::open(root).inspect_err(|error| warn(&error.to_string()));
+            return Vec::from_iter(dir.map_or_else(|error| Self::unreadable(root, error.to_string()), Some));
         }
         let entries = fs::read_dir(root).into_iter().flatten().flatten();
         let dirs = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -92,7 +107,13 @@ impl SuiteDir {
     pub(crate) fn begin(&self) -> Result<(), Failure> {
         self.set_file(UNTOLD, Some(""))?;
         self.set_file(UNFINISHED, Some(""))?;
+        self.set_file(DEFERRED, None)?;
         self.set_file(PROBLEM, None)
+    }
+
+    /// Records the numbers of the cells that a later night is to run.
+    pub(crate) fn defer(&self, cells: &[usize]) -> Result<(), Failure> {
+        write_json(&self.path.join(DEFERRED), &cells)
     }
 
     /// Records that the execution has ended, with the reason why it could not start or finish, if any.
@@ -104,7 +125,8 @@ impl SuiteDir {
 
     /// Returns whether the execution has died, and that has not been [recorded](Self::record_death).
     pub(crate) fn is_newly_dead(&self) -> bool {
-        self.path.join(UNFINISHED).exists()
+        self.unreadable.is_none()
+            && self.path.join(UNFINISHED).exists()
             && !self.path.join(PROBLEM).exists()
             && !is_locked(&self.path.join(".lock"))
     }
@@ -163,8 +185,11 @@ impl SuiteDir {
 
     fn attempts(&self, cell: &Cell) -> Vec<Attempt> {
         let read = |run_dir: &PathBuf| {
-            let mut attempt: Attempt =
-                read_json(&run_dir.with_extension("json")).unwrap_or_default();
+            let record = run_dir.with_extension("json");
+            let mut attempt = match record.exists() {
+                true => read_json(&record).unwrap_or_else(|error| Attempt::unreadable(&error)),
+                false => Attempt::default(),
+            };
             attempt.run = summarize(run_dir).map(|(_, summary)| summary).or(attempt.run);
             attempt
         };
@@ -223,7 +248,7 @@ impl SuiteDir {
     pub(crate) fn exit_code(&self, status: CellStatus) -> u8 {
         let is_bug = |attempt: Attempt| attempt.exit == Some(ChildExit::Code(exit::BUG));
         match status {
-            CellStatus::Passed | CellStatus::Known | CellStatus::Tolerated => exit::VALID,
+            CellStatus::Passed | CellStatus::Deferred | CellStatus::Known | CellStatus::Tolerated => exit::VALID,
             CellStatus::Failed | CellStatus::Missed => exit::INVALID,
             CellStatus::Unknown | CellStatus::NotRun => exit::UNKNOWN,
             CellStatus::Error
@@ -240,10 +265,15 @@ impl SuiteDir {
         let Manifest { name, label, started, known_issues, .. } = &self.manifest;
         let path =
             format!("{SUITES_DIR}/{name}/{}", self.path.file_name().unwrap_or_default().display());
+        let deferred: Vec<usize> = read_json(&self.path.join(DEFERRED)).unwrap_or_default();
         let result = |cell: &Cell| {
             let attempts = self.attempts(cell);
-            let Evaluation { status, detail, unexpected, retries, .. } =
+            let Evaluation { mut status, mut detail, unexpected, retries, .. } =
                 self.evaluate_attempts(cell, &attempts);
+            if status == CellStatus::NotRun && deferred.contains(&cell.number) {
+                status = CellStatus::Deferred;
+                detail = "left for a later night by the budget".into();
+            }
             let last = self.cell_dir(cell).join(attempts.len().to_string());
             let file =
                 [last.join("report.html"), last.join("scorecard.html"), last.with_extension("log")]
@@ -282,7 +312,8 @@ impl SuiteDir {
             path,
             started: *started,
             label: label.clone(),
-            problem: problem.or_else(|| has_died.then(|| DEATH.into())),
+            selection_of: self.manifest.selection_of.clone(),
+            problem: self.unreadable.clone().or(problem).or_else(|| has_died.then(|| DEATH.into())),
             removed: self.removed_stores(),
             in_progress,
             has_died,

@@ -109,14 +109,36 @@ impl Expectation {
         bounds.into_iter().filter_map(|(figure, bound)| Some((figure, bound?)))
     }
 
-    /// Describes the first figure of a run that is worse than its bound.
+    /// Describes the first bound that a run has broken.
     fn broken_bound(&self, run: &RunSummary) -> Option<String> {
-        self.bounds().find_map(|(figure, bound)| {
-            let value = *run.figures.get(&figure)?;
-            let [shown, limit] = [value, bound].map(|value| figure.format(value));
-            (figure.harm(value) > figure.harm(bound))
-                .then(|| format!("{}: {shown}, against a bound of {limit}", figure.title()))
-        })
+        if let Some(max) = self.window_max
+            && self.longest_window(run) > Some(max.as_secs_f64())
+        {
+            return Some(format!("the window exceeds {max:?}{}", self.describe_window(run)));
+        }
+        for (figure, bound) in self.bounds() {
+            let Some(&value) = run.figures.get(&figure) else { continue };
+            // The rest of a run could have made up for its availability, but for no other figure.
+            let is_final = run.complete || figure != Figure::Availability;
+            if is_final && figure.harm(value) > figure.harm(bound) {
+                let title = figure.title();
+                return Some(format!("{title}: {}, against a bound of {}", figure.format(value), figure.format(bound)));
+            }
+        }
+        None
+    }
+
+    /// Returns the longest duration of the measure or anomaly in `window`, in seconds.
+    fn longest_window(&self, run: &RunSummary) -> Option<f64> {
+        run.longest.get(self.window.as_ref()?).copied()
+    }
+
+    /// Returns a remark such as `; outage up to 2.50 s`, or nothing.
+    fn describe_window(&self, run: &RunSummary) -> String {
+        match (&self.window, self.longest_window(run)) {
+            (Some(name), Some(seconds)) => format!("; {name} up to {seconds:.2} s"),
+            _ => String::new(),
+        }
     }
 
     /// A failover that never happens has no duration, and shows only as an outage. Returns its seconds.
@@ -152,11 +174,12 @@ impl Expectation {
             let worst =
                 run.iter().flat_map(|run| state.unexpected.iter().map(|it| status_of(it, run)));
             let worst = worst.max().unwrap_or(CellStatus::Passed);
+            // A violation or a broken bound stands however the run ended, and no retry may replace it.
+            let violations = (worst == CellStatus::Failed).then(|| counts(&state.unexpected));
+            if let Some(detail) = violations.or_else(|| self.broken_bound(run.as_ref()?)) {
+                return Evaluation { status: CellStatus::Failed, detail, finished: true, ..state };
+            }
             (state.status, state.detail, state.finished) = match (run, exit) {
-                // A violation stands however the run ended, and no retry may replace it.
-                _ if worst == CellStatus::Failed => {
-                    (CellStatus::Failed, counts(&state.unexpected), true)
-                }
                 (
                     Some(run),
                     None | Some(ChildExit::Stopped | ChildExit::Code(..=exit::UNKNOWN)),
@@ -211,20 +234,14 @@ impl Expectation {
         run.findings.iter().filter(is_unexpected).cloned().collect()
     }
 
-    /// Evaluates a complete run whose unexpected anomalies are `known`, or at least no failure.
+    /// Evaluates a complete run within its bounds, whose unexpected anomalies are `known`, or at least no failure.
     fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (CellStatus, String) {
         let found =
             counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
-        let longest = self.window.as_ref().and_then(|name| Some((name, *run.longest.get(name)?)));
-        let window = longest
-            .map(|(name, seconds)| format!("; {name} up to {seconds:.2} s"))
-            .unwrap_or_default();
-        let seconds = longest.map_or(0.0, |(_, seconds)| seconds);
-        if let Some(max) = self.window_max.filter(|max| seconds > max.as_secs_f64()) {
-            (CellStatus::Failed, format!("the window exceeds {max:?}{window}"))
-        } else if let Some(broken) = self.broken_bound(run) {
-            (CellStatus::Failed, broken)
-        } else if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
+        let longest = self.longest_window(run);
+        let window = self.describe_window(run);
+        let seconds = longest.unwrap_or_default();
+        if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
             (CellStatus::Unknown, gap.clone())
         } else if found.is_empty() && !self.finds.is_empty() {
             (CellStatus::Missed, format!("did not find {}", self.describe()))
@@ -339,6 +356,9 @@ mod tests {
             ("failover-max = '2200ms'", "valid", CellStatus::Unknown, true),
             ("failover-max = '1s'", "gap", CellStatus::Failed, true),
             ("availability-min = 0.95", "valid", CellStatus::Failed, true),
+            ("failover-max = '1s'", "infra", CellStatus::Failed, true),
+            ("window = 'w'\nwindow-max = '1s'", "hung", CellStatus::Failed, true),
+            ("availability-min = 0.95", "cut", CellStatus::NotRun, false),
             ("lost-writes-max = 0", "valid", CellStatus::Unknown, true),
         ] {
             let expectation: Expectation = toml::from_str(expect).unwrap();

@@ -10,10 +10,18 @@ use serde::{Deserialize, Serialize};
 
 use super::expectation::Expectation;
 
+/// The schema of `suite.json`, and of the records of its attempts, that this build writes.
+pub(super) const SUITE_SCHEMA: u32 = 1;
+
 /// The plan of one execution. It never changes once it is written.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
+    #[serde(default)]
+    pub(crate) schema: u32,
     pub(crate) name: String,
+    /// The suite of which `--only` has selected these cells.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) selection_of: Option<String>,
     pub(crate) id: String,
     /// The user's name for what is tested, such as a commit.
     pub(crate) label: Option<String>,
@@ -34,7 +42,9 @@ impl Manifest {
     /// Creates the manifest of an execution that starts now and has no cells.
     pub(crate) fn new(name: &str) -> Self {
         Self {
+            schema: SUITE_SCHEMA,
             name: name.into(),
+            selection_of: None,
             id: format!("{:06x}", rand::random::<u32>() >> 8),
             label: None,
             cluster: None,

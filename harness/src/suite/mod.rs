@@ -13,6 +13,7 @@ pub(crate) mod holds;
 pub(crate) mod manifest;
 pub(crate) mod prune;
 pub(crate) mod publish;
+pub(crate) mod reduction;
 pub(crate) mod rotation;
 pub(crate) mod slurm;
 pub(crate) mod webhook;

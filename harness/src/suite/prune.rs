@@ -182,7 +182,10 @@ pub(crate) fn select(
     warn: &dyn Fn(&str),
 ) -> (Vec<Candidate>, Usage) {
     let results = &results.canonicalize().unwrap_or_else(|_| results.into());
-    let (runs, builds) = (StoredRun::all(results), CachedBuild::all());
+    let runs = StoredRun::all(results);
+    // Another user's cache does not count towards the size either, or this user's runs would pay for it.
+    let mut builds = CachedBuild::all();
+    builds.retain(CachedBuild::is_deletable);
     let evidence = evidence(results, &runs, warn);
     let cache = builds.iter().map(|build| size(&build.dir)).sum();
     let mut usage = Usage { results: size(results), cache };

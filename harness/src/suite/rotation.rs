@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use deposed_analysis::nightly::{CellStatus, Night};
+use deposed_analysis::nightly::Night;
 
 use super::manifest::Cell;
 
@@ -14,7 +14,7 @@ pub(crate) fn sort(cells: &mut [Cell], nights: &[Night]) {
     // A cell that takes the controller down with it has had its turn too.
     let had_turn = |night: &Night, cell: &Cell| {
         let mut results = night.cells.iter().filter(|result| result.name == cell.name);
-        results.any(|it| it.status != CellStatus::NotRun || night.has_died && it.attempts > 0)
+        results.any(|result| result.status.has_run() || night.has_died && result.attempts > 0)
     };
     cells.sort_by_cached_key(|cell| nights.iter().rposition(|night| had_turn(night, cell)));
     if let Some(canary) = cells.iter().position(is_canary) {
@@ -30,15 +30,44 @@ pub(crate) fn assured(cells: &[&Cell], budget: Duration) -> Vec<usize> {
     canary.into_iter().chain(next).map(|cell| cell.number).collect()
 }
 
+/// Returns the numbers of the `pending` cells that can wait for a later night without making this one red: those
+/// that fit into the budget, and that were green when they last ran.
+pub(crate) fn deferred(pending: &[&Cell], budget: Duration, nights: &[Night]) -> Vec<usize> {
+    let was_green = |cell: &Cell| {
+        let mut results = nights.iter().flat_map(|night| &night.cells);
+        let last = results.rfind(|result| result.name == cell.name && result.status.has_run());
+        last.is_none_or(|result| result.status.is_green())
+    };
+    let can_wait = pending.iter().filter(|cell| cell.estimate() <= budget && was_green(cell));
+    can_wait.map(|cell| cell.number).collect()
+}
+
 fn is_canary(cell: &Cell) -> bool {
     !cell.expect.finds.is_empty()
 }
 
 #[cfg(test)]
 mod tests {
-    use deposed_analysis::nightly::CellResult;
+    use deposed_analysis::nightly::{CellResult, CellStatus};
 
     use super::*;
+
+    #[test]
+    fn a_cell_is_deferred_unless_it_never_fits_or_was_red() {
+        let cell = |number: usize, minutes| Cell {
+            number,
+            name: number.to_string(),
+            time: Duration::from_mins(minutes),
+            ..Cell::default()
+        };
+        let night = |name: &str, status| Night {
+            cells: vec![CellResult { name: name.into(), status, ..CellResult::default() }],
+            ..Night::default()
+        };
+        let nights = [night("2", CellStatus::Known), night("3", CellStatus::Failed), night("3", CellStatus::NotRun)];
+        let pending = [&cell(1, 1), &cell(2, 1), &cell(3, 1), &cell(4, 60)];
+        assert_eq!(deferred(&pending, Duration::from_mins(10), &nights), [1, 2]);
+    }
 
     #[test]
     fn the_canary_runs_every_night_and_the_others_in_turn() {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_analysis::nightly::{Night, Triage};
-use deposed_report::dashboard::notification;
+use deposed_report::dashboard::notifications;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::dir::{SuiteDir, write};
 
-/// The last message about an execution that arrived.
+/// The last messages about an execution that arrived.
 const SENT: &str = "notification.sent";
 /// The number of nights for which a message that did not arrive is tried again.
 const RETRY_NIGHTS: usize = 30;
@@ -43,8 +43,8 @@ impl Webhook<'_> {
             if !nights[position].is_untold || nights[position].in_progress || is_futile {
                 continue;
             }
-            let text = Triage::new(&nights[..=position]).and_then(|it| notification(&it, base));
-            match self.post_once(dir, text) {
+            let triage = Triage::new(&nights[..=position]).expect("there is a night");
+            match self.post_once(dir, &notifications(&triage, base)) {
                 Ok(()) => nights[position].is_untold = false,
                 Err(error) => failure = Some(error),
             }
@@ -52,14 +52,17 @@ impl Webhook<'_> {
         failure.map_or(Ok(()), |error| Err(anyhow!("{error}; the next execution will try again")))
     }
 
-    /// Posts a night's message, if it has one. A resumed night may have sent the very same before.
-    fn post_once(&self, dir: &SuiteDir, text: Option<String>) -> Result<(), PostError> {
+    /// Posts a night's messages. A resumed night may have sent the very same before, and an earlier attempt the first few.
+    fn post_once(&self, dir: &SuiteDir, messages: &[String]) -> Result<(), PostError> {
         let sent = dir.path.join(SENT);
-        if let Some(text) =
-            text.filter(|text| fs::read_to_string(&sent).ok().as_ref() != Some(text))
-        {
-            self.post(&text)?;
-            let _ = write(&sent, &text);
+        let earlier = fs::read_to_string(&sent).unwrap_or_default();
+        let mut so_far = String::new();
+        for message in messages {
+            so_far += message;
+            if !earlier.starts_with(&so_far) {
+                self.post(message)?;
+                let _ = write(&sent, &so_far);
+            }
         }
         // If this fails, the message is repeated, which is the lesser harm.
         let _ = dir.mark_told();

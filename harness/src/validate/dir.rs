@@ -15,7 +15,7 @@ use deposed_analysis::validation::verdict_of_trial;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::Effect;
-use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
+use deposed_report::scorecard::{self, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard};
 use serde::{Deserialize, Serialize};
 
 use super::comparison::ComparisonPlan;
@@ -24,7 +24,7 @@ use super::coverage::Coverage;
 use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
 use crate::Failure;
 use crate::run_dir::{
-    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, read_json,
+    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, read_json, read_record,
 };
 use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
 use crate::suite::manifest::slug;
@@ -33,11 +33,15 @@ use crate::suite::manifest::slug;
 pub(crate) const VALIDATIONS_DIR: &str = "validations";
 const COMPARISONS_DIR: &str = "comparisons";
 const MANIFEST: &str = "validation.json";
+/// The schema of `validation.json`, and of the records of its trials, that this build writes.
+const VALIDATION_SCHEMA: u32 = 1;
 const CONTROLS: &str = "controls.json";
 
 /// The file `validation.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
+    #[serde(default)]
+    schema: u32,
     /// The resolved plan that holds the user's choices. Its id, time and seed are the validation's.
     pub(crate) plan: Plan,
     /// The time for all executions together.
@@ -63,6 +67,7 @@ impl Manifest {
     /// Creates the manifest of a search that starts now, and continues no other.
     pub(super) fn new(plan: Plan, budget: Duration) -> Self {
         Self {
+            schema: VALIDATION_SCHEMA,
             plan,
             budget,
             deadline: Utc::now() + budget,
@@ -196,7 +201,7 @@ impl ValidationDir {
     }
 
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
-        let manifest = read_json(&path.join(MANIFEST))?;
+        let manifest = read_record(&path.join(MANIFEST), VALIDATION_SCHEMA)?;
         let path = path.canonicalize().map_err(io_failure("open", path))?;
         Ok(Self { path, manifest, records: Vec::new(), lengths: Vec::new() })
     }
@@ -383,7 +388,7 @@ pub(crate) fn find_finding(
     let nights = real(results.join(SUITES_DIR)).flat_map(real);
     let attempts = nights.flat_map(|night| real(night.join("cells"))).flat_map(real);
     let found = own.chain(attempts).filter_map(|path| {
-        let card: Scorecard = read_json(&path.join(SCORECARD_FILE)).ok()?;
+        let card: Scorecard = read_record(&path.join(SCORECARD_FILE), SCORECARD_SCHEMA).ok()?;
         let finding = card.findings.into_iter().find(|finding| finding.id() == id)?;
         Some((card.started, path, finding))
     });

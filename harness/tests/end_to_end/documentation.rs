@@ -25,7 +25,7 @@ pub(crate) fn shell_commands(document: &str) -> Vec<&str> {
 /// Returns what follows the program's name in a command that runs deposed.
 #[track_caller]
 pub(crate) fn arguments(command: &str) -> &str {
-    let programs = ["deposed ", "$ deposed ", "cargo run --release -- "];
+    let programs = ["deposed ", "$ deposed ", "cargo run -- "];
     programs.iter().find_map(|program| command.strip_prefix(program)).expect(command)
 }
 

@@ -12,7 +12,8 @@ use crate::storage::arena::Arena;
 use crate::storage::word::{Word, tag};
 use crate::{Diagnostic, OpType, PRECONDITION};
 
-const LOGGER: &str = "jepsen.util";
+/// The loggers of operations. Jepsen has used the second since March 2026.
+pub(super) const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
 
@@ -38,7 +39,7 @@ pub(super) fn parse(
 fn parse_line(line: &str, location: Location, assembly: &mut Assembly) -> Result<(), Diagnostic> {
     let mut fields = Fields::default();
     let mut malformed = false;
-    if let Some((_, message)) = line.split_once(LOGGER) {
+    if let Some((_, message)) = LOGGERS.iter().find_map(|logger| line.split_once(logger)) {
         let message =
             message.strip_prefix(':').unwrap_or(message).trim_start_matches([' ', '\t', '-']);
         let (process, after_process) = split_token(message);
@@ -97,7 +98,8 @@ fn operation(rest: &mut &str, fields: &mut Fields, arena: &mut Arena) -> Result<
     let f = next_value(rest, arena)?.symbol().ok_or("the function is not a keyword")?;
     let mut value = next_value(rest, arena)?;
     let has_error = matches!(fields.kind, Some(OpType::Fail | OpType::Info));
-    if rest.contains("jepsen.util - ") || !has_error && TYPES.iter().any(|kind| rest.contains(kind))
+    let is_logger = |logger: &&str| rest.split(logger).skip(1).any(|after| after.starts_with(" - "));
+    if LOGGERS.iter().any(is_logger) || !has_error && TYPES.iter().any(|kind| rest.contains(kind))
     {
         return Err("another operation begins on the same line");
     }

@@ -13,6 +13,8 @@ use crate::{FindingRecord, RunSummary};
 pub enum CellStatus {
     /// The cell met its expectation.
     Passed,
+    /// The budget has left it for a later night, and it was green when it last ran.
+    Deferred,
     /// It found only violations that are listed as known issues.
     Known,
     /// Its other violations are milder than `--fail-on`.
@@ -32,7 +34,7 @@ pub enum CellStatus {
 
 impl CellStatus {
     /// All statuses, worst first.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Failed,
         Self::Missed,
         Self::Error,
@@ -40,6 +42,7 @@ impl CellStatus {
         Self::Unknown,
         Self::Tolerated,
         Self::Known,
+        Self::Deferred,
         Self::Passed,
     ];
 
@@ -47,6 +50,7 @@ impl CellStatus {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passed => "passed",
+            Self::Deferred => "deferred",
             Self::Known => "known",
             Self::Tolerated => "tolerated",
             Self::Unknown => "unknown",
@@ -55,6 +59,11 @@ impl CellStatus {
             Self::Missed => "missed",
             Self::Failed => "failed",
         }
+    }
+
+    /// Whether the cell has run to its end.
+    pub const fn has_run(self) -> bool {
+        !matches!(self, Self::NotRun | Self::Deferred)
     }
 
     /// Whether a suite can succeed with a cell of this status.

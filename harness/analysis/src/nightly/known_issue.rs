@@ -1,4 +1,4 @@
-//! Known issues: findings that are reported, but that do not fail a suite.
+//! The entries of a known-issues file, in which people mark findings as known, fixed or false.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,33 @@ use super::cell::TestedConfig;
 use crate::RunSummary;
 use crate::{FindingRecord, Signature};
 
+/// A person's decision about a finding.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Mark {
+    /// It is a bug of the store. It is reported, but fails no suite.
+    #[default]
+    Known,
+    /// The store has been fixed. If it occurs again, it is new.
+    Fixed,
+    /// It is a mistake of the test, and fails no suite.
+    False,
+}
+
 /// An entry of a known-issues file. Optional fields narrow it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct KnownIssue {
+    /// The decision.
+    #[serde(default)]
+    pub mark: Mark,
+    /// The id of one finding. It can take the place of the system and the anomalies.
+    pub id: Option<String>,
     /// The system's name.
+    #[serde(default)]
     pub system: String,
     /// The anomalies that the issue causes.
+    #[serde(default)]
     pub anomalies: Vec<String>,
     /// The workload's name.
     pub workload: Option<String>,
@@ -34,9 +54,10 @@ pub struct KnownIssue {
     pub max_count: Option<u64>,
     /// The last day, in UTC, on which the entry applies.
     pub expires: Option<NaiveDate>,
-    /// The address of the bug report.
+    /// The address of the bug report. Only a known issue must have one.
+    #[serde(default)]
     pub link: String,
-    /// The reason why the finding is tolerated.
+    /// The reason for the decision.
     pub reason: String,
 }
 
@@ -56,7 +77,7 @@ pub struct Occurrence<'a> {
 impl KnownIssue {
     /// Returns whether the entry tolerates an occurrence.
     pub fn covers(&self, occurrence: Occurrence<'_>) -> bool {
-        self.describes(occurrence) && self.exclusion(occurrence).is_none()
+        self.mark != Mark::Fixed && self.describes(occurrence) && self.exclusion(occurrence).is_none()
     }
 
     /// Returns whether the entry is about this finding, whatever limits it sets.
@@ -68,8 +89,11 @@ impl KnownIssue {
             forms.filter(|form| !form.is_empty()).any(|form| message.contains(form))
                 || found.signature.frames.iter().any(|frame| frame.contains(part))
         };
-        self.system == subject.system
-            && self.anomalies.contains(&found.signature.anomaly)
+        let is_named = match &self.id {
+            Some(id) => *id == found.signature.id(),
+            None => self.system == subject.system && self.anomalies.contains(&found.signature.anomaly),
+        };
+        is_named
             && self.message.as_ref().is_none_or(is_in_message)
             && self.workload.as_ref().is_none_or(|name| *name == subject.workload)
             && self.set.iter().all(|(name, value)| subject.set.get(name) == Some(value))

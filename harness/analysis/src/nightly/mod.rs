@@ -14,7 +14,7 @@ mod triage;
 
 pub use crate::figure::Figure;
 pub use cell::{CellResult, CellStatus, TestedConfig};
-pub use known_issue::{KnownIssue, Occurrence};
+pub use known_issue::{KnownIssue, Mark, Occurrence};
 pub use night::Night;
 pub use reopen::reopen_known_issues;
 pub use trend::{LastingChange, Trend};

@@ -14,6 +14,9 @@ use crate::{FailOn, Impact};
 pub struct Night {
     /// The suite's name.
     pub suite: String,
+    /// The suite of which it ran only some cells, under a name of their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selection_of: Option<String>,
     /// The execution's directory, relative to the results directory.
     pub path: String,
     /// The time at which the cells were planned.

@@ -101,6 +101,23 @@ fn a_finding_is_gone_only_after_enough_conclusive_runs() {
 }
 
 #[test]
+fn a_fixed_finding_that_returns_is_new_and_a_false_one_fails_nothing() {
+    let hit = [found("stale-read", 1, &["kill"])];
+    let marked = |mark| [KnownIssue { mark, id: Some(hit[0].signature.id()), ..KnownIssue::default() }];
+    let fixed = marked(Mark::Fixed);
+    let nights = play(&[
+        ("a", &hit, &[]),
+        ("a", &[], &fixed),
+        ("a", &hit, &fixed),
+        ("a", &hit, &fixed),
+        ("a", &hit, &marked(Mark::False)),
+    ]);
+    let state = |count| Triage::new(&nights[..count]).unwrap().findings[0].state;
+    assert_eq!([2, 3, 4].map(state), [FindingState::Fixed, FindingState::New, FindingState::SeenBefore]);
+    assert_eq!(statuses(&nights[2..]), [CellStatus::Failed, CellStatus::Failed, CellStatus::Known]);
+}
+
+#[test]
 fn the_hit_rate_has_a_wilson_interval() {
     let nights = pattern("..x...x?.....");
     let rate = Triage::new(&nights).unwrap().findings[0].rate;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cell::{CellResult, CellStatus};
-use super::known_issue::{KnownIssue, Occurrence};
+use super::known_issue::{KnownIssue, Mark, Occurrence};
 use super::night::Night;
 use super::reopen::{first_without_faults, growth};
 use super::trend::{LastingChange, Trend};
@@ -13,7 +13,7 @@ use crate::{FindingRecord, HitRate, Impact, Signature};
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FindingState {
-    /// Seen for the first time, or only on nights of which nobody was told.
+    /// Seen for the first time, for the first time since it was fixed, or only on nights of which nobody was told.
     New,
     /// Seen again after it was [`FindingState::Gone`].
     Regressed,
@@ -23,12 +23,14 @@ pub enum FindingState {
     SeenBefore,
     /// Absent from more runs than chance explains.
     Gone,
+    /// Marked as fixed, and not seen since.
+    Fixed,
 }
 
 impl FindingState {
     /// All states, most urgent first.
-    pub const ALL: [Self; 5] =
-        [Self::New, Self::Regressed, Self::Changed, Self::SeenBefore, Self::Gone];
+    pub const ALL: [Self; 6] =
+        [Self::New, Self::Regressed, Self::Changed, Self::SeenBefore, Self::Gone, Self::Fixed];
 
     /// The label shown to the user.
     pub const fn as_str(self) -> &'static str {
@@ -38,7 +40,13 @@ impl FindingState {
             Self::Changed => "changed",
             Self::SeenBefore => "seen before",
             Self::Gone => "no longer seen",
+            Self::Fixed => "fixed",
         }
+    }
+
+    /// Returns whether the finding is taken to be there still.
+    pub const fn is_open(self) -> bool {
+        !matches!(self, Self::Gone | Self::Fixed)
     }
 }
 
@@ -88,7 +96,7 @@ impl TrackedFinding<'_> {
 
     /// A key that puts the findings first which are still there, and of those the worst and the newest.
     pub fn urgency(&self) -> impl Ord + use<> {
-        (self.state == FindingState::Gone, self.impact(), self.state, self.is_known())
+        (!self.state.is_open(), self.impact(), self.state, self.is_known())
     }
 
     /// Whether a known issue tolerates the latest sighting.
@@ -149,7 +157,7 @@ impl<'a> Triage<'a> {
     /// has never run is compared with `passed`.
     pub fn changed_cells(&self) -> impl Iterator<Item = (&CellResult, CellStatus)> {
         let earlier = self.nights[..self.nights.len() - 1].iter().flat_map(|night| &night.cells);
-        let earlier = earlier.filter(|cell| cell.status != CellStatus::NotRun);
+        let earlier = earlier.filter(|cell| cell.status.has_run());
         let before: BTreeMap<_, _> = earlier.map(|cell| (&cell.name, cell.status)).collect();
         let with_before = move |cell: &'a CellResult| {
             (cell, *before.get(&cell.name).unwrap_or(&CellStatus::Passed))
@@ -160,63 +168,127 @@ impl<'a> Triage<'a> {
 
 /// Replays the nights from the first of the sightings on.
 fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> TrackedFinding<'a> {
-    let first = sightings[0];
-    let signature = &first.occurrence.found.signature;
-    let mut finding = TrackedFinding {
-        signature,
-        state: FindingState::New,
-        is_news: true,
-        change: None,
-        first,
-        first_bad: first,
-        last: first,
-        last_good: None,
-        known_issue: None,
-        rate: HitRate::default(),
-        clean_runs: 0,
-    };
-    let (mut experiments, mut earlier) = (BTreeSet::new(), Vec::new());
-    let mut is_untold = false;
-    for night in nights.iter().skip_while(|night| night.path != first.night.path) {
-        let hits: Vec<_> = sightings.iter().filter(|seen| seen.night.path == night.path).collect();
-        let change =
-            hits.iter().find_map(|seen| Some((**seen, change(seen, &experiments, &earlier)?)));
-        experiments.extend(hits.iter().map(|seen| seen.cell.experiment()));
-        earlier.extend(hits.iter().map(|seen| seen.occurrence.found));
-        let clean = clean_runs(night, signature, &experiments).count() as u32;
+    let mut replay = Replay::new(sightings[0]);
+    let first_night = &sightings[0].night.path;
+    for night in nights.iter().skip_while(|night| night.path != *first_night) {
+        let hits = sightings.iter().copied().filter(|seen| seen.night.path == night.path);
+        replay.add_night(night, &Vec::from_iter(hits));
+    }
+    let mut finding = replay.finding;
+    finding.last_good = last_good(finding.first_bad, nights);
+    finding.known_issue = known_issue(finding.last, nights);
+    finding
+}
+
+/// One finding, as of the nights so far.
+struct Replay<'a> {
+    finding: TrackedFinding<'a>,
+    /// The experiments that have shown it.
+    experiments: BTreeSet<&'a str>,
+    earlier: Vec<&'a FindingRecord>,
+    /// Whether its latest news is still to be told.
+    is_untold: bool,
+    /// The entries that mark it as fixed. Each counts once, on the first night that has it.
+    fixes: Vec<&'a KnownIssue>,
+}
+
+impl<'a> Replay<'a> {
+    fn new(first: Sighting<'a>) -> Self {
+        let finding = TrackedFinding {
+            signature: &first.occurrence.found.signature,
+            state: FindingState::New,
+            is_news: true,
+            change: None,
+            first,
+            first_bad: first,
+            last: first,
+            last_good: None,
+            known_issue: None,
+            rate: HitRate::default(),
+            clean_runs: 0,
+        };
+        Self { finding, experiments: BTreeSet::new(), earlier: Vec::new(), is_untold: false, fixes: Vec::new() }
+    }
+
+    /// Takes the next night, with its sightings of the finding.
+    fn add_night(&mut self, night: &'a Night, hits: &[Sighting<'a>]) {
+        let is_first = self.earlier.is_empty();
+        let change = hits.iter().find_map(|seen| Some((*seen, change(seen, &self.experiments, &self.earlier)?)));
+        self.count_runs(night, hits);
+        if self.note_fixes(night) {
+            self.finding.state = FindingState::Fixed;
+            self.is_untold = false;
+        }
+        let finding = &mut self.finding;
+        let has_returned = !finding.state.is_open() && !hits.is_empty();
+
+        // News stays as it is until somebody has heard it.
+        if self.is_untold && !has_returned {
+            finding.last = worst(hits.iter().copied()).unwrap_or(finding.last);
+            self.is_untold = night.is_untold;
+            return;
+        }
+
+        let before = finding.state;
+        finding.state = match before {
+            _ if is_first => FindingState::New,
+            FindingState::Fixed if has_returned => FindingState::New,
+            FindingState::Gone if has_returned => FindingState::Regressed,
+            FindingState::Fixed | FindingState::Gone => before,
+            _ if change.is_some() => FindingState::Changed,
+            _ if finding.clean_runs >= finding.clean_runs_needed() => FindingState::Gone,
+            _ => FindingState::SeenBefore,
+        };
+        finding.is_news = match finding.state {
+            FindingState::New | FindingState::Regressed | FindingState::Changed => true,
+            FindingState::Gone => before != FindingState::Gone,
+            FindingState::SeenBefore | FindingState::Fixed => false,
+        };
+        self.is_untold = finding.is_news && night.is_untold;
+        if has_returned {
+            finding.first_bad = hits[0];
+        }
+        let change = change.filter(|_| finding.state == FindingState::Changed);
+        let candidates = hits.iter().copied().chain(change.as_ref().map(|(seen, _)| *seen));
+        finding.last = worst(candidates).unwrap_or(finding.last);
+        finding.change = change.map(|(_, how)| how);
+    }
+
+    fn count_runs(&mut self, night: &'a Night, hits: &[Sighting<'a>]) {
+        self.experiments.extend(hits.iter().map(|seen| seen.cell.experiment()));
+        self.earlier.extend(hits.iter().map(|seen| seen.occurrence.found));
+        let finding = &mut self.finding;
+        let clean = clean_runs(night, finding.signature, &self.experiments).count() as u32;
         finding.rate.hits += hits.len() as u32;
         finding.rate.runs += hits.len() as u32 + clean;
         finding.clean_runs = if hits.is_empty() { finding.clean_runs + clean } else { 0 };
-        // News stays as it is until somebody has heard it.
-        if is_untold && (finding.state != FindingState::Gone || hits.is_empty()) {
-            let worst = hits.iter().copied().max_by_key(|seen| seen.cell.status);
-            finding.last = worst.copied().unwrap_or(finding.last);
-            is_untold = night.is_untold;
-            continue;
-        }
-        (finding.state, finding.is_news) = match finding.state {
-            _ if night.path == first.night.path => (FindingState::New, true),
-            FindingState::Gone if hits.is_empty() => (FindingState::Gone, false),
-            FindingState::Gone => (FindingState::Regressed, true),
-            _ if change.is_some() => (FindingState::Changed, true),
-            _ if finding.clean_runs >= finding.clean_runs_needed() => (FindingState::Gone, true),
-            _ => (FindingState::SeenBefore, false),
-        };
-        is_untold = finding.is_news && night.is_untold;
-        if finding.state == FindingState::Regressed {
-            finding.first_bad = *hits[0];
-        }
-        // Prefer a sighting that no known issue tolerates, and then the one that is news.
-        let change = change.filter(|_| finding.state == FindingState::Changed);
-        let candidates = hits.iter().copied().chain(change.as_ref().map(|(seen, _)| seen));
-        finding.last = *candidates.max_by_key(|seen| seen.cell.status).unwrap_or(&finding.last);
-        finding.change = change.map(|(_, how)| how);
     }
-    let Sighting { night: first_bad, cell, .. } = finding.first_bad;
-    let (experiment, before) = (BTreeSet::from([cell.experiment()]), nights.iter().rev());
-    finding.last_good = (before.skip_while(|night| night.path != first_bad.path).skip(1))
-        .find_map(|night| Some((night, clean_runs(night, signature, &experiment).next()?)));
-    TrackedFinding { known_issue: known_issue(finding.last, nights), ..finding }
+
+    /// Returns whether a night is the first to have an entry that marks the finding as fixed.
+    fn note_fixes(&mut self, night: &'a Night) -> bool {
+        let known = self.fixes.len();
+        for issue in &night.known_issues {
+            let is_fix = issue.mark == Mark::Fixed && issue.describes(self.finding.last.occurrence);
+            if is_fix && !self.fixes.contains(&issue) {
+                self.fixes.push(issue);
+            }
+        }
+        self.fixes.len() > known
+    }
+}
+
+/// Selects a sighting that no known issue tolerates, and of those the last.
+fn worst<'a>(sightings: impl Iterator<Item = Sighting<'a>>) -> Option<Sighting<'a>> {
+    sightings.max_by_key(|seen| seen.cell.status)
+}
+
+/// Finds the last night before a sighting on which its experiment had a clean run, and that run.
+fn last_good<'a>(bad: Sighting<'a>, nights: &'a [Night]) -> Option<(&'a Night, &'a RunSummary)> {
+    let signature = &bad.occurrence.found.signature;
+    let experiment = BTreeSet::from([bad.cell.experiment()]);
+    let position = nights.iter().rposition(|night| night.path == bad.night.path)?;
+    let mut before = nights[..position].iter().rev();
+    before.find_map(|night| Some((night, clean_runs(night, signature, &experiment).next()?)))
 }
 
 /// Says what is new about a sighting, given the experiments and findings of the earlier nights.
@@ -255,7 +327,7 @@ fn known_issue<'a>(
     let planned = nights.iter().rfind(|night| !night.cells.is_empty())?;
     let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
     let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
-    let entries = planned.known_issues.iter().filter(|issue| issue.describes(occurrence));
+    let entries = planned.known_issues.iter().filter(|issue| issue.mark != Mark::Fixed && issue.describes(occurrence));
     let judged = entries.map(|issue| (issue, issue.exclusion(occurrence).or(reopened.cloned())));
     judged.min_by_key(|(_, objection)| objection.is_some())
 }

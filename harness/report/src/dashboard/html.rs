@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::Impact;
-use deposed_analysis::nightly::{
+use deposed_analysis::nightly::{Mark, 
     CellResult, CellStatus, FindingState, Night, Sighting, TrackedFinding, Triage,
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -164,9 +164,20 @@ fn keywords(night: &Night, cell: &CellResult) -> String {
     )
 }
 
+/// Introduces the entry of a known-issues file that is about a finding.
+const fn entry_label(mark: Mark, has_objection: bool) -> &'static str {
+    match (mark, has_objection) {
+        (Mark::False, false) => "Marked as false ",
+        (Mark::False, true) => "Not covered by its mark as false ",
+        (_, false) => "Known issue ",
+        (_, true) => "Not covered by the known issue ",
+    }
+}
+
 fn square(status: CellStatus) -> Markup {
     let symbol = match status {
         CellStatus::Passed => "✓",
+        CellStatus::Deferred => "·",
         CellStatus::Known => "K",
         CellStatus::Tolerated => "T",
         CellStatus::Unknown => "?",
@@ -182,7 +193,7 @@ fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
     let Sighting { night, cell, .. } = finding.last;
     let signature = finding.signature;
     let colour = match finding.state {
-        FindingState::Gone => CellStatus::Passed,
+        FindingState::Gone | FindingState::Fixed => CellStatus::Passed,
         FindingState::Changed if finding.is_known() => CellStatus::Unknown,
         _ if finding.is_known() => CellStatus::Known,
         _ if !night.fail_on.includes(finding.impact()) => CellStatus::Tolerated,
@@ -202,7 +213,7 @@ fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
                 @if let Some(change) = &finding.change { br; b { (sentence(change)) } }
                 @if let Some((issue, objection)) = &finding.known_issue {
                     @let is_web = ["https://", "http://"].iter().any(|scheme| issue.link.starts_with(scheme));
-                    br; (if objection.is_some() { "Not covered by the known issue " } else { "Known issue " })
+                    br; (entry_label(issue.mark, objection.is_some()))
                     a href=[is_web.then_some(&issue.link)] { (issue.link) } ": " (objection.as_ref().unwrap_or(&issue.reason))
                 }
             }

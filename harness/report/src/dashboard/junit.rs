@@ -5,13 +5,13 @@ use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
 use super::wording;
 
-/// Renders one test case per cell. Known issues are skipped cases; missing results are errors.
+/// Renders one test case per cell. Known issues and deferred cells are skipped cases; missing results are errors.
 pub fn junit(triage: &Triage<'_>) -> String {
     let mut suite = TestSuite::new(triage.latest.suite.as_str());
     for cell in &triage.latest.cells {
         let mut status = match cell.status {
             CellStatus::Passed => TestCaseStatus::success(),
-            CellStatus::Known | CellStatus::Tolerated => TestCaseStatus::skipped(),
+            CellStatus::Deferred | CellStatus::Known | CellStatus::Tolerated => TestCaseStatus::skipped(),
             CellStatus::Failed | CellStatus::Missed => {
                 TestCaseStatus::non_success(NonSuccessKind::Failure)
             }

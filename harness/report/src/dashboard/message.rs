@@ -10,30 +10,46 @@ const BYTES_MAX: usize = 2000;
 /// The length of one item, so that several fit.
 const ITEM_CHARS_MAX: usize = 300;
 /// The space that is kept for the number of items that did not fit.
-const REST_BYTES: usize = 24;
+const REST_BYTES: usize = 48;
 
 /// One point of a message, and the report on it, relative to the results directory.
 type Item<'a> = (String, Option<&'a str>);
 
 /// Words the latest night, unless it is green and has no news. `base` is the address or path at which
 /// the reader finds the results directory.
-pub fn notification(triage: &Triage<'_>, base: &str) -> Option<String> {
-    let (night, items) = (triage.latest, items(triage));
+///
+/// A finding counts as told once these messages have arrived, so there are as many as it takes to name them all.
+pub fn notifications(triage: &Triage<'_>, base: &str) -> Vec<String> {
+    let night = triage.latest;
+    let mut items = problem_and_findings(triage);
+    let required = items.len();
+    items.extend(other_items(triage));
     if items.is_empty() && night.status().is_green() {
-        return None;
+        return Vec::new();
     }
-    let (base, date) = (base.trim_end_matches('/'), wording::date(night));
-    let heading = format!("deposed {} ({date} UTC)", wording::headline(night));
-    Some(assemble(&heading, &items, Some(base)))
+    let base = base.trim_end_matches('/');
+    let date = wording::date(night);
+    let mut heading = format!("deposed {} ({date} UTC)", wording::headline(night));
+    let mut messages = Vec::new();
+    let mut told = 0;
+    loop {
+        let (message, count) = assemble(&heading, &items[told..], required - told, Some(base));
+        messages.push(message);
+        told += count;
+        if told >= required {
+            return messages;
+        }
+        heading = format!("deposed {} ({date} UTC), continued", night.suite);
+    }
 }
 
 /// Words a problem that could not be recorded in any night.
 pub fn problem_notification(command: &str, problem: &str) -> String {
-    assemble(&format!("deposed {command} failed"), &[(problem.to_owned(), None)], None)
+    assemble(&format!("deposed {command} failed"), &[(problem.to_owned(), None)], 1, None).0
 }
 
-/// Lists what the reader has to know, the most important first.
-fn items<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
+/// Lists the items that must not be left out.
+fn problem_and_findings<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
     let night = triage.latest;
     let mut items = Vec::from_iter(night.problem.iter().map(|problem| (problem.clone(), None)));
     for finding in triage.findings.iter().filter(|it| it.is_news) {
@@ -42,11 +58,18 @@ fn items<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
             items.push((text, finding.last.cell.link.as_deref()));
         }
     }
+    items
+}
+
+/// Lists the rest, the most important first.
+fn other_items<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
+    let night = triage.latest;
+    let mut items = Vec::new();
     for (trend, change) in triage.new_changes() {
         items.push((wording::change_line(trend, change, triage.nights), None));
     }
     let changed = Vec::from_iter(triage.changed_cells());
-    let mut cells = Vec::from_iter(night.cells.iter().filter(|it| it.status != CellStatus::NotRun));
+    let mut cells = Vec::from_iter(night.cells.iter().filter(|cell| cell.status.has_run()));
     cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
     for cell in cells {
         let before = changed.iter().find(|(other, _)| other.name == cell.name).map(|it| it.1);
@@ -71,8 +94,9 @@ fn cell_item<'a>(cell: &'a CellResult, adverb: &str) -> Item<'a> {
     (format!("{} is {adverb} {status}: {result}", cell.name), cell.link.as_deref())
 }
 
-/// Joins as many items as fit. If not all do, their links go first.
-fn assemble(heading: &str, items: &[Item<'_>], base: Option<&str>) -> String {
+/// Joins as many items as fit, at least one, and returns their number too. If not all fit, their links go first. Those of
+/// the first `required` that are left over are announced for the next message.
+fn assemble(heading: &str, items: &[Item<'_>], required: usize, base: Option<&str>) -> (String, usize) {
     let footer = base.map(|base| escape(&format!("\n{base}/dashboard.html")));
     let footer = footer.filter(|footer| footer.len() < BYTES_MAX / 4).unwrap_or_default();
     let mut text = shorten(heading);
@@ -87,12 +111,12 @@ fn assemble(heading: &str, items: &[Item<'_>], base: Option<&str>) -> String {
     for (count, item) in items.iter().enumerate() {
         let line = line(item, with_links);
         if text.len() + line.len() > room {
-            text += &format!("\n• and {} more", items.len() - count);
-            break;
+            let place = if count < required { ", continued below" } else { "" };
+            return (format!("{text}\n• and {} more{place}{footer}", items.len() - count), count);
         }
         text += &line;
     }
-    text + &footer
+    (text + &footer, items.len())
 }
 
 /// Makes one escaped line of at most a quarter of a message.

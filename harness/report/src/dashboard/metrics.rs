@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::nightly::{CellStatus, Figure, FindingState, Night, Triage};
+
+/// The time without a start after which a suite is taken to be retired. Until then it is overdue.
+const RETIREMENT: TimeDelta = TimeDelta::days(14);
 
 /// The name of a gauge, after `deposed_`, and its description.
 type Gauge = (&'static str, &'static str);
@@ -30,10 +33,10 @@ const fn gauge_of(figure: Figure) -> Gauge {
     }
 }
 
-/// Renders the gauges of all suites as of the time `now`.
+/// Renders the gauges of all suites that still run, as of the time `now`.
 pub fn metrics(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
     let mut lines = BTreeMap::<Gauge, String>::new();
-    for triage in suites {
+    for triage in suites.iter().filter(|triage| still_runs(triage.latest, suites, now)) {
         for (gauge, label, value) in samples(triage, now) {
             let label = label.map(|(name, text)| format!(",{name}=\"{}\"", quote(text)));
             let (suite, label) = (quote(&triage.latest.suite), label.unwrap_or_default());
@@ -45,6 +48,14 @@ pub fn metrics(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
         format!("# HELP deposed_{name} {help}\n# TYPE deposed_{name} gauge\n{lines}")
     };
     String::from_iter(lines.into_iter().map(family)) + "# EOF\n"
+}
+
+/// Returns false for the latest night of a suite that is retired, or of a selection whose whole suite has run since.
+fn still_runs(night: &Night, suites: &[Triage<'_>], now: DateTime<Utc>) -> bool {
+    let supersedes = |other: &Triage<'_>| {
+        Some(&other.latest.suite) == night.selection_of.as_ref() && other.latest.started > night.started
+    };
+    night.in_progress || now - night.started < RETIREMENT && !suites.iter().any(supersedes)
 }
 
 /// A gauge, its label besides the suite's name, and its value.
@@ -73,7 +84,7 @@ fn samples<'a>(triage: &Triage<'a>, now: DateTime<Utc>) -> Vec<Sample<'a>> {
     // A series that vanished while its cell waits for its turn would end an alert.
     let planned = triage.nights.iter().rfind(|night| !night.cells.is_empty()).unwrap_or(night);
     let results = triage.nights.iter().flat_map(|night| &night.cells);
-    let results = results.filter(|cell| cell.status != CellStatus::NotRun);
+    let results = results.filter(|cell| cell.status.has_run());
     let last_run = BTreeMap::from_iter(results.map(|cell| (&cell.name, cell)));
     for cell in planned.cells.iter().filter_map(|cell| last_run.get(&cell.name)) {
         let label = Some(("cell", cell.name.as_str()));

@@ -13,6 +13,6 @@ mod wording;
 
 pub use html::{HEARTBEAT, dashboard};
 pub use junit::junit;
-pub use message::{notification, problem_notification};
+pub use message::{notifications, problem_notification};
 pub use metrics::metrics;
 pub use summary::{markdown, terminal, text_table};

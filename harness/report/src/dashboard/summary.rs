@@ -37,7 +37,7 @@ fn remarks(triage: &Triage<'_>) -> Vec<[String; 2]> {
 }
 
 fn current_findings<'a>(triage: &'a Triage<'_>) -> impl Iterator<Item = &'a TrackedFinding<'a>> {
-    triage.findings.iter().filter(|finding| finding.state != FindingState::Gone || finding.is_news)
+    triage.findings.iter().filter(|finding| finding.state.is_open() || finding.is_news)
 }
 
 /// Returns the table's header, and its rows with the worst cells first.

@@ -7,6 +7,38 @@ use deposed_analysis::{FindingRecord, Severity, Signature};
 
 use super::*;
 
+/// Returns the message of a night that has at most one.
+fn notification(triage: &Triage<'_>, base: &str) -> Option<String> {
+    let mut messages = notifications(triage, base);
+    assert!(messages.len() <= 1, "{messages:?}");
+    messages.pop()
+}
+
+#[test]
+fn every_new_finding_is_named_in_some_message() {
+    let crash = |letter| Signature::new("toy", "crash").with_message(&format!("the part {letter} is broken"), &[]);
+    let unexpected = Vec::from_iter(('g'..='z').map(|letter| FindingRecord::new(crash(letter), Severity::Violation)));
+    let cell = CellResult { status: CellStatus::Failed, unexpected: unexpected.clone(), ..CellResult::default() };
+    let nights = [Night { cells: vec![cell], ..Night::default() }];
+    let messages = notifications(&Triage::new(&nights).unwrap(), "https://lab");
+    assert!(messages.len() > 1 && messages.iter().all(|message| message.len() <= 2000), "{messages:?}");
+    assert!(unexpected.iter().all(|found| messages.concat().contains(&found.signature.id())));
+}
+
+#[test]
+fn a_suite_that_no_longer_runs_has_no_metrics() {
+    let day = |number| DateTime::UNIX_EPOCH + chrono::TimeDelta::days(number);
+    let selection = [Night { suite: "part".into(), selection_of: Some("whole".into()), started: day(1), ..Night::default() }];
+    let exported = |whole_began, today| {
+        let whole = [Night { suite: "whole".into(), started: day(whole_began), ..Night::default() }];
+        let text = metrics(&[Triage::new(&selection).unwrap(), Triage::new(&whole).unwrap()], day(today));
+        ["part", "whole"].map(|name| text.contains(&format!("suite=\"{name}\"")))
+    };
+    assert_eq!(exported(0, 2), [true, true]);
+    assert_eq!(exported(2, 3), [false, true]);
+    assert_eq!(exported(2, 30), [false, false]);
+}
+
 #[test]
 fn every_red_night_has_a_message_and_a_finding_is_new_until_it_was_told() {
     let signature = Signature::new("toy", "crash").with_message("data corrupt", &[]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use deposed_analysis::nightly::{
-    CellResult, CellStatus, LastingChange, Night, Sighting, TrackedFinding, Trend,
+    CellResult, CellStatus, LastingChange, Mark, Night, Sighting, TrackedFinding, Trend,
 };
 use deposed_analysis::{Impact, RunSummary};
 
@@ -79,6 +79,8 @@ pub(super) fn finding_line(finding: &TrackedFinding<'_>) -> String {
         parts.push(format!("last seen {}", seen_in(&finding.last)));
     }
     parts.extend(finding.known_issue.iter().map(|(issue, objection)| match objection {
+        None if issue.mark == Mark::False => format!("marked as false ({})", issue.reason),
+        Some(why) if issue.mark == Mark::False => format!("not covered by its mark as false: {why}"),
         None => format!("known issue {} ({})", issue.link, issue.reason),
         Some(why) => format!("not covered by the known issue {}: {why}", issue.link),
     }));

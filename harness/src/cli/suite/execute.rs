@@ -19,6 +19,7 @@ use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Manifest, slug};
 use crate::suite::publish::{load_suite, write_dashboard};
+use crate::suite::reduction::reduce_new_findings;
 use crate::suite::worker::{Settings, Worker};
 use crate::suite::{builds, rotation};
 use crate::{Failure, Registry, exit, runner};
@@ -36,7 +37,7 @@ pub(super) struct ExecuteArgs {
     /// A name for what is tested, such as a commit; shown with the results and their findings
     #[arg(long, value_name = "TEXT", env = "DEPOSED_LABEL")]
     label: Option<String>,
-    /// Stop after this time, and report the remaining cells as not run [default: the suite's]
+    /// Stop after this time, and leave the remaining cells for the next execution [default: the suite's]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     budget: Option<Duration>,
     /// The least impact of a finding that fails a cell and is posted; all are reported
@@ -103,6 +104,7 @@ impl ExecuteArgs {
         let mut manifest = Manifest {
             label: self.label.clone(),
             fail_on: self.fail_on,
+            selection_of: (!self.select.only.is_empty()).then(|| SuiteFile::name_of(locator)),
             ..self.select.plan(file, &pool, registry)?
         };
         let results = &self.publish.results.results;
@@ -178,9 +180,15 @@ impl ExecuteArgs {
         let pending = dir.pending();
         let advice = "repeat the command with --resume to run the remaining cells";
         let out_of_time = pending.iter().all(|cell| !worker.has_time_for(cell.estimate()));
+        let nights = || load_suite(&self.publish.results.results, &dir.manifest.name, &|_| {}).1;
         match interrupt.by() {
-            _ if pending.is_empty() => {}
-            None if out_of_time => note(&format!("stopped by the time budget; {advice}")),
+            // Under Slurm, this machine is not one for tests.
+            _ if pending.is_empty() && self.executor.is_slurm() => {}
+            _ if pending.is_empty() => reduce_new_findings(&worker, &nights()),
+            None if out_of_time => {
+                note(&format!("stopped by the time budget; {advice}"));
+                dir.defer(&rotation::deferred(&pending, budget.unwrap_or_default(), &nights()))?;
+            }
             cause => {
                 let cause = cause.unwrap_or("failing workers");
                 return Err(Failure::infrastructure(anyhow!("stopped by {cause}; {advice}")));

@@ -56,6 +56,10 @@ impl ExecutorArgs {
         }
     }
 
+    pub(super) const fn is_slurm(&self) -> bool {
+        matches!(self.executor, Executor::Slurm)
+    }
+
     /// The number of cells at a time, if the user or the number of clusters sets one.
     pub(in crate::cli) fn jobs(&self, clusters: usize) -> Option<usize> {
         self.jobs.or(NonZeroUsize::new(clusters)).map(NonZeroUsize::get)

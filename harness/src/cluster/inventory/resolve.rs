@@ -5,9 +5,10 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
 
 use deposed_core::Node;
+use nix::unistd::{Uid, User};
 
 use super::settings::{NO_SSH_CONFIG, Settings};
-use super::ssh_config::HostConfig;
+use super::ssh_config::{HostConfig, split_paths};
 use super::{
     ControllerEnv, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, bastion,
 };
@@ -159,7 +160,21 @@ impl Resolver<'_> {
         let port =
             settings.port.or_else(|| config.get("port")?.parse().ok()).unwrap_or(SshHost::PORT);
         let (port_text, home_text) = (port.to_string(), home.to_string_lossy());
-        let tokens = [('h', host), ('p', &port_text), ('r', user), ('n', alias), ('d', &home_text)];
+        let uid = Uid::current();
+        let local_user = User::from_uid(uid).ok().flatten().map(|user| user.name).unwrap_or_default();
+        let local_host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let tokens = [
+            ('h', host),
+            ('p', &port_text),
+            ('r', user),
+            ('n', alias),
+            ('k', config.get("hostkeyalias").unwrap_or(alias)),
+            ('d', &home_text),
+            ('u', &local_user),
+            ('i', &uid.to_string()),
+            ('l', local_host.trim()),
+            ('L', local_host.trim().split('.').next().unwrap_or_default()),
+        ];
         let path = |text: &str| env.path(Path::new(&expand(text, &tokens, str::to_owned)), home);
         // OpenSSH skips configured files that do not exist.
         let files = |key| config.all(key).map(path).filter(|file| file.exists());
@@ -184,7 +199,7 @@ impl Resolver<'_> {
         ];
         let known_hosts = known_hosts
             .into_iter()
-            .flat_map(|(key, default)| config.get(key).unwrap_or(default).split(' ').map(path));
+            .flat_map(|(key, default)| split_paths(config.get(key).unwrap_or(default)).into_iter().map(path));
         let default_keys = DEFAULT_KEYS.map(|name| home.join(".ssh").join(name));
         Ok(SshHost {
             host: host.into(),

@@ -69,3 +69,29 @@ impl HostConfig {
         keys.into_iter().filter(|key| self.get(key).is_some())
     }
 }
+
+/// Splits a list of files. `ssh -G` joins them with spaces and drops their quotes, so after an absolute path, a word
+/// that does not begin another is taken to continue it.
+pub(super) fn split_paths(list: &str) -> Vec<&str> {
+    let is_absolute = |text: &str| text.starts_with(['/', '~', '%']);
+    let mut paths = Vec::new();
+    let mut start = 0;
+    for (space, _) in list.match_indices(' ') {
+        if !is_absolute(&list[start..]) || is_absolute(&list[space + 1..]) {
+            paths.push(&list[start..space]);
+            start = space + 1;
+        }
+    }
+    paths.push(&list[start..]);
+    paths
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split_paths;
+
+    #[test]
+    fn a_space_can_be_part_of_a_path() {
+        assert_eq!(split_paths("a b /my list ~/hosts"), ["a", "b", "/my list", "~/hosts"]);
+    }
+}

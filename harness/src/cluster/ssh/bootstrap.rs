@@ -62,6 +62,13 @@ pub(super) fn start_agent(
     token: &str,
     launch: &Launch,
 ) -> Result<(), BootstrapError> {
+    // The agent rewrites code and registers of the store's processes, which untried code must not do.
+    if AGENT_ARCH != "x86_64" {
+        return Err(BootstrapError::NoAgent(format!(
+            "this build is for {AGENT_ARCH}, where the agent has never been tested; use a controller and nodes with \
+             x86-64. `deposed check` needs no agent"
+        )));
+    }
     await_shell(stream, token, launch)?;
     stream.write_all(script(token).as_bytes())?;
     loop {
@@ -77,8 +84,7 @@ pub(super) fn start_agent(
                 continue;
             }
             ["missing", arch, "0"] => format!(
-                "this is an {arch} machine, but the agent in this build is for {AGENT_ARCH}; use a deposed \
-                 built on {arch}"
+                "this is an {arch} machine, but deposed's agent runs only on {AGENT_ARCH}"
             ),
             ["missing", _, uid] => {
                 format!("commands run as uid {uid}: log in as root, or let the user use sudo")

@@ -30,6 +30,12 @@ impl From<ssh2::Error> for ConnectError {
             ErrorCode::Session(-9 | -30) => Self::TimedOut,
             // BANNER_RECV, SOCKET_SEND, SOCKET_DISCONNECT and SOCKET_RECV: symptoms of MaxStartups.
             ErrorCode::Session(-2 | -7 | -13 | -43) => Self::Transient(error.message().to_owned()),
+            // KEX_FAILURE.
+            ErrorCode::Session(-5) => Self::Permanent(format!(
+                "{}; the server may offer no algorithm that libssh2 has, such as only a post-quantum key exchange: add \
+                 curve25519-sha256 to KexAlgorithms in its sshd_config",
+                error.message()
+            )),
             _ => Self::Permanent(error.message().to_owned()),
         }
     }

@@ -1,5 +1,7 @@
 //! SSH user authentication: configured keys, the agent, default keys, and then the password.
 
+use std::path::{Path, PathBuf};
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ssh2::{ErrorCode, KeyboardInteractivePrompt, Prompt, Session};
@@ -46,7 +48,7 @@ struct Attempts<'a> {
 impl Attempts<'_> {
     /// Tries private keys, each with its certificates first. Unreadable files are reported only if
     /// `named`.
-    fn keys(&mut self, files: &[std::path::PathBuf], named: bool) -> Result<bool, ConnectError> {
+    fn keys(&mut self, files: &[PathBuf], named: bool) -> Result<bool, ConnectError> {
         for file in files {
             let what = format!("key {}", file.display());
             let text = match std::fs::read_to_string(file) {
@@ -88,7 +90,7 @@ impl Attempts<'_> {
         Ok(false)
     }
 
-    /// Tries every identity of the agent. libssh2's helper would try only the first.
+    /// Tries every identity of the agent. Those of the configured keys come first, since a server allows few attempts.
     fn agent(&mut self) -> Result<bool, ConnectError> {
         let Some(socket) = &self.spec.agent else { return Ok(false) };
         let identities = || -> Result<_, ssh2::Error> {
@@ -99,13 +101,14 @@ impl Attempts<'_> {
             let identities = agent.identities()?;
             Ok((agent, identities))
         };
-        let (agent, identities) = match identities() {
+        let (agent, mut identities) = match identities() {
             Ok(agent) => agent,
             Err(error) => {
                 self.tried.push(format!("agent {} ({})", socket.display(), error.message()));
                 return Ok(false);
             }
         };
+        identities.sort_by_cached_key(|identity| !self.spec.keys.iter().any(|file| has_public_key(file, identity.blob())));
         for identity in &identities {
             let what = format!("agent's {}", identity.comment());
             let result = agent.userauth(&self.spec.user, identity);
@@ -161,14 +164,29 @@ impl Attempts<'_> {
     }
 }
 
+/// Returns whether a key's file, or the `.pub` beside it, has a public key. `OpenSSH`'s own format has that in
+/// the clear even if the private key is encrypted.
+fn has_public_key(file: &Path, blob: &[u8]) -> bool {
+    [file.to_owned(), file.with_added_extension("pub")].iter().any(|file| {
+        let text = std::fs::read_to_string(file).unwrap_or_default();
+        let is_in_private_key = decode_armor(&text).is_some_and(|key| key.windows(blob.len().max(1)).any(|part| part == blob));
+        is_in_private_key || text.contains(&STANDARD.encode(blob))
+    })
+}
+
+/// Decodes the Base64 between the first and the last line of a private key.
+fn decode_armor(text: &str) -> Option<Vec<u8>> {
+    let body: String = text.lines().filter(|line| !line.starts_with("-----")).collect();
+    STANDARD.decode(body).ok()
+}
+
 /// Whether a private key needs a passphrase: `OpenSSH`'s own format names its cipher up front, and
 /// the older ones say ENCRYPTED.
 fn is_encrypted(text: &str) -> bool {
     const MAGIC: &[u8] = b"openssh-key-v1\0";
     const NONE: &[u8] = b"\0\0\0\x04none";
-    let body: String = text.lines().filter(|line| !line.starts_with("-----")).collect();
-    match STANDARD.decode(body) {
-        Ok(blob) if blob.starts_with(MAGIC) => !blob[MAGIC.len()..].starts_with(NONE),
+    match decode_armor(text) {
+        Some(blob) if blob.starts_with(MAGIC) => !blob[MAGIC.len()..].starts_with(NONE),
         _ => text.contains("ENCRYPTED"),
     }
 }

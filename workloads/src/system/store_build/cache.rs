@@ -44,6 +44,11 @@ impl CachedBuild {
         all
     }
 
+    /// Returns whether this user may delete the entry. On a shared machine, it may be root's.
+    pub fn is_deletable(&self) -> bool {
+        self.dir.parent().is_some_and(|cache| tempfile::tempfile_in(cache).is_ok())
+    }
+
     /// Deletes the entry.
     ///
     /// # Errors

@@ -286,7 +286,7 @@ fn porcupine_etcd_log() {
          INFO  jepsen.util - 2\t:invoke\t:write\t4\n\
          INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n\
          INFO  jepsen.util - 2\t:info\t:write\t:timed-out\n\
-         INFO  jepsen.util - 3\t:invoke\t:write\t1\n\
+         INFO  jepsen.print - 3\t:invoke\t:write\t1\n\
          INFO  jepsen.util - 3\t:info\t:write\t1\tindeterminate: Connection refused\n",
     )
     .unwrap();

@@ -1,0 +1,58 @@
+//! Spends the rest of a night's budget on reducing its new findings, as `deposed shrink` does.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chrono::Utc;
+use deposed_analysis::nightly::{FindingState, Night, TrackedFinding, Triage};
+
+use super::worker::Worker;
+use crate::child::{self, ChildExit};
+use crate::exit;
+
+/// The least time in which a reduction gets anywhere.
+const TIME_MIN: Duration = Duration::from_mins(5);
+/// The most time for all findings together, since the night's message waits for them.
+const TIME_MAX: Duration = Duration::from_mins(30);
+
+/// Reduces the findings that are new on the worker's night and fail it, the worst first. `nights` are those of its
+/// suite, oldest first. Each result goes into the report of the finding's run. A night without a budget has no time left.
+pub(crate) fn reduce_new_findings(worker: &Worker<'_>, nights: &[Night]) {
+    let Some(deadline) = worker.settings.deadline else { return };
+    let deadline = deadline.min(Utc::now() + TIME_MAX);
+    let Some(triage) = Triage::new(nights) else { return };
+    let mut reduced_runs = Vec::new();
+    for finding in &triage.findings {
+        let left = (deadline - Utc::now()).to_std().unwrap_or_default();
+        if left < TIME_MIN || worker.interrupt.by().is_some() {
+            return;
+        }
+        // A run has one minimal plan.
+        let Some(run) = run_to_reduce(worker, finding).filter(|run| !reduced_runs.contains(run)) else { continue };
+        let id = finding.signature.id();
+        (worker.warn)(&format!("reducing the new finding {id}"));
+
+        let mut args = vec!["shrink".to_owned(), run.display().to_string(), format!("--finding={id}")];
+        args.extend([format!("--budget={}s", left.min(TIME_MAX / 2).as_secs()), "--".into()]);
+        args.extend(worker.settings.clusters.first().map(|file| format!("--cluster={}", file.display())));
+        args.extend(worker.settings.run_flags.iter().cloned());
+        let log = run.with_extension("shrink.log");
+        let ended = child::run(&args, &log, left, worker.settings.holds.claimant(), || worker.level());
+        if !matches!(ended, Ok(ChildExit::Code(exit::VALID))) {
+            (worker.warn)(&format!("{id} was not reduced; see {}", log.display()));
+        }
+        reduced_runs.push(run);
+    }
+}
+
+/// Returns the directory of the run that shows a finding, if that is due. A validation reduces its own.
+fn run_to_reduce(worker: &Worker<'_>, finding: &TrackedFinding<'_>) -> Option<PathBuf> {
+    let seen = finding.last;
+    let is_of_run = seen.occurrence.run.is_some_and(|run| !run.is_validation);
+    let fails_night = !finding.is_known() && seen.night.fail_on.includes(finding.impact());
+    if finding.state != FindingState::New || !is_of_run || !fails_night {
+        return None;
+    }
+    let run = worker.dir.results().join(seen.cell.link.as_ref()?).parent()?.to_owned();
+    run.starts_with(&worker.dir.path).then_some(run)
+}
