@@ -15,7 +15,8 @@ fn main() {
     for watched in ["nemeses/agent/src", "nemeses/agent/Cargo.toml", "Cargo.lock", "Cargo.toml"] {
         println!("cargo:rerun-if-changed={}", workspace.join(watched).display());
     }
-    let (out, target) = (PathBuf::from(variable("OUT_DIR")), variable("TARGET"));
+    let out = PathBuf::from(variable("OUT_DIR"));
+    let target = variable("TARGET");
     // OUT_DIR is `target/<profile>/build/<package>/out`. The agent has a profile of its own, so
     // release builds, tests and clippy can share one directory and compile it once.
     let dir = out.ancestors().nth(4).unwrap_or(&out).join("agent-target");

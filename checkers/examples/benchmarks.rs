@@ -131,8 +131,10 @@ fn stream(operations: u32) -> History {
 
 /// Linearizable queue operations over five values, five at a time, 20% of them indeterminate.
 fn queue(operations: u32) -> Vec<Op> {
-    let (mut random, mut queue) = (Random::new(42), VecDeque::new());
-    let (mut ops, mut completions) = (Vec::new(), Vec::new());
+    let mut random = Random::new(42);
+    let mut queue = VecDeque::new();
+    let mut ops = Vec::new();
+    let mut completions = Vec::new();
     for process in (0..operations).map(Process::Client) {
         let (f, argument, result) = if random.chance(50) {
             let value = Value::Int(random.below(5) as i64);
@@ -194,7 +196,8 @@ fn measure(row: &Row, path: &str) -> Result<()> {
     let threads = std::thread::available_parallelism()?.get();
     let start = Instant::now();
     let history = read(File::open(path)?, &ReadOptions::default())?.history;
-    let (read_time, start) = (start.elapsed(), Instant::now());
+    let read_time = start.elapsed();
+    let start = Instant::now();
     let budget = Budget::new(move || start.elapsed(), Duration::from_secs(60), 4 << 30, threads);
     let verdict = checker.check(&history, &budget).verdict;
     println!(

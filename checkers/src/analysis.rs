@@ -36,8 +36,8 @@ impl std::fmt::Display for Verdict {
 
 /// Introduces the witness member with a 1-based number: `Let T2 = process 3 read 5 (ops 4 to 7).`
 pub fn introduction(history: &History, number: usize, invocation: Position, did: &str) -> String {
-    let (op, end) =
-        (history.op(invocation), history.call_at(invocation).and_then(Call::completion));
+    let op = history.op(invocation);
+    let end = history.call_at(invocation).and_then(Call::completion);
     let ops = match end {
         Some(end) => format!("ops {} to {}", op.index(), history.op(end).index()),
         None => format!("op {}", op.index()),
@@ -196,7 +196,8 @@ impl Analysis {
         budget: &Budget,
         verifies: impl Fn(&Anomaly) -> bool,
     ) -> Self {
-        let (mut confirmed, mut refused) = (Vec::new(), 0u64);
+        let mut confirmed = Vec::new();
+        let mut refused = 0u64;
         let mut reasons = Vec::new();
         for anomaly in std::mem::take(&mut self.anomalies) {
             if let Err(exhausted) = budget.check() {

@@ -43,7 +43,8 @@ impl<C: Checker> Checker for ByKey<C> {
                 vec![vacuous],
             );
         }
-        let (mut found, final_phase) = (Totals::default(), final_phase(history));
+        let mut found = Totals::default();
+        let final_phase = final_phase(history);
         for object in &objects {
             found.add(analyze(&self.checker, history, object, final_phase, budget));
         }
@@ -106,7 +107,8 @@ struct Totals {
 
 impl Totals {
     fn add(&mut self, mut analysis: Analysis) {
-        let (total, figures) = (&mut self.figures, std::mem::take(&mut analysis.figures));
+        let total = &mut self.figures;
+        let figures = std::mem::take(&mut analysis.figures);
         total.acknowledged_writes += figures.acknowledged_writes;
         total.lost_writes.extend(figures.lost_writes);
         for (total, more) in

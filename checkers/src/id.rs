@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn ids_are_dense_and_an_absent_one_takes_no_more_room() {
         let mut letters = IndexVec::<Letter, char>::default();
-        let (a, b) = (letters.push('a'), letters.push('b'));
+        let a = letters.push('a');
+        let b = letters.push('b');
         assert_eq!((a.index(), b.index(), letters[b]), (0, 1, 'b'));
         assert!(a < b && letters.indices().eq([a, b]));
         assert_eq!(size_of::<Option<Letter>>(), 4);

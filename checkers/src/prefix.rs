@@ -40,7 +40,8 @@ impl Checked {
         let Some(op) = unknown.map(|call| history.op(call.invocation())) else {
             return Self { analysis, unknown: None };
         };
-        let (f, index) = (op.f(), op.index());
+        let f = op.f();
+        let index = op.index();
         if analysis.verdict == Verdict::Valid {
             analysis.summary += &format!("; not checked: operations such as {f} (op {index})");
             return Self { analysis, unknown: None };

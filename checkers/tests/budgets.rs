@@ -175,7 +175,8 @@ fn check_within_memory(
     let analysis = checker.check(history, &budget);
     // The kernel counts in batches, so the peak can appear to shrink.
     let took = peak().saturating_sub(before);
-    let (name, most) = (checker.name(), memory_max + memory_max / 10 + OVERHEAD);
+    let name = checker.name();
+    let most = memory_max + memory_max / 10 + OVERHEAD;
     assert!(took < most, "{name}: {took} of {memory_max} bytes on {threads} threads");
     assert_eq!(budget.reserve(memory_max), Ok(()), "{name}");
     analysis
@@ -246,9 +247,13 @@ fn checks_can_be_interrupted_in_every_phase() {
     let registers = |shape| registers(shape, 1);
     let cas_register = || Box::new(Linearizable::new(ModelKind::CasRegister));
     let of = |isolation, append| simulated(isolation, append, 200_000);
-    let (strict, snapshots) = (Isolation::StrictSerializable, Isolation::Snapshot);
+    let strict = Isolation::StrictSerializable;
+    let snapshots = Isolation::Snapshot;
     // High contention on few registers exercises the search for version orders.
-    let (invocations, processes, keys, append) = (scaled(200_000), 20, 5, false);
+    let invocations = scaled(200_000);
+    let processes = 20;
+    let keys = 5;
+    let append = false;
     let crowded = |isolation| {
         Simulation { isolation, append, invocations, processes, keys, ..Simulation::default() }
             .run()

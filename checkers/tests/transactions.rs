@@ -15,7 +15,8 @@ fn history(events: &str) -> History {
         .filter(|line| !line.is_empty())
         .map(|line| {
             let mut parts = line.splitn(3, ' ');
-            let (process, kind) = (parts.next().unwrap(), parts.next().unwrap());
+            let process = parts.next().unwrap();
+            let kind = parts.next().unwrap();
             let value = parts.next().unwrap();
             format!("{{:process {process}, :type :{kind}, :f :txn, :value {value}}}\n")
         })

@@ -42,9 +42,11 @@ fn main() -> anyhow::Result<()> {
         fs::write(dir.join("suite.json"), manifest.to_string())?;
     }
 
-    let (start, before) = (Instant::now(), getrusage(UsageWho::RUSAGE_CHILDREN)?);
+    let start = Instant::now();
+    let before = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     deposed("suite dashboard")?;
-    let (elapsed, after) = (start.elapsed(), getrusage(UsageWho::RUSAGE_CHILDREN)?);
+    let elapsed = start.elapsed();
+    let after = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     let page = fs::read_to_string(results.path().join("dashboard.html"))?;
     anyhow::ensure!(page.contains("10000 of 10000 runs"), "not all runs were read");
     let cpu = after.user_time() + after.system_time() - before.user_time() - before.system_time();

@@ -129,7 +129,8 @@ impl Checker for WrittenValues {
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let (mut written, mut anomalies) = (HashSet::from([ValueRef::Nil]), Vec::new());
+        let mut written = HashSet::from([ValueRef::Nil]);
+        let mut anomalies = Vec::new();
         for call in history.calls() {
             let request = history.op(call.invocation());
             if request.f() == "write" {
@@ -139,7 +140,8 @@ impl Checker for WrittenValues {
         for reply in history.ops().filter(|op| op.f() == "read" && op.kind() == OpType::Ok) {
             if !written.contains(&reply.value()) {
                 let summary = format!("a read returned {}, which nobody wrote", reply.value());
-                let (kind, witness) = (AnomalyKind::ReadOfUnwrittenValue, vec![reply.position()]);
+                let kind = AnomalyKind::ReadOfUnwrittenValue;
+                let witness = vec![reply.position()];
                 anomalies.push(Anomaly::new(kind, summary, Vec::new(), witness));
             }
         }

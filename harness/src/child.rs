@@ -70,7 +70,9 @@ pub(crate) fn run(
         });
     }
     let mut child = command.spawn()?;
-    let (mut deadline, mut signals, mut cause) = (Instant::now() + timeout, 0, None);
+    let mut deadline = Instant::now() + timeout;
+    let mut signals = 0;
+    let mut cause = None;
     loop {
         if let Some(status) = child.try_wait()? {
             let own = status.code().map_or(ChildExit::Killed, |code| ChildExit::Code(code as u8));

@@ -53,8 +53,11 @@ pub(crate) fn literal_passwords(text: &str) -> Vec<String> {
     let mut passwords = Vec::new();
     for found in PASSWORD.captures_iter(text) {
         // A bare word without a digit is more likely a variable or a setting.
-        if found.name("bare").is_none_or(|it| it.as_str().contains(|c: char| c.is_ascii_digit())) {
-            passwords.extend(found.iter().skip(1).flatten().map(|it| it.as_str().to_owned()));
+        if found
+            .name("bare")
+            .is_none_or(|bare| bare.as_str().contains(|c: char| c.is_ascii_digit()))
+        {
+            passwords.extend(found.iter().skip(1).flatten().map(|group| group.as_str().to_owned()));
         }
     }
     passwords

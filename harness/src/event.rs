@@ -79,7 +79,8 @@ impl Events {
     /// Announces a step, and returns the function that reports its success with a summary.
     pub(crate) fn step(&self, step: &'static str) -> impl FnOnce(&str) + use<> {
         self.emit(Event::Begun { step });
-        let (events, start) = (self.clone(), Instant::now());
+        let events = self.clone();
+        let start = Instant::now();
         move |detail| {
             let took_ms = start.elapsed().as_millis() as u64;
             events.emit(Event::Done { step, detail: detail.into(), took_ms });

@@ -52,10 +52,11 @@ pub(crate) fn find_run(
 
 /// Returns the simplest trial of a validation that shows one of its findings.
 pub(crate) fn trial_of(validation: &Path, finding: &ScorecardFinding) -> Result<RunDir, Failure> {
-    let plan = finding.report.as_ref().map(|it| Path::new(it).with_file_name("plan.json"));
+    let plan = finding.report.as_ref().map(|report| Path::new(report).with_file_name("plan.json"));
     let plan = plan.and_then(|plan| resolve_inside(validation, plan).ok());
     plan.and_then(|plan| RunDir::open(plan.parent()?)).ok_or_else(|| {
-        let (id, validation) = (finding.id(), validation.display());
+        let id = finding.id();
+        let validation = validation.display();
         Failure::nothing_selected(anyhow!("the run of {id} is no longer in {validation}"))
     })
 }

@@ -200,8 +200,8 @@ mod tests {
 
     #[test]
     fn no_part_of_a_truncated_secret_survives() {
-        let (redactor, line) =
-            (Redactor::new(&["XY'ZXYZ".into()]), "a=XY'ZXYZ b=XY%27ZXYZ and more");
+        let redactor = Redactor::new(&["XY'ZXYZ".into()]);
+        let line = "a=XY'ZXYZ b=XY%27ZXYZ and more";
         for chars in 0..line.len() {
             let redacted = redactor.text(&deposed_core::excerpt(line, chars));
             assert!(!redacted.contains('X'), "{redacted}");
@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn a_crash_pattern_that_contains_a_secret_still_matches() {
-        let (redactor, mut plan) = (Redactor::new(&["postgres".into()]), Plan::default());
+        let redactor = Redactor::new(&["postgres".into()]);
+        let mut plan = Plan::default();
         plan.system.crash_patterns = vec!["^postgres: PANIC".into()];
         let pattern = Regex::new(&redactor.plan(&plan).system.crash_patterns[0]).unwrap();
         assert!(pattern.is_match(&redactor.bytes(b"postgres: PANIC")));

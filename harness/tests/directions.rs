@@ -221,7 +221,8 @@ fn verifiers_import_nothing_from_the_checkers_that_they_verify() {
         ),
     ]);
     let src = root().join("checkers/src");
-    let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut files = Vec::new();
+    let mut seen = BTreeSet::new();
     sources(&src, &mut files);
     for file in files {
         let name = file.strip_prefix(&src).expect("it is in the crate").to_string_lossy();

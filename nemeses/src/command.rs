@@ -143,7 +143,8 @@ mod tests {
     #[test]
     fn a_fault_that_declares_its_effect_is_treated_like_the_built_in_one() {
         let declared = |effect| kind(&CustomFault { effect, ..CustomFault::default() });
-        let (freeze, unknown) = (declared(Some(DeclaredEffect::Pause)), declared(None));
+        let freeze = declared(Some(DeclaredEffect::Pause));
+        let unknown = declared(None);
         assert_eq!(
             (freeze.family(), freeze.abilities.needs_healthy_cluster),
             (FaultFamily::Pause, false)

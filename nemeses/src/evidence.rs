@@ -74,7 +74,9 @@ pub(crate) fn observed(summary: impl Into<String>, figures: Value) -> Observatio
 /// Combines per-node results. The evidence is proven only if every node confirms it, except for
 /// nodes on which nothing was changed. If that is all of them, the fault was skipped.
 pub(crate) fn combine(results: Vec<(String, Result<Observation>)>) -> Evidence {
-    let (mut summaries, mut errors, mut figures) = (Vec::new(), Vec::new(), json!({}));
+    let mut summaries = Vec::new();
+    let mut errors = Vec::new();
+    let mut figures = json!({});
     let is_skipped = |(_, result): &(_, _)| matches!(result, Err(FaultError::NoTarget(_)));
     let skipped = !results.is_empty() && results.iter().all(is_skipped);
     for (node, result) in results {

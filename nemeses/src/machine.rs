@@ -67,7 +67,8 @@ impl NodeFault for PowerOff {
     }
 
     async fn inject(&self, node: &TargetNode, renewal: &mut Self::State) -> Result<()> {
-        let (remote, lease) = (node.remote.clone(), node.agent.lease);
+        let remote = node.remote.clone();
+        let lease = node.agent.lease;
         let to_start = node.services.iter().filter(|_| self.starts_services);
         // The lab's init runs this, as that of a host would run its units.
         let start = to_start.map(|target| target.service.shell_command("start") + "\n").collect();

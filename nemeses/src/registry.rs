@@ -59,7 +59,8 @@ impl Nemeses {
     /// Returns the kinds that a system defines, and the registered ones that those do not replace.
     pub fn kinds_for(&self, system: &dyn System) -> Vec<NemesisKind> {
         let mut kinds = Vec::from_iter(system.custom_faults().iter().map(command::kind));
-        let is_replaced = |name: &str| system.custom_faults().iter().any(|it| it.name == name);
+        let is_replaced =
+            |name: &str| system.custom_faults().iter().any(|custom| custom.name == name);
         kinds.extend(self.kinds.iter().filter(|kind| !is_replaced(&kind.name)).cloned());
         kinds
     }
@@ -182,7 +183,8 @@ impl Nemeses {
     fn build_list(&self, plan: &Plan, system: &dyn System) -> (Vec<Fault>, Vec<String>) {
         let specs = if plan.faults.scenario.is_some() { &[][..] } else { &plan.faults.faults };
         let upgrades = Vec::from_iter(specs.iter().filter(|spec| spec.is_upgrade()));
-        let (mut faults, mut errors) = (Vec::new(), Vec::new());
+        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if let [first, second, ..] = upgrades[..]
             && first != second
         {
@@ -214,7 +216,8 @@ impl Nemeses {
     ) -> Result<(), InputError> {
         let nodes = &plan.cluster.nodes;
         let shared = &SharedState::of(plan);
-        let (mut faults, mut errors) = (BTreeMap::new(), Vec::new());
+        let mut faults = BTreeMap::new();
+        let mut errors = Vec::new();
         for planned in scenario.experiments.iter().flat_map(executor::injections) {
             if faults.contains_key(&planned.spec) {
                 continue;

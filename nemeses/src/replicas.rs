@@ -34,7 +34,8 @@ async fn ask(
 
 /// Returns the position of a node, if it tells one.
 pub(crate) async fn position(cx: &FaultContext, node: &str) -> Option<u64> {
-    let (probe, remote) = (cx.system.state_probe()?, &**cx.remote(node).ok()?);
+    let probe = cx.system.state_probe()?;
+    let remote = &**cx.remote(node).ok()?;
     if !probe.covers(remote) {
         return None;
     }
@@ -103,7 +104,8 @@ pub(crate) async fn compare(
     if matches!(previous, None | Some((Some((_, None)), _))) {
         return Comparison::Impossible;
     }
-    let (_paused, start) = (clients.pause(), Instant::now());
+    let _paused = clients.pause();
+    let start = Instant::now();
     let mut patience = SETTLE_TIME;
     loop {
         sleep(POLL_INTERVAL).await;

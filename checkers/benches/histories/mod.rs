@@ -44,7 +44,9 @@ pub(crate) fn registers(shape: Shape, seed: u64) -> History {
     let mut state = vec![0i64; shape.keys.max(1)];
     let mut stages = vec![Stage::Idle; shape.processes];
     let mut ids: Vec<u32> = (0..shape.processes as u32).collect();
-    let (mut begun, mut serial, mut time) = (0, 0, 0);
+    let mut begun = 0;
+    let mut serial = 0;
+    let mut time = 0;
     let mut loose: Vec<Call> = Vec::new();
     let nil = |v: i64| if v == 0 { Value::Nil } else { Value::Int(v) };
     while begun < shape.calls || stages.iter().any(|stage| !matches!(stage, Stage::Idle)) {

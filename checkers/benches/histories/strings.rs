@@ -23,7 +23,8 @@ pub(crate) fn strings(calls: usize, clients: usize, keys: usize, seed: u64) -> H
     let mut store = vec![String::new(); keys];
     let mut stages: Vec<Stage> = (0..clients).map(|_| Stage::Idle).collect();
     let mut ops: Vec<Op> = Vec::with_capacity(2 * calls);
-    let (mut begun, mut done) = (0, 0);
+    let mut begun = 0;
+    let mut done = 0;
     while done < calls {
         let client = random.below(clients as u64) as usize;
         let mut record = |kind, call: &Call| {

@@ -30,7 +30,9 @@ pub(crate) fn sort_by_time(history: &History) -> Result<Option<History>, Diagnos
     if has_no_clock || history.ops().filter(is_client).map(rank).is_sorted() {
         return Ok(None);
     }
-    let (mut last, mut keys, mut backwards) = (FxHashMap::default(), Vec::new(), None);
+    let mut last = FxHashMap::default();
+    let mut keys = Vec::new();
+    let mut backwards = None;
     for op in history.ops() {
         let key = last.entry(op.process()).or_insert((0, false));
         backwards = backwards.or((is_client(&op) && op.time() < key.0).then_some(op));

@@ -103,7 +103,8 @@ impl Validator {
         let events = history.events();
         let mut positions = (1..history.len()).filter(|&at| events[at].time < events[at - 1].time);
         let Some(first) = positions.next() else { return };
-        let (before, time) = (events[first - 1].time, events[first].time);
+        let before = events[first - 1].time;
+        let time = events[first].time;
         let again = again(positions.count());
         let message = format!("the time goes backwards from {before} to {time} here{again}");
         let hint = "list events in the order in which they happened";
@@ -117,7 +118,8 @@ impl Validator {
             Rules::Own => 0,
             Rules::Foreign => history.ops().next().map_or(0, OpRef::index),
         };
-        let (mut first, mut missing) = (None, 0_u64);
+        let mut first = None;
+        let mut missing = 0_u64;
         for (at, &Event { index, .. }) in events.iter().enumerate() {
             if index < next {
                 return;
@@ -154,7 +156,8 @@ impl Validator {
             return;
         }
         for (at, before) in repeated_indices(events) {
-            let (index, before) = (events[at].index, location(history.op(Position::new(before))));
+            let index = events[at].index;
+            let before = location(history.op(Position::new(before)));
             let message = format!("index {index} was used before, on {before}");
             let hint = "number the events, or leave indices out";
             self.errors.push(diagnostic(history.op(Position::new(at)), message, hint));
@@ -171,7 +174,8 @@ impl Validator {
             (events[at].index < before).then_some((at, before))
         });
         let Some((first, before)) = positions.next() else { return };
-        let (index, again) = (events[first].index, again(positions.count()));
+        let index = events[first].index;
+        let again = again(positions.count());
         let message = format!(
             "the index goes backwards from {before} to {index} here{again}: file order is used"
         );
@@ -228,7 +232,9 @@ fn unmatched_completion(op: OpRef<'_>, client: ClientId) -> Diagnostic {
 }
 
 fn function_mismatch(op: OpRef<'_>, invoke: OpRef<'_>, client: ClientId) -> Diagnostic {
-    let (f, before, invoked) = (op.f(), location(invoke), invoke.f());
+    let f = op.f();
+    let before = location(invoke);
+    let invoked = invoke.f();
     let message = format!("process {client} completes {f:?}, but invoked {invoked:?} on {before}");
     diagnostic(op, message, "")
 }
@@ -239,7 +245,8 @@ fn key_mismatch(
     invoke: OpRef<'_>,
     invoked: ValueRef<'_>,
 ) -> Diagnostic {
-    let (process, before) = (op.process(), location(invoke));
+    let process = op.process();
+    let before = location(invoke);
     let message =
         format!("process {process} completes key {key}, but invoked key {invoked} on {before}");
     diagnostic(op, message, "a completion must have the key of its invocation")

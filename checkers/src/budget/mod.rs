@@ -60,7 +60,8 @@ impl Budget {
         memory_max: u64,
         threads: usize,
     ) -> Self {
-        let (elapsed, memory_used) = (Box::new(elapsed), AtomicU64::new(0));
+        let elapsed = Box::new(elapsed);
+        let memory_used = AtomicU64::new(0);
         let shared = Arc::new(Shared { elapsed, time_max, memory_max, memory_used });
         Self { shared, time_max, threads: threads.max(1) }
     }

@@ -20,7 +20,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     for (id, resource) in facts.resources.iter_enumerated() {
         for &Granted { span, grant, .. } in resource.grants() {
             let Some(at_ns) = grant.valid_until_ns else { continue };
-            let (operation, since, token) = (span.invocation, span.completion, grant.token);
+            let operation = span.invocation;
+            let since = span.completion;
+            let token = grant.token;
             beliefs.entry(id).or_default().push(Belief { operation, since, token, at_ns });
         }
         for attempt in resource.attempts.iter().filter(|attempt| attempt.believed_valid) {
@@ -120,7 +122,9 @@ fn check_renewals(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepRe
         };
         let late_ns = begin_ns.saturating_sub(ended_ns);
         findings.note(LostNotification, facts.guarantees.checks_leases(), Some(late_ns), || {
-            let (a, b, late) = (facts.label(end), facts.label(renew), duration(late_ns));
+            let a = facts.label(end);
+            let b = facts.label(renew);
+            let late = duration(late_ns);
             let summary = format!("token {token} of {} was renewed {late} after {what}", lock.name);
             let back = format!("{b} renews a grant that ended with {a}");
             facts

@@ -23,7 +23,8 @@ impl<'h> Proof<'h> {
         witness: &[Position],
         summary: String,
     ) -> Self {
-        let (key, mut witness) = (resource.map(String::from), witness.to_vec());
+        let key = resource.map(String::from);
+        let mut witness = witness.to_vec();
         witness.sort_unstable();
         witness.dedup();
         Self { history, key, summary, witness, sentences: Vec::new(), edges: Vec::new() }
@@ -49,7 +50,8 @@ impl<'h> Proof<'h> {
 
     /// Adds the constraint that `from` completed before `to` was invoked.
     pub(super) fn real_time(self, from: Position, to: Position) -> Self {
-        let (a, b) = (label(self.history, from), label(self.history, to));
+        let a = label(self.history, from);
+        let b = label(self.history, to);
         self.edge(from, to, EdgeKind::RealTime, format!("{a} had returned before {b} was invoked"))
     }
 
@@ -150,7 +152,8 @@ fn describe_call(history: &History, position: Position) -> String {
         Some(Outcome::Fail) => "failed",
         _ => "outcome unknown",
     };
-    let (from, times) = (op.index(), seconds(op.time()));
+    let from = op.index();
+    let times = seconds(op.time());
     let span = completion.map_or_else(
         || format!("op {from}, from {times}"),
         |at| {

@@ -30,7 +30,8 @@ fn check_unique(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepResu
         // The index of the acquire with which the current holder took the lock.
         let mut entered = 0;
         for at in 1..same_token.len() {
-            let (previous, acquire) = (same_token[at - 1], same_token[at]);
+            let previous = same_token[at - 1];
+            let acquire = same_token[at];
             let releases = releases.get((previous.client, previous.grant.token));
             let count_before = |position: Position| {
                 releases.partition_point(|release| release.span.invocation < position)
@@ -69,13 +70,14 @@ fn report_duplicate(
 
 /// Reports acquires that got a smaller token than one that completed before they began.
 fn check_increasing(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepResults) {
-    let events =
-        Vec::from_iter(lock.acquires.iter().map(|it| Event::during(it.span, it.grant.token)));
+    let events = Vec::from_iter(
+        lock.acquires.iter().map(|acquire| Event::during(acquire.span, acquire.grant.token)),
+    );
     for (stale, newer) in events.iter().zip(superseded_in_real_time(&events)) {
         let Some(newer) = newer.map(|at| events[at]) else { continue };
         findings.note(TokenGrantOrder, facts.guarantees.fencing, None, || {
             let [(earlier, greatest), (later, token)] =
-                [newer, *stale].map(|it| (it.during.0, it.token));
+                [newer, *stale].map(|event| (event.during.0, event.token));
             let summary =
                 format!("token {token} of {} was granted after token {greatest}", lock.name);
             let because = format!("token {token} is smaller than token {greatest}");

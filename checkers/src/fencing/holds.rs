@@ -193,7 +193,8 @@ fn check_overlaps(
     });
     let begins_ns = Vec::from_iter(begins_ns);
     // The reach and index of the longest lasting hold of each client and token, and those in order.
-    let (mut longest, mut by_reach) = (FxHashMap::default(), BTreeSet::new());
+    let mut longest = FxHashMap::default();
+    let mut by_reach = BTreeSet::new();
     for (index, hold) in holds.iter().enumerate() {
         // The number of holds that begin before this one ends puts positions and times on one scale.
         let by_time = begins_ns.partition_point(|&ns| ns < hold.end_ns);
@@ -226,7 +227,8 @@ fn report_overlap(
     findings: &mut SweepResults,
 ) {
     let Facts { history, guarantees, .. } = *facts;
-    let (old, new) = (first.granted, second.granted);
+    let old = first.granted;
+    let new = second.granted;
     let end_ns =
         |hold: &Hold<'_>| hold.end_ns.min(history.op(hold.end.min(history.last_position())).time());
     let overlap_ns = end_ns(first).min(end_ns(second)).saturating_sub(new.span.end_ns);
@@ -235,7 +237,9 @@ fn report_overlap(
         None => (MutualExclusion, guarantees.mutex),
     };
     findings.note(kind, is_violation, Some(overlap_ns), || {
-        let (token, new_token, acquire) = (old.grant.token, new.grant.token, new.span.invocation);
+        let token = old.grant.token;
+        let new_token = new.grant.token;
+        let acquire = new.span.invocation;
         let mut summary =
             format!("{} was held under token {token} and token {new_token} at once", lock.name);
         if overlap_ns > 0 {

@@ -48,7 +48,8 @@ struct Window<'f> {
 }
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
-    let (mut epochs, mut shared_epochs) = (FxHashSet::default(), FxHashSet::default());
+    let mut epochs = FxHashSet::default();
+    let mut shared_epochs = FxHashSet::default();
     let mut windows = BTreeMap::new();
     for resource in &facts.resources {
         let ops = served_ops(resource);
@@ -113,7 +114,8 @@ fn check_deposed<'f>(
         ..Event::during(op.span, op.term.epoch)
     };
     let successors = superseded_in_real_time(&Vec::from_iter(ops.iter().map(event)));
-    let (mut first_completed, mut last_deposed) = (BTreeMap::new(), BTreeMap::new());
+    let mut first_completed = BTreeMap::new();
+    let mut last_deposed = BTreeMap::new();
     for (op, successor) in ops.iter().zip(successors) {
         let first: &mut &ServedOp<'_> = first_completed.entry(op.term).or_insert(op);
         if op.span.completion < first.span.completion {
@@ -160,7 +162,8 @@ fn report_effect(
     }
     let late_ns = old.span.begin_ns.saturating_sub(new.span.end_ns);
     findings.note(DualLeaderEffect, is_violation, Some(late_ns), || {
-        let (from, to) = (new.span.invocation, old.span.invocation);
+        let from = new.span.invocation;
+        let to = old.span.invocation;
         let [(old_node, old_epoch), (new_node, new_epoch)] =
             [old, new].map(|op| (facts.node_names[op.term.node], op.term.epoch));
         let did = if old.is_read { "served a read" } else { "acknowledged a write" };
@@ -184,7 +187,8 @@ fn report_window(facts: &Facts<'_>, window: &Window<'_>, findings: &mut SweepRes
     let length_ns = to_ns.saturating_sub(from_ns);
     findings.measure("two_leaders_window", length_ns);
     findings.note(DualLeader, facts.guarantees.checks_leases(), Some(length_ns), || {
-        let (from, to) = (first.span.invocation, last.span.invocation);
+        let from = first.span.invocation;
+        let to = last.span.invocation;
         let summary = format!(
             "{} kept serving in epoch {epoch} for {} after its successor began",
             facts.node_names[node],
@@ -211,7 +215,8 @@ fn check_logged_periods(facts: &Facts<'_>, findings: &mut SweepResults) {
     }
     let mut longest = BestOfOthers::new();
     for period in periods {
-        let (from_ns, to_ns) = (period.from.latest_ns(), period.to.earliest_ns());
+        let from_ns = period.from.latest_ns();
+        let to_ns = period.to.earliest_ns();
         if to_ns <= from_ns {
             continue;
         }

@@ -183,7 +183,9 @@ impl Fencing {
         }
         for &position in facts.malformed.iter().take(MALFORMED_MAX) {
             let op = history.op(position);
-            let (index, process, f) = (op.index(), op.process(), op.f());
+            let index = op.index();
+            let process = op.process();
+            let f = op.f();
             let mut reason = format!("op {index} ({process}'s {f}) has an unexpected shape");
             reason.extend(shape_of(f).map(|shape| format!("; expected {shape}")));
             findings.undecided.push((position, reason));
@@ -230,7 +232,8 @@ impl Fencing {
                 waived: None,
             }
         };
-        let (mut anomalies, mut figures) = (Vec::new(), Figures::default());
+        let mut anomalies = Vec::new();
+        let mut figures = Figures::default();
         for kind in &FENCING_ANOMALIES {
             let Some(tally) = findings.violations.remove(kind) else { continue };
             let mut occurrences = verified(tally);

@@ -46,7 +46,8 @@ pub(super) fn superseded_in_log(tokens: impl Iterator<Item = i64>) -> Vec<Option
 
 /// Returns for each event the other end of a cycle that enters it by an edge of the `observed` order.
 fn shortest_cycles(events: &[Event], observed: Relation) -> Vec<Option<usize>> {
-    let (mut graph, nodes) = (Graph::new(events.len()), || Node::range(events.len()).zip(events));
+    let mut graph = Graph::new(events.len());
+    let nodes = || Node::range(events.len()).zip(events);
     graph.add_order(observed, nodes().map(|(node, event)| (node, event.during.0, event.during.1)));
     graph.add_order(Relation::Token, nodes().map(|(node, event)| (node, event.token, event.token)));
     let mut superseded = vec![None; events.len()];
@@ -60,11 +61,12 @@ fn shortest_cycles(events: &[Event], observed: Relation) -> Vec<Option<usize>> {
         let mut by_end = by_begin.clone();
         by_begin.sort_by_key(|&at| events[at].during.0);
         by_end.sort_by_key(|&at| events[at].during.1);
-        let (mut by_end, mut greatest) = (by_end.into_iter().peekable(), BestOfOthers::new());
+        let mut by_end = by_end.into_iter().peekable();
+        let mut greatest = BestOfOthers::new();
         let source = |at: usize| events[at].leader.ok_or(at);
         for at in by_begin {
             while let Some(earlier) =
-                by_end.next_if(|&it| events[it].during.1 < events[at].during.0)
+                by_end.next_if(|&index| events[index].during.1 < events[at].during.0)
             {
                 let nearness = if observed == Relation::Log { earlier } else { 0 };
                 greatest.add(source(earlier), (events[earlier].token, nearness), earlier);

@@ -152,15 +152,16 @@ impl Sweep<'_> {
             let Some(earliest_ns) = write.earliest_ns.filter(|&ns| ns > granted_ns) else {
                 continue;
             };
-            let (late_ns, is_violation) =
-                (earliest_ns - granted_ns, facts.guarantees.validated_tokens);
+            let late_ns = earliest_ns - granted_ns;
+            let is_violation = facts.guarantees.validated_tokens;
             findings.note(StaleTokenAfterNewerGrant, is_violation, Some(late_ns), || {
                 let (Accepted { position, token, .. }, late) = (write, duration(late_ns));
                 let summary = format!(
                     "{} accepted token {token} {late} after a newer one had been granted",
                     resource.name
                 );
-                let (a, b) = (facts.label(grant), facts.label(*position));
+                let a = facts.label(grant);
+                let b = facts.label(*position);
                 let there = format!("{a} completed {late} before {b}");
                 let back = format!("{b} has a smaller token than {a} granted");
                 facts

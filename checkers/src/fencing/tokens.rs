@@ -64,7 +64,8 @@ fn accepted_in_log(
 
 /// Returns the accepted writes according to clients, in invocation order.
 fn accepted_by_clients(facts: &Facts<'_>, resource: &Resource<'_>) -> Vec<Accepted> {
-    let (mut accepted, mut events) = (Vec::new(), Vec::new());
+    let mut accepted = Vec::new();
+    let mut events = Vec::new();
     for attempt in resource.attempts.iter().filter(|attempt| attempt.span.is_ok()) {
         let (Some(token), write) = (attempt.token, &resource.writes[attempt.write]) else {
             continue;
@@ -103,7 +104,9 @@ fn report_out_of_order(
     findings: &mut SweepResults,
 ) {
     let prove = |newer: &Accepted, stale: &Accepted, after: &str| {
-        let (name, from, to) = (resource.name, newer.position, stale.position);
+        let name = resource.name;
+        let from = newer.position;
+        let to = stale.position;
         let summary =
             format!("{name} accepted token {} {after} token {}", stale.token, newer.token);
         let proof = facts.proof(resource, &[from, to], summary);

@@ -23,7 +23,8 @@ use crate::EdgeKind;
 pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     // The source and time of the acknowledgement of each lost write, and of those among them that
     // the resource rejected.
-    let (mut lost_acks, mut rejected_acks) = (Vec::new(), Vec::new());
+    let mut lost_acks = Vec::new();
+    let mut rejected_acks = Vec::new();
     for resource in &facts.resources {
         let acknowledged = resource.writes.iter().filter_map(|write| write.first_acknowledged);
         let acknowledged = acknowledged.map(|attempt| &resource.attempts[attempt]).collect();
@@ -105,7 +106,8 @@ impl<'a> Sweep<'a> {
         &self,
         observations: impl IntoIterator<Item = &'a Observed>,
     ) -> Vec<&'a Attempt> {
-        let (mut is_listed, mut latest_writes) = (self.per_write(false), Vec::new());
+        let mut is_listed = self.per_write(false);
+        let mut latest_writes = Vec::new();
         for observed in observations {
             observed.listed().iter().for_each(|&write| is_listed[write] = true);
             latest_writes.extend(observed.last().map(|write| self.effect_range(write)));
@@ -164,8 +166,8 @@ impl<'a> Sweep<'a> {
     }
 
     fn final_reads(&self) -> &'a [Read] {
-        let (reads, start) =
-            (&self.resource.reads, self.facts.final_phase.unwrap_or(Position::NEVER));
+        let reads = &self.resource.reads;
+        let start = self.facts.final_phase.unwrap_or(Position::NEVER);
         &reads[reads.partition_point(|read| read.span.invocation < start)..]
     }
 
@@ -205,7 +207,8 @@ impl<'a> Sweep<'a> {
         in_all_final_reads.into_iter().flatten().for_each(|write| survives[write] = true);
 
         let latest_epoch_after = MaxBelow::new(reads.iter().filter_map(|read| {
-            let (server, invocation) = (read.server?, read.span.invocation);
+            let server = read.server?;
+            let invocation = read.span.invocation;
             let is_authoritative = matches!(read.observed, Observed::All(_))
                 && (server.is_leader || self.facts.guarantees.linearizable_reads);
             is_authoritative.then_some((Reverse(invocation), (server.epoch, invocation)))
@@ -325,13 +328,16 @@ impl<'a> Sweep<'a> {
         let kind = if under_lease { StaleReadUnderLease } else { StaleRead };
         let late_ns = read.span.begin_ns.saturating_sub(missed.span.end_ns);
         findings.note(kind, facts.guarantees.linearizable_reads, Some(late_ns), || {
-            let (from, to) = (missed.span.invocation, read.span.invocation);
+            let from = missed.span.invocation;
+            let to = read.span.invocation;
             let summary = format!(
                 "a read of {} missed a write acknowledged {} before it began",
                 resource.name,
                 duration(late_ns)
             );
-            let (a, b, mut witness) = (facts.label(from), facts.label(to), vec![from, to]);
+            let a = facts.label(from);
+            let b = facts.label(to);
+            let mut witness = vec![from, to];
             let because = match read.observed.last() {
                 Some(older) => {
                     witness.extend(resource.writes[older].first_attempt);

@@ -25,7 +25,7 @@ impl Graph {
                 component.cheapest_path(start, start, relations, |e| component.is_primary(e.from));
             best = best
                 .into_iter()
-                .chain(cycle.map(|it| component.skip_auxiliary(it)))
+                .chain(cycle.map(|edges| component.skip_auxiliary(edges)))
                 .min_by_key(Vec::len);
             if best.as_ref().is_some_and(|best| best.len() <= 2) {
                 break;

@@ -314,7 +314,8 @@ impl Guarantees {
     /// # Errors
     /// If the name or the value is not valid. The message says what is expected.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), GuaranteeError> {
-        let (name, value) = (name.trim(), value.trim());
+        let name = name.trim();
+        let value = value.trim();
         if let Some(("guard" | "guards", resource)) = name.split_once('.') {
             self.guards.insert(resource.into(), value.into());
             return Ok(());
@@ -326,7 +327,9 @@ impl Guarantees {
         };
         let setting = name.replace('-', "_");
         // A plan records the exceptions apart from their settings.
-        if let Some(promise) = setting.strip_prefix("except.").filter(|it| PROMISES.contains(it)) {
+        if let Some(promise) =
+            setting.strip_prefix("except.").filter(|name| PROMISES.contains(name))
+        {
             self.except.insert(promise.into(), families(value).ok_or_else(|| expected(FAMILIES))?);
             return Ok(());
         }

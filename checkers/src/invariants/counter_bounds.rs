@@ -137,10 +137,13 @@ struct Collected {
 }
 
 fn collect(history: &History) -> Collected {
-    let (is_add, is_read) = (is_f(history, "add"), is_f(history, "read"));
+    let is_add = is_f(history, "add");
+    let is_read = is_f(history, "read");
     let mut steps = Vec::with_capacity(2 * history.calls().len());
-    let (mut reads, mut malformed_reads) = (Vec::new(), Vec::new());
-    let (mut malformed_add, mut inexact_read) = (None, None);
+    let mut reads = Vec::new();
+    let mut malformed_reads = Vec::new();
+    let mut malformed_add = None;
+    let mut inexact_read = None;
     for call in history.calls() {
         if is_add(call.invocation()) {
             if call.outcome() == Outcome::Fail {
@@ -198,8 +201,10 @@ fn amount(value: ValueRef<'_>) -> Option<i128> {
 /// Computes the bounds of all reads in one pass. The lower bound is the increments completed before
 /// the read began, plus the decrements invoked before it completed. The upper bound is symmetric.
 fn sweep(steps: &[(Position, Step)], reads: &mut [Read]) {
-    let (mut certain_plus, mut certain_minus) = (0i128, 0i128);
-    let (mut begun_plus, mut begun_minus) = (0i128, 0i128);
+    let mut certain_plus = 0i128;
+    let mut certain_minus = 0i128;
+    let mut begun_plus = 0i128;
+    let mut begun_minus = 0i128;
     for &(_, step) in steps {
         match step {
             Step::AddBegins { amount } if amount >= 0 => begun_plus += amount,
@@ -234,7 +239,8 @@ fn explain_out_of_bounds(history: &History, read: &Read) -> Anomaly {
 }
 
 fn explain_not_a_number(history: &History, invocation: Position, completion: Position) -> Anomaly {
-    let (process, seen) = (history.op(invocation).process(), history.op(completion).value());
+    let process = history.op(invocation).process();
+    let seen = history.op(completion).value();
     let summary = format!("process {process} read {seen}, which is not an integer");
     let sentences = vec![
         introduction(history, 1, invocation, &format!("read {seen}")),

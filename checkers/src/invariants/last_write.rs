@@ -70,10 +70,14 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
     // For each key and value, when its changes began, each with the last acknowledgement so far.
     let mut sources = FxHashMap::<_, Vec<(Position, Position)>>::default();
     let (mut unacknowledged, mut latest) = (BTreeMap::new(), FxHashMap::<_, Change<'_>>::default());
-    let (mut reads, mut changes) = (Vec::new(), 0);
+    let mut reads = Vec::new();
+    let mut changes = 0;
     for call in history.calls() {
-        let (invocation, acknowledged) = (call.invocation(), call.acknowledgement());
-        while let Some(entry) = unacknowledged.first_entry().filter(|it| *it.key() < invocation) {
+        let invocation = call.invocation();
+        let acknowledged = call.acknowledgement();
+        while let Some(entry) =
+            unacknowledged.first_entry().filter(|entry| *entry.key() < invocation)
+        {
             let (key, change): (ValueRef<'h>, Change<'h>) = entry.remove();
             let known = latest.entry(key).or_insert(change);
             if change.invocation > known.invocation {
@@ -101,7 +105,8 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
             }
             ("read", _, Some(completion)) => {
                 if let Some((key, value)) = history.op(completion).value().as_pair() {
-                    let (latest, state) = (latest.get(&key).copied(), State::Current);
+                    let latest = latest.get(&key).copied();
+                    let state = State::Current;
                     reads.push((Read { invocation, key, value, latest, state }, completion));
                 }
             }
@@ -133,7 +138,8 @@ fn flapping_keys<'h>(
     reads: &[Read<'h>],
     start: Position,
 ) -> FxHashSet<ValueRef<'h>> {
-    let (mut missed, mut flapping) = (FxHashSet::default(), FxHashSet::default());
+    let mut missed = FxHashSet::default();
+    let mut flapping = FxHashSet::default();
     for read in reads.iter().filter(|read| read.invocation > start) {
         let place = (read.key, history.op(read.invocation).node());
         if read.state == State::Outdated {
@@ -149,7 +155,8 @@ impl LastWrite {
     fn analyze(self, history: &History, budget: &Budget) -> Analysis {
         let (reads, changes) = judge_reads(history);
         let start = final_phase(history).unwrap_or(Position::NEVER);
-        let (mut answered, mut last_reads) = (FxHashSet::default(), FxHashMap::default());
+        let mut answered = FxHashSet::default();
+        let mut last_reads = FxHashMap::default();
         // If one replica ends with a current value, the others merely lag or diverge.
         let mut intact = FxHashSet::default();
         for read in reads.iter().rev().take_while(|read| read.invocation > start) {
@@ -164,7 +171,8 @@ impl LastWrite {
         let mut flapping = flapping_keys(history, &reads, start);
         flapping.retain(|key| !intact.contains(key));
         last_reads.retain(|key, _| !flapping.contains(key));
-        let (mut counts, mut anomalies) = (BTreeMap::new(), Vec::new());
+        let mut counts = BTreeMap::new();
+        let mut anomalies = Vec::new();
         let mut lost_writes = Vec::new();
         for read in &reads {
             let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));

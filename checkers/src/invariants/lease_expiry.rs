@@ -57,7 +57,8 @@ struct Read {
 impl Lease {
     /// Returns the lease that a put was granted.
     fn parse(history: &History, put: Position, completion: Position) -> Option<Self> {
-        let (begin_ns, end_ns) = (history.op(put).time(), history.op(completion).time());
+        let begin_ns = history.op(put).time();
+        let end_ns = history.op(completion).time();
         let granted = history.op(completion).pair()?.1.as_map()?.get("lease_ms")?.as_int()?;
         let length_ns = u64::try_from(granted).ok()?.checked_mul(1_000_000)?;
         // Clock drift may shorten a lease by one percent.
@@ -131,7 +132,8 @@ impl LeaseExpiry {
     ) -> Challenges {
         let load_end_ns =
             history.op(final_phase(history).unwrap_or(history.last_position())).time();
-        let (faults, mut challenging) = (injections(history), BTreeSet::new());
+        let faults = injections(history);
+        let mut challenging = BTreeSet::new();
         for key in keys.filter(|key| key.puts == 1) {
             let Some(lease) = key.lease else { continue };
             let Some(due_ns) = lease.due_ns(self.late_max_ns, elections) else { continue };
@@ -156,8 +158,11 @@ impl LeaseExpiry {
         }
         let elections = leaderless(history, "put-leased");
         let keys = collect(history);
-        let (mut anomalies, mut count) = (Vec::new(), 0u64);
-        let (mut leases, mut conclusive, mut outlived) = (0u64, 0u64, Vec::new());
+        let mut anomalies = Vec::new();
+        let mut count = 0u64;
+        let mut leases = 0u64;
+        let mut conclusive = 0u64;
+        let mut outlived = Vec::new();
         for (&name, key) in &keys {
             // A second put, even an indeterminate one, may have replaced the lease.
             let Some(lease) = key.lease.filter(|_| key.puts == 1) else { continue };
@@ -233,10 +238,12 @@ fn is_cut_short(lease: &Lease, read: &Read) -> bool {
 
 /// Collects the lease and reads of every key.
 fn collect<'h>(history: &'h History) -> ByValue<'h, Key> {
-    let (is_put, is_read) = (is_f(history, "put-leased"), is_f(history, "read"));
+    let is_put = is_f(history, "put-leased");
+    let is_read = is_f(history, "read");
     let mut keys: ByValue<'_, Key> = ByValue::default();
     for call in history.calls() {
-        let (put, read) = (is_put(call.invocation()), is_read(call.invocation()));
+        let put = is_put(call.invocation());
+        let read = is_read(call.invocation());
         let pair = history.op(call.invocation()).pair();
         let Some((name, _)) = pair.filter(|_| put || read) else { continue };
         let key = keys.entry(name).or_default();

@@ -57,7 +57,8 @@ impl Checker for LogContents {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let logs = collect(history);
-        let (mut anomalies, mut counts) = (Vec::new(), BTreeMap::new());
+        let mut anomalies = Vec::new();
+        let mut counts = BTreeMap::new();
         for (name, log) in &logs {
             let Some(longest) = log.reads.iter().max_by_key(|read| read.ids.len()) else {
                 continue;
@@ -140,7 +141,8 @@ fn against_longest(
 ) -> Option<Anomaly> {
     let shared = Vec::from_iter(read.ids.iter().filter(|id| places.contains_key(**id)));
     let swapped = shared.windows(2).find(|two| places[*two[0]] > places[*two[1]])?;
-    let (first, second) = (swapped[0], swapped[1]);
+    let first = swapped[0];
+    let second = swapped[1];
     let sentences = vec![
         introduction(history, 1, read.invocation, &format!("read {first} before {second}")),
         introduction(history, 2, longest.invocation, &format!("read {second} before {first}")),
@@ -154,7 +156,8 @@ fn against_longest(
 fn collect(history: &History) -> BTreeMap<&str, Log<'_>> {
     let mut logs = BTreeMap::<_, Log<'_>>::new();
     for call in history.calls().iter().filter(|call| call.outcome() != Outcome::Fail) {
-        let (invocation, acknowledged) = (call.invocation(), call.acknowledgement());
+        let invocation = call.invocation();
+        let acknowledged = call.acknowledgement();
         let op = history.op(invocation);
         let Some((Some(name), request)) = op.pair().map(|(key, value)| (key.as_str(), value))
         else {

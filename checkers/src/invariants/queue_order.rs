@@ -78,7 +78,8 @@ impl QueueOrder {
         }
         soonest.reverse();
 
-        let (mut overtakings, mut compared) = (Vec::new(), 0);
+        let mut overtakings = Vec::new();
+        let mut compared = 0;
         for &older in elements.iter().filter(|element| element.enqueue.outcome() == Outcome::Ok) {
             let end = older.enqueue.completion();
             let after = elements.partition_point(|other| Some(other.enqueue.invocation()) < end);
@@ -93,7 +94,8 @@ impl QueueOrder {
         });
 
         // The earliest overtakings have the fewest dequeues to choose from, so they choose first.
-        let (mut anomalies, mut explained) = (Vec::new(), 0);
+        let mut anomalies = Vec::new();
+        let mut explained = 0;
         for (index, overtaking) in overtakings.iter().enumerate() {
             let end = overtaking.newer.first_completed.completion();
             let candidates = unknown.partition_point(|&invocation| Some(invocation) < end);
@@ -139,7 +141,8 @@ fn has_unknown_result(history: &History, dequeue: &Call) -> bool {
 
 /// Returns the elements to compare, and the invocations of the dequeues with unknown results.
 fn collect(history: &History) -> (Vec<Element>, Vec<Position>) {
-    let (is_enqueue, is_dequeue) = (is_f(history, "enqueue"), is_f(history, "dequeue"));
+    let is_enqueue = is_f(history, "enqueue");
+    let is_dequeue = is_f(history, "dequeue");
     let mut by_value: ByValue<'_, Operations> = ByValue::default();
     let mut unknown = Vec::new();
     for &call in history.calls() {
@@ -177,7 +180,8 @@ fn explain(history: &History, overtaking: &Overtaking, number: usize, unknown: u
     let Overtaking { older, newer } = overtaking;
     let value =
         |element: &Element| -> ValueRef<'_> { history.op(element.enqueue.invocation()).value() };
-    let (a, b) = (value(older), value(newer));
+    let a = value(older);
+    let b = value(newer);
     let witness = [older.enqueue, newer.enqueue, newer.first_completed, older.first_invoked];
     let [t1, t2, t3, t4] = witness.map(|call| call.invocation());
     let edge = |from, to, because: &str| Edge {
@@ -285,8 +289,9 @@ mod tests {
             return true;
         };
         (0..steps.len()).filter(|&index| steps[index].1 < deadline).any(|index| {
-            let (mut rest, mut queue, mut delivered) =
-                (steps.to_vec(), queue.clone(), delivered.to_vec());
+            let mut rest = steps.to_vec();
+            let mut queue = queue.clone();
+            let mut delivered = delivered.to_vec();
             match rest.remove(index).0 {
                 Step::Enqueue(element) => queue.push_back(element),
                 Step::Deliver(element) if delivered.contains(&element) => {}
@@ -321,8 +326,10 @@ mod tests {
 
     /// Interleaves two processes, whose dequeues return any element that has been sent.
     fn random_ops(random: &mut Random) -> Vec<Op> {
-        let (mut ops, mut sent) = (Vec::new(), 0);
-        let (mut open, mut processes) = ([None, None], [0, 1]);
+        let mut ops = Vec::new();
+        let mut sent = 0;
+        let mut open = [None, None];
+        let mut processes = [0, 1];
         for _ in 0..20 {
             let at = usize::from(random.chance(25));
             let process = Process::Client(processes[at]);
@@ -351,7 +358,8 @@ mod tests {
 
     #[test]
     fn the_checker_agrees_with_trying_every_order() {
-        let (mut random, mut invalid) = (Random::new(0x0f1f_05ee_d123_4567), 0);
+        let mut random = Random::new(0x0f1f_05ee_d123_4567);
+        let mut invalid = 0;
         for _ in 0..rounds(3000) {
             let ops = random_ops(&mut random);
             let (history, analysis) = check(&ops);

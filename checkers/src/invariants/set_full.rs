@@ -125,7 +125,8 @@ impl SetFull {
         let is_whole = !history.header().is_prefix;
         let (reads, malformed) = collect_reads(history);
         let elements = collect_elements(history, &reads);
-        let (mut counts, mut figures) = (Counts::default(), Figures::default());
+        let mut counts = Counts::default();
+        let mut figures = Figures::default();
         let mut anomalies = Vec::new();
         // Each kind is listed separately, so that waived ones cannot crowd out violations.
         let mut report = |count: &mut u64, explain: &dyn Fn() -> Option<Anomaly>| {
@@ -135,7 +136,8 @@ impl SetFull {
         let lacks_final_read =
             reads.iter().last().map(|read| read.invocation) < final_phase(history);
         // The known elements that no final read covers, and the acknowledged ones among them.
-        let (mut unconfirmed, mut unconfirmed_acknowledged) = (0, 0);
+        let mut unconfirmed = 0;
+        let mut unconfirmed_acknowledged = 0;
         // The first stale element that the last read misses.
         let mut doubtful = None;
         for (&value, element) in &elements {
@@ -244,7 +246,8 @@ impl SetFull {
 impl Counts {
     fn summary(&self, elements: usize, reads: usize) -> String {
         let Self { stable, stale, lost, never_read, .. } = self;
-        let (elements, reads) = (counted(elements, "element"), counted(reads, "read"));
+        let elements = counted(elements, "element");
+        let reads = counted(reads, "read");
         let mut summary = format!(
             "{elements}, {reads}: {stable} stable, {stale} stale, {lost} lost, {never_read} never read"
         );
@@ -304,13 +307,15 @@ impl Element {
 /// Returns the successful reads of a list, and the span of those that returned something else.
 fn collect_reads(history: &History) -> (Reads, Option<Success>) {
     let is_read = is_f(history, "read");
-    let (mut reads, mut malformed) = (Reads::default(), None);
+    let mut reads = Reads::default();
+    let mut malformed = None;
     for call in history.calls() {
         let invocation = call.invocation();
         let Some(completion) = call.acknowledgement().filter(|_| is_read(invocation)) else {
             continue;
         };
-        let (read, value) = (Success { invocation, completion }, history.op(completion).value());
+        let read = Success { invocation, completion };
+        let value = history.op(completion).value();
         if value.is_nil() || value.as_list().is_some() {
             reads.push(read);
         } else {
@@ -364,7 +369,8 @@ fn explain_miss(
     read: ReadId,
     kind: AnomalyKind,
 ) -> Option<Anomaly> {
-    let (miss, known_by) = (reads[read].invocation, element.known_by?.invocation);
+    let miss = reads[read].invocation;
+    let known_by = element.known_by?.invocation;
     let add =
         if element.acknowledged_add == Some(known_by) { known_by } else { element.first_add? };
     let mut witness = vec![add, known_by, miss];
@@ -383,7 +389,8 @@ fn explain_miss(
     let summary =
         format!("process {adder} added {value}, and a later read of process {reader} missed it");
     let mut anomaly = Anomaly::new(kind, summary, sentences, witness);
-    let (adder, knower) = (anomaly.name_of(add)?, anomaly.name_of(known_by)?);
+    let adder = anomaly.name_of(add)?;
+    let knower = anomaly.name_of(known_by)?;
     let reader = anomaly.name_of(miss)?;
     let edges = [
         (
@@ -406,7 +413,8 @@ fn explain_miss(
         ),
     ];
     for (from, to, kind, because) in edges.into_iter().filter(|(from, to, ..)| from != to) {
-        let (a, b) = (anomaly.name_of(from)?, anomaly.name_of(to)?);
+        let a = anomaly.name_of(from)?;
+        let b = anomaly.name_of(to)?;
         anomaly.sentences.push(format!("Then {a} comes before {b}, because {because}."));
         anomaly.edges.push(Edge { from, to, kind, because });
     }

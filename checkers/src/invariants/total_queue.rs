@@ -92,9 +92,13 @@ impl TotalQueue {
         // An element missing from a prefix may be dequeued later.
         let is_whole = !history.header().is_prefix;
         let (elements, unknowns) = collect(history);
-        let (mut lost, mut unexpected, mut duplicated) = (0, 0, 0);
-        let (mut acknowledged, mut still_queued) = (0, 0);
-        let (mut lost_witness, mut unexpected_witness) = (Vec::new(), Vec::new());
+        let mut lost = 0;
+        let mut unexpected = 0;
+        let mut duplicated = 0;
+        let mut acknowledged = 0;
+        let mut still_queued = 0;
+        let mut lost_witness = Vec::new();
+        let mut unexpected_witness = Vec::new();
         for (&value, element) in &elements {
             acknowledged += element.acknowledged;
             if is_whole {
@@ -215,7 +219,8 @@ fn found_empty_queue(history: &History, dequeue: &Call) -> bool {
 
 /// Returns the last invocation that found the queue empty or may have emptied it.
 fn last_emptied(history: &History) -> Option<Position> {
-    let (is_dequeue, is_drain) = (is_f(history, "dequeue"), is_f(history, "drain"));
+    let is_dequeue = is_f(history, "dequeue");
+    let is_drain = is_f(history, "drain");
     let mut calls = history.calls().iter().rev().filter(|call| {
         let drained = is_drain(call.invocation()) && call.outcome() != Outcome::Fail;
         drained || is_dequeue(call.invocation()) && found_empty_queue(history, call)
@@ -225,7 +230,8 @@ fn last_emptied(history: &History) -> Option<Position> {
 
 fn collect<'h>(history: &'h History) -> (ByValue<'h, Element>, Unknowns) {
     let is_enqueue = is_f(history, "enqueue");
-    let (is_dequeue, is_drain) = (is_f(history, "dequeue"), is_f(history, "drain"));
+    let is_dequeue = is_f(history, "dequeue");
+    let is_drain = is_f(history, "drain");
     let mut elements: ByValue<'_, Element> = ByValue::default();
     let mut unknowns = Unknowns::default();
     let last_emptied = last_emptied(history);

@@ -35,7 +35,8 @@ impl Checker for TxnDurability {
             .calls()
             .split_at(history.calls().partition_point(|call| call.invocation() < start));
         // `seen` holds each list element with its key, and each key that exists with `None`.
-        let (mut last_read, mut seen) = (FxHashMap::default(), FxHashSet::default());
+        let mut last_read = FxHashMap::default();
+        let mut seen = FxHashSet::default();
         // The last read of each final value of a register, by key and value.
         let mut registers = FxHashMap::default();
         for call in finals {
@@ -61,7 +62,8 @@ impl Checker for TxnDurability {
         }
         // If one replica has a value that may be the latest, the others merely lag or diverge.
         let has_current: FxHashSet<_> = current.into_iter().map(|(key, _)| key).collect();
-        let (mut figures, mut anomalies) = (Figures::default(), Vec::new());
+        let mut figures = Figures::default();
+        let mut anomalies = Vec::new();
         let mut has_registers = false;
         for call in load {
             let mut writes = committed_steps(history, call);
@@ -101,7 +103,8 @@ impl Checker for TxnDurability {
                 }
             }
         }
-        let (checked, lost) = (figures.acknowledged_writes, figures.lost_writes.len() as u64);
+        let checked = figures.acknowledged_writes;
+        let lost = figures.lost_writes.len() as u64;
         figures.may_miss_losses = has_registers && lost > 0;
         // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
         let has_lists = seen.iter().any(|(_, element)| element.is_some());

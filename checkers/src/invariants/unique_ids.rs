@@ -64,7 +64,8 @@ impl Checker for UniqueIds {
 }
 
 fn explain(history: &History, id: ValueRef<'_>, earlier: Position, later: Position) -> Anomaly {
-    let (a, b) = (history.op(earlier).process(), history.op(later).process());
+    let a = history.op(earlier).process();
+    let b = history.op(later).process();
     let summary = format!("the id {id} was handed out to process {a} and again to process {b}");
     let sentences = vec![
         introduction(history, 1, earlier, &format!("was given the id {id}")),

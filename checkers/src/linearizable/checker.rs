@@ -220,8 +220,10 @@ impl Report {
     }
 
     fn finish(mut self, checker: &Linearizable, call_count: usize) -> Analysis {
-        let (model, keys) = (checker.checker.model_name(), |count| counted(count, "key"));
-        let (anomaly_count, is_keyed) = (self.anomalies.len(), self.key_count.is_some());
+        let model = checker.checker.model_name();
+        let keys = |count| counted(count, "key");
+        let anomaly_count = self.anomalies.len();
+        let is_keyed = self.key_count.is_some();
         let legal_count = self.direct_count + self.searched_count;
         self.anomalies.truncate(ANOMALIES_MAX);
         if is_keyed && legal_count > 0 {

@@ -180,7 +180,9 @@ fn overtaking<'a>(lifetimes: &[Lifetime<'a>]) -> Option<Violation<'a>> {
     let mut slowest: Option<&Lifetime<'a>> = None;
     for late in lifetimes {
         let Some(dequeue) = late.dequeue else { continue };
-        while let Some(early) = by_return.next_if(|it| it.enqueue.returned < late.enqueue.invoked) {
+        while let Some(early) =
+            by_return.next_if(|other| other.enqueue.returned < late.enqueue.invoked)
+        {
             if slowest.is_none_or(|slowest| early.stays_until > slowest.stays_until) {
                 slowest = Some(early);
             }
@@ -232,11 +234,13 @@ fn false_empty<'a>(ops: &'a [Operation], lifetimes: &[Lifetime<'a>]) -> Option<V
         around.filter(|(period, _)| period.end > empty.returned).map(|(_, values)| (empty, values))
     })?;
     // Cover the dequeue's interval greedily, to keep the witness small.
-    let (mut involved, mut covered) = (vec![empty], empty.invoked);
+    let mut involved = vec![empty];
+    let mut covered = empty.invoked;
     while covered < empty.returned {
         let present = values.iter().filter(|value| value.enqueue.returned <= covered);
-        let longest =
-            present.max_by_key(|value| value.stays_until).filter(|it| it.stays_until > covered)?;
+        let longest = present
+            .max_by_key(|value| value.stays_until)
+            .filter(|longest| longest.stays_until > covered)?;
         involved.extend([longest.enqueue].into_iter().chain(longest.dequeue));
         covered = longest.stays_until;
     }
@@ -262,7 +266,8 @@ fn linearize(ops: &[Operation], lifetimes: &[Lifetime<'_>]) -> Option<Vec<Time>>
         let nodes = Node::range(passages.len()).zip(&passages);
         graph.add_order(Relation::Order, nodes.map(|(node, (at, _))| (node, at[end].0, at[end].1)));
     }
-    let (mut order, mut moments) = (Vec::new(), [Time::START; 2]);
+    let mut order = Vec::new();
+    let mut moments = [Time::START; 2];
     for node in graph.topological_order()? {
         let (intervals, invocations) = passages[node.index()];
         moments[0] = moments[0].max(intervals[0].0);

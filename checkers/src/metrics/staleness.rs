@@ -51,7 +51,9 @@ impl Staleness {
         let keyed = self.keyed || history.header().keyed;
         let Objects { objects, keyless } = split(history, keyed);
         let measure = |at: usize, effort| measure(history, &objects[at], keyed, effort, budget);
-        let measured = easy_keys_first(budget.threads, objects.len(), measure, |it| it.is_hard);
+        let measured = easy_keys_first(budget.threads, objects.len(), measure, |measurement| {
+            measurement.is_hard
+        });
         let mut found = Totals::default();
         for (object, measured) in objects.iter().zip(measured) {
             found.add(history, object, measured);
@@ -140,7 +142,8 @@ impl Totals {
     /// Builds the analysis. `keyless` reports operations that belong to no register.
     fn finish(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
         let Self { registers, reads, needs_lag, unexplained, .. } = self;
-        let (lagging, open) = (self.lags.len(), self.undecided.len() - unexplained as usize);
+        let lagging = self.lags.len();
+        let open = self.undecided.len() - unexplained as usize;
         let longest = self.lags.iter().max().map(|&ns| ns as f64 / 1e6);
         let mut summary = match longest {
             Some(ms) => format!("{lagging} of {reads} reads lagged, by up to {ms:.3} ms"),

@@ -66,8 +66,10 @@ impl Checker for Stats {
             undecided.push(vacuous(reason));
         }
         let sum = |field: fn(&Counts) -> u64| by_f.values().map(field).sum::<u64>();
-        let (invoked, ok) = (sum(|c| c.invoked), sum(|c| c.ok));
-        let (fail, info) = (sum(|c| c.fail), sum(|c| c.info));
+        let invoked = sum(|c| c.invoked);
+        let ok = sum(|c| c.ok);
+        let fail = sum(|c| c.fail);
+        let info = sum(|c| c.info);
         let summary = format!("{invoked} operations: {ok} ok, {fail} failed, {info} indeterminate");
         for open in &mut undecided {
             open.known = Some(format!("{ok} of {invoked} operations succeeded"));

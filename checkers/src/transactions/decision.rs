@@ -106,7 +106,8 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
         // The core has its own ids.
         let original = |txn: TxnId| self.txns.invoked_at(spans[txn].invocation);
         let step = |from, relation, to| {
-            let (from, to) = (original(from)?, original(to)?);
+            let from = original(from)?;
+            let to = original(to)?;
             let because = match (relation, order) {
                 (Relation::Order, OrderKind::Process) => EdgeReason::Process,
                 (Relation::Order, _) => EdgeReason::RealTime,

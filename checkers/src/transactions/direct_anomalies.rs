@@ -12,7 +12,8 @@ pub(crate) fn check_origin<'h>(
     value: ValueId,
     found: &mut FoundAnomalies<'h>,
 ) {
-    let (reader, recorded) = (txns.invocation(reader), || txns.recorded_pair(value));
+    let reader = txns.invocation(reader);
+    let recorded = || txns.recorded_pair(value);
     match txns.origin(value) {
         Origin::Failed(writer) => found.add("G1a", || {
             let (key, value) = recorded();
@@ -36,7 +37,8 @@ pub(crate) fn check_intermediate<'h>(
     if let Some(next) = txns.overwritten_by(newest)
         && let Some(writer) = txns.writer(newest).filter(|&writer| writer != reader)
     {
-        let (reader, writer) = (txns.invocation(reader), txns.invocation(writer));
+        let reader = txns.invocation(reader);
+        let writer = txns.invocation(writer);
         let ((key, value), next) = (txns.recorded_pair(newest), txns.recorded_value(next));
         found.add("G1b", || Proof::Intermediate { reader, writer, key, value, next });
     }
@@ -73,7 +75,8 @@ pub(crate) fn find_lost_updates<'h, R: Copy + Ord>(
     updates.sort_unstable();
     for same_version in updates.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
         if let &[(key, _, one), (_, _, other), ..] = same_version {
-            let (one, other) = (txns.invocation(one), txns.invocation(other));
+            let one = txns.invocation(one);
+            let other = txns.invocation(other);
             found.add("lost-update", || Proof::LostUpdate {
                 one,
                 other,

@@ -166,7 +166,8 @@ impl<'h> ForkGraph<'h> {
         if let Access::Write { writer, .. } = &mut self.nodes[node]
             && let Some(before) = writer.replace(invocation)
         {
-            let (before, index) = (self.index(before), self.index(invocation));
+            let before = self.index(before);
+            let index = self.index(invocation);
             self.leave_open(
                 invocation,
                 format!(
@@ -187,7 +188,8 @@ impl<'h> ForkGraph<'h> {
     /// Records that an operation wrote or read a value, which must be the key's only one.
     fn record_value(&mut self, invocation: Position, write: Node, seen: ValueRef<'h>) {
         if let Access::Write { key, value, .. } = &mut self.nodes[write] {
-            let (key, value) = (*key, *value.get_or_insert(seen));
+            let key = *key;
+            let value = *value.get_or_insert(seen);
             if value != seen {
                 let index = self.index(invocation);
                 self.leave_open(invocation, format!(
@@ -228,7 +230,8 @@ fn may_remove(txn: ValueRef<'_>) -> bool {
 fn uniform_mops<'h>(txn: ValueRef<'h>, f: &str) -> Option<Vec<(ValueRef<'h>, ValueRef<'h>)>> {
     let key_and_value = |mop: ValueRef<'h>| {
         let parts = mop.as_list()?;
-        let (has_function, key) = (parts.get(0)?.as_str()? == f, parts.get(1)?);
+        let has_function = parts.get(0)?.as_str()? == f;
+        let key = parts.get(1)?;
         has_function.then(|| (key, parts.get(2).unwrap_or(ValueRef::Nil)))
     };
     txn.as_list()?
@@ -255,11 +258,15 @@ fn explain_fork(history: &History, nodes: &IndexVec<Node, Access<'_>>, cycle: &C
     let explainer = Explainer::new(history, &witness);
     let mut sentences: Vec<String> =
         witness.iter().map(|&txn| explainer.introduction(txn)).collect();
-    let (mut readers, mut written, mut edges) = (Vec::new(), Vec::new(), Vec::new());
+    let mut readers = Vec::new();
+    let mut written = Vec::new();
+    let mut edges = Vec::new();
     for at in 0..length {
         let &Access::Read(invocation) = node(at) else { continue };
-        let (op, reader) = (history.op(invocation), explainer.name(invocation));
-        let (seen, missed) = (key(at + length - 1), key(at + 1));
+        let op = history.op(invocation);
+        let reader = explainer.name(invocation);
+        let seen = key(at + length - 1);
+        let missed = key(at + 1);
         if let &Access::Write { writer: Some(from), .. } = node(at + length - 1) {
             let because = format!("{reader} saw {seen}, which {} wrote", explainer.name(from));
             edges.push(Edge { from, to: invocation, kind: EdgeKind::WriteRead, because });
@@ -279,7 +286,8 @@ fn explain_fork(history: &History, nodes: &IndexVec<Node, Access<'_>>, cycle: &C
         last.push_str(" A contradiction!");
     }
     let order = if readers.len() > 2 { "orders that contradict" } else { "opposite orders" };
-    let (readers, written) = (readers.join(" and "), written.join(" and "));
+    let readers = readers.join(" and ");
+    let written = written.join(" and ");
     Anomaly {
         kind: "long-fork".into(),
         key: None,

@@ -246,7 +246,8 @@ impl<'h, R: Copy> Check<'_, 'h, R> {
         let mut cycle = Vec::new();
         let mut causes = Vec::new();
         for Edge { from, to, relation } in edges {
-            let (from, to) = (TxnId::from_node(from), TxnId::from_node(to));
+            let from = TxnId::from_node(from);
+            let to = TxnId::from_node(to);
             let known = match relation {
                 Relation::Order => Some(EdgeReason::Process),
                 Relation::Ww if self.inferred.contains_key(&(from, to)) => None,

@@ -63,8 +63,11 @@ impl<'h, R: Copy> Visibility<'_, 'h, R> {
             Consistency::ReadAtomic => "fractured-read",
             _ => return Ok(()),
         };
-        let (txns, mut steps, mut memory) = (self.txns, budget.steps(), Reservation::new(budget));
-        let (mut graph, mut inferred) = (Graph::new(txns.len()), FxHashMap::default());
+        let txns = self.txns;
+        let mut steps = budget.steps();
+        let mut memory = Reservation::new(budget);
+        let mut graph = Graph::new(txns.len());
+        let mut inferred = FxHashMap::default();
         'readers: for reader in txns.acknowledged() {
             let mut view = View::default();
             for read in txns.reads(reader).filter(|_| level == Consistency::ReadAtomic) {
@@ -96,7 +99,8 @@ impl<'h, R: Copy> Visibility<'_, 'h, R> {
             }
         }
         let step = |edge: Edge| {
-            let (from, to) = (TxnId::from_node(edge.from), TxnId::from_node(edge.to));
+            let from = TxnId::from_node(edge.from);
+            let to = TxnId::from_node(edge.to);
             let because = match edge.relation {
                 Relation::Ww => self.because_superseded(inferred[&(from, to)]),
                 relation => (self.find_reason)(from, relation, to)?,

@@ -260,7 +260,9 @@ fn fenced(lines: &str) -> String {
         Some((call, ended)) => {
             let mut parts = call.trim().splitn(3, ' ');
             let mut part = || parts.next().expect("a process, a function, and what was asked");
-            let (process, f, asked) = (part(), part(), part());
+            let process = part();
+            let f = part();
+            let asked = part();
             let (kind, answer) = ended.split_once(' ').expect("an outcome, and an answer");
             format!(
                 "{{:process {process} :type :invoke :f :{f} :value [\"r\" {asked}]}}
@@ -563,7 +565,8 @@ fn replies_may_identify_lock_clients() {
         let answer = format!("{{:client \"{client}\", :fence 5, :uid \"{name}\"}}");
         calls(&[(process, f, &format!("\"{name}\""), &answer)])
     };
-    let (acquired, released) = (call(0, "acquire", "u1", "hz.1"), call(0, "release", "u2", "hz.1"));
+    let acquired = call(0, "acquire", "u1", "hz.1");
+    let released = call(0, "release", "u2", "hz.1");
     let next = call(1, "acquire", "u3", "hz.2");
     assert_eq!(verdict("lock", &[&*acquired, &released, &next].concat()), Verdict::Valid);
     assert_eq!(verdict("lock", &[&*acquired, &next].concat()), Verdict::Invalid);

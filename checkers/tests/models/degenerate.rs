@@ -149,7 +149,8 @@ fn is_sound(analysis: &Analysis) -> bool {
 #[test]
 fn every_model_has_its_case() {
     let names = |names: &mut dyn Iterator<Item = &'static str>| names.collect::<Vec<_>>();
-    let (cases, models) = (names(&mut CASES.iter().map(|case| case.model)), MODELS.iter());
+    let cases = names(&mut CASES.iter().map(|case| case.model));
+    let models = MODELS.iter();
     assert_eq!(cases, names(&mut models.map(|model| model.name)));
 }
 

@@ -38,7 +38,8 @@ fn undecided(analysis: &Analysis) -> &Undecided {
 /// The undecided window starts at the malformed operation.
 #[test]
 fn a_register_is_checked_up_to_the_malformed_op() {
-    let (one, two) = (Value::Int(1), Value::Int(2));
+    let one = Value::Int(1);
+    let two = Value::Int(2);
     let before = [call("write", one.clone()), call("read", one.clone())].concat();
     let malformed = [call("frobnicate", Value::Nil), call("read", two.clone())].concat();
     let analysis = linearizable(&[before.clone(), malformed.clone()].concat());

@@ -95,7 +95,8 @@ mod tests {
                 op.value = Value::pair(if at < last { "old" } else { final_key }, Value::Nil);
             }
             let history = &History::from_ops(Header { keyed: true, ..Header::default() }, &ops);
-            let (plan, record) = (&plan(), &RunRecord::default());
+            let plan = &plan();
+            let record = &RunRecord::default();
             let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
             assert_eq!(Assessment::new(run).caveats(), expected, "{load}");
         }

@@ -56,7 +56,8 @@ impl Counts {
         let mut counts = Self { span_ns, ..Self::default() };
         let periods = FaultPeriods::new(faults);
         for op in history.calls() {
-            let (invoke, outcome) = (history.op(op.invocation()), op.outcome());
+            let invoke = history.op(op.invocation());
+            let outcome = op.outcome();
             counts.total.add(outcome);
             counts.by_f.entry(invoke.f().into()).or_default().add(outcome);
             if let Some(node) = invoke.node() {

@@ -53,7 +53,8 @@ pub enum Severity {
 impl FindingRecord {
     /// Creates the record of one occurrence, of whose circumstances nothing is known.
     pub fn new(signature: Signature, severity: Severity) -> Self {
-        let (impact, faults) = (Impact::of_kind(&signature.anomaly.as_str().into()), Vec::new());
+        let impact = Impact::of_kind(&signature.anomaly.as_str().into());
+        let faults = Vec::new();
         Self {
             signature,
             severity,

@@ -95,7 +95,7 @@ impl<'a> Finding<'a> {
             // A power loss discards a write that was never synced, however old that is.
             let may_discard =
                 |fault: &Injection| acts_as(fault, FaultFamily::PowerLoss) && self.overlaps(fault);
-            return faults.iter().filter(|it| is_nearest(it) || may_discard(it)).collect();
+            return faults.iter().filter(|fault| is_nearest(fault) || may_discard(fault)).collect();
         }
         let during = faults.iter().any(|fault| self.overlaps(fault));
         faults
@@ -248,7 +248,8 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         spans: Vec::new(),
     };
     let total = |kind: &AnomalyKind| analysis.figures.violations.get(kind).map(|all| all.count);
-    let (mut findings, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut findings = Vec::new();
+    let mut seen = BTreeSet::new();
     for name in analysis.anomalies.iter().map(|a| &a.kind).filter(|name| seen.insert(*name)) {
         let examples: Vec<_> = analysis.anomalies.iter().filter(|a| a.kind == *name).collect();
         let count = total(name).unwrap_or(examples.len() as u64);
@@ -282,7 +283,8 @@ mod tests {
         // Each word takes two seconds, so the write ends at 3 s and the read at 15 s.
         let script = "partition:n2 ok-write:n1 heal:n2 kill:n2 heal:n2 power-off:n1 heal:n1 ok:n1 \
                       power-off:n2";
-        let (faults, analysis) = (injections(&history(script)), Analysis::valid("set", ""));
+        let faults = injections(&history(script));
+        let analysis = Analysis::valid("set", "");
         let loss = Finding {
             kind: &AnomalyKind::LostElement,
             guarantees: vec![Guarantee::Durability],

@@ -25,7 +25,9 @@ impl HitRate {
         if self.runs == 0 {
             return "not measured".into();
         }
-        let (hits, runs, z) = (f64::from(self.hits), f64::from(self.runs), 1.96);
+        let hits = f64::from(self.hits);
+        let runs = f64::from(self.runs);
+        let z = 1.96;
         let spread = z * (hits * (runs - hits) / runs + z * z / 4.0).sqrt();
         let [low, high] =
             [-spread, spread].map(|d| (100.0 * (hits + z * z / 2.0 + d) / (runs + z * z)).abs());

@@ -50,7 +50,7 @@ impl Injected {
         let summarize = |injection: &Injection| {
             let (effect, (from, to)) = (injection.effect(), span(injection));
             let overlaps = |&(id, (start, end))| id != injection.id && start < to && from < end;
-            let withstood = results.iter().filter(|it| it.status.withstood(injection));
+            let withstood = results.iter().filter(|result| result.status.withstood(injection));
             Some(Self {
                 place: Place::of(injection)?,
                 fault: injection.fault.clone(),

@@ -73,7 +73,8 @@ impl Interval {
 
     /// Returns the parts of this interval outside `holes`, which are disjoint and in order.
     pub fn without(self, holes: &[Self]) -> Vec<Self> {
-        let (mut parts, mut from) = (Vec::new(), self.from);
+        let mut parts = Vec::new();
+        let mut from = self.from;
         for hole in holes.iter().filter(|hole| hole.overlaps(self)) {
             parts.extend((from < hole.from).then_some(Self { from, to: hole.from }));
             from = hole.to;

@@ -69,8 +69,9 @@ impl Metrics {
         let decided = tracking.iter().filter(|analysis| analysis.undecided.is_empty()).count();
         let needed = if is_mixed { tracking.len().max(1) } else { 1 };
         // The check of a register stops at its first violation, and any loss may lie behind that.
-        let is_cut_short =
-            findings.iter().any(|it| it.counts_keys() && it.status == Status::Violation);
+        let is_cut_short = findings
+            .iter()
+            .any(|finding| finding.counts_keys() && finding.status == Status::Violation);
         let verified = service.has_final_reads && decided >= needed && !is_cut_short;
         let combine = |a: u64, b: u64| if is_mixed { a + b } else { a.max(b) };
         let lost = losses().map(|loss| loss.count).fold(0, combine).min(missing);
@@ -130,7 +131,8 @@ mod tests {
             let analyses = [set].into_iter().chain(others.iter().cloned());
             let checks =
                 &Vec::from_iter(analyses.map(|analysis| Check { analysis, elapsed_ms: 0 }));
-            let (plan, record) = (&plan(), &RunRecord::default());
+            let plan = &plan();
+            let record = &RunRecord::default();
             let history = &history("ok-write:n1 final: ok:n1 ok:n2");
             let run = Run { plan, record, history, crashes: &NO_CRASHES, checks };
             Assessment::new(run).metrics.lost_writes

@@ -140,7 +140,10 @@ impl Assessment<'_> {
             upgrade: plan.upgrade_version().map(|to| UpgradeRecord {
                 to,
                 complete: self.upgrade.as_ref().is_some_and(Upgrade::is_complete),
-                mixed_ns: self.upgrade.as_ref().map_or(0, |it| it.mixed_ns(self.counts.span_ns)),
+                mixed_ns: self
+                    .upgrade
+                    .as_ref()
+                    .map_or(0, |upgrade| upgrade.mixed_ns(self.counts.span_ns)),
             }),
             checks: self.run.checks.to_vec(),
             crashes: self.run.crashes.abridged(),

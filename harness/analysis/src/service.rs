@@ -51,7 +51,8 @@ pub(crate) struct Service {
 impl Service {
     pub(crate) fn new(plan: &Plan, history: &History, checks: &[Check]) -> Self {
         let lost = lost_writes(checks);
-        let (ops, start) = (history.calls(), final_phase(history).unwrap_or(Position::NEVER));
+        let ops = history.calls();
+        let start = final_phase(history).unwrap_or(Position::NEVER);
         let (load, finals) = ops.split_at(ops.partition_point(|op| op.invocation() < start));
         let last = load.iter().map(|op| Interval::of_operation(history, op).to).max();
         let planned = plan.limits.time.as_nanos() as u64;
@@ -65,7 +66,9 @@ impl Service {
         let is_stalled =
             |time: Interval| stalls.iter().any(|s| s.from < time.to && time.from < s.to);
 
-        let (mut attempts, mut served, mut latencies) = (Vec::new(), Vec::new(), Vec::new());
+        let mut attempts = Vec::new();
+        let mut served = Vec::new();
+        let mut latencies = Vec::new();
         for op in load {
             let time = Interval::of_operation(history, op);
             if let Some(is_served) = serves_write(history, op) {
@@ -152,7 +155,8 @@ pub(crate) fn waits(
     times.sort_unstable();
     times.dedup();
     (1..times.len()).filter_map(move |at| {
-        let (from, to) = (times[at - 1], times[at]);
+        let from = times[at - 1];
+        let to = times[at];
         let first = attempts.partition_point(|attempt| attempt.to <= from);
         let within = attempts.get(first..attempts.partition_point(|attempt| attempt.from < to))?;
         Some(Interval { from: within.first()?.from.max(from), to: within.last()?.to.min(to) })
@@ -183,7 +187,8 @@ mod tests {
     #[test]
     fn a_time_without_writes_is_no_outage() {
         let down = |meanwhile: &str| {
-            let (before, meanwhile) = ("ok-write:n1 ".repeat(5), meanwhile.repeat(30));
+            let before = "ok-write:n1 ".repeat(5);
+            let meanwhile = meanwhile.repeat(30);
             let script =
                 format!("{before} refuse-write:n1 {meanwhile} refuse-write:n1 ok-write:n1");
             Service::new(&plan(), &history(&script), &[])

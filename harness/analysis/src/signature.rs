@@ -153,8 +153,10 @@ fn normalize(line: &str, nodes: &[&str]) -> String {
         })
     });
 
-    let (mut text, mut rest) = (String::new(), &*line);
-    let (mut previous, mut after_number) = ("", true);
+    let mut text = String::new();
+    let mut rest = &*line;
+    let mut previous = "";
+    let mut after_number = true;
     while let Some(start) = rest.find(char::is_alphanumeric) {
         let (gap, tail) = rest.split_at(start);
         let word = tail.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();

@@ -22,7 +22,8 @@ pub(crate) fn stale_writes(history: &History) -> Vec<&Call> {
     acknowledged.sort_by_key(|call| call.completion());
     let mut acknowledged = acknowledged.into_iter().peekable();
 
-    let (mut newest, mut stale) = (BTreeMap::new(), Vec::new());
+    let mut newest = BTreeMap::new();
+    let mut stale = Vec::new();
     for call in writes {
         let is_earlier = |other: &&Call| other.completion() < Some(call.invocation());
         while let Some(earlier) = acknowledged.next_if(is_earlier) {
@@ -48,7 +49,8 @@ fn stale_in_log(history: &History) -> BTreeSet<&str> {
         }
     }
     log.sort_unstable();
-    let (mut newest, mut stale) = (BTreeMap::new(), BTreeSet::new());
+    let mut newest = BTreeMap::new();
+    let mut stale = BTreeSet::new();
     for (resource, _, token, id, accepted) in log {
         if newest.get(resource).is_some_and(|&newest| token < newest) {
             stale.extend(id);
@@ -85,14 +87,19 @@ mod tests {
     /// acknowledges it. `a2!` refuses it as stale, `a2?` fails otherwise, and `a2=` logs it.
     fn count(script: &str) -> usize {
         let event = |(seq, word): (u64, &str)| {
-            let (resource, id, token) = (&word[..1], &word[..2], word[1..2].parse().unwrap());
+            let resource = &word[..1];
+            let id = &word[..2];
+            let token = word[1..2].parse().unwrap();
             let (kind, error) = match &word[2..] {
                 "(" => (OpType::Invoke, ""),
                 ")" => (OpType::Ok, ""),
                 "!" => (OpType::Fail, STALE_TOKEN),
                 "?" => (OpType::Fail, "connect"),
                 _ => {
-                    let (token, id, value, at) = (Some(token), Some(id), Value::Nil, None);
+                    let token = Some(token);
+                    let id = Some(id);
+                    let value = Value::Nil;
+                    let at = None;
                     let accepted = true;
                     return LogEvent::Write { resource, seq, token, id, value, accepted, at }
                         .to_op();

@@ -127,7 +127,8 @@ impl Timeline {
                 ..time
             }
         };
-        let (writes, groups) = (acknowledged_writes(history), groups(&polls));
+        let writes = acknowledged_writes(history);
+        let groups = groups(&polls);
         let last_write = writes.iter().map(|write| write.time.to).fold(last, u64::max);
         let double_claims = double_claims(&polls, &writes, last_write);
         let both_writing = double_claims.iter().filter_map(|claim| claim.both_writing);
@@ -344,7 +345,9 @@ mod tests {
     use crate::{Assessment, Metrics, RunRecord};
 
     fn metrics(script: &str) -> Metrics {
-        let (plan, record, history) = (plan(), RunRecord::default(), history(script));
+        let plan = plan();
+        let record = RunRecord::default();
+        let history = history(script);
         Assessment::new(Run {
             plan: &plan,
             record: &record,

@@ -113,7 +113,9 @@ mod tests {
             ("upgrade:n1 heal:n1 ok:n1 ok:n1", 5, 2),
             ("upgrade:n1 wrong-build:n1 heal:n1 ok:n1", 0, 0),
         ] {
-            let (plan, record, history) = (&plan(), &RunRecord::default(), &history(script));
+            let plan = &plan();
+            let record = &RunRecord::default();
+            let history = &history(script);
             let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
             let Assessment { upgrade, counts, .. } = Assessment::new(run);
             let mixed = upgrade.unwrap().mixed_ns(counts.span_ns) / SECOND;

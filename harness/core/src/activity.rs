@@ -59,7 +59,8 @@ pub struct Prolongation {
 impl Activity {
     /// Creates the view of a run whose writes are reported with [`Activity::acknowledge`].
     pub fn of_clients() -> Self {
-        let (writes, reads) = (broadcast::Sender::new(BACKLOG), watch::Sender::default());
+        let writes = broadcast::Sender::new(BACKLOG);
+        let reads = watch::Sender::default();
         let (last_primary, prolongations, pauses) = Default::default();
         Self(Some(Arc::new(Shared { writes, reads, last_primary, prolongations, pauses })))
     }
@@ -136,7 +137,9 @@ impl Activity {
     /// and no nodes, every write counts. Returns at once in a run without clients.
     pub async fn writes_through(&self, successor: Option<&str>, former: &[String], count: usize) {
         let Some(shared) = &self.0 else { return };
-        let (start, mut writes, mut seen) = (Instant::now(), shared.writes.subscribe(), 0);
+        let start = Instant::now();
+        let mut writes = shared.writes.subscribe();
+        let mut seen = 0;
         while seen < count {
             match writes.recv().await {
                 Ok(write) if write.invoked >= start && write.went_through(successor, former) => {
@@ -159,8 +162,9 @@ mod tests {
 
     #[test]
     fn a_prolongation_ends_at_its_deadline_or_when_it_is_dropped() {
-        let (activity, now, second) =
-            (Activity::of_clients(), Instant::now(), Duration::from_secs(1));
+        let activity = Activity::of_clients();
+        let now = Instant::now();
+        let second = Duration::from_secs(1);
         let _short = activity.prolong(now + second);
         let long = activity.prolong(now + second * 3);
         assert!(activity.is_prolonged(now + second * 2));
@@ -183,7 +187,8 @@ mod tests {
 
     #[test]
     fn only_new_writes_through_the_successor_count() {
-        let (activity, former) = (Activity::of_clients(), ["n1".to_owned()]);
+        let activity = Activity::of_clients();
+        let former = ["n1".to_owned()];
         let earlier = Instant::now() - Duration::from_millis(1);
         let mut waiting = Box::pin(activity.writes_through(Some("n2"), &former, 2));
         assert!(waiting.as_mut().now_or_never().is_none());
@@ -195,7 +200,8 @@ mod tests {
             (Instant::now(), "n1", Some("n2"), false),
             (Instant::now(), "n3", None, true),
         ] {
-            let (client_node, primary) = (client_node.into(), primary.map(Into::into));
+            let client_node = client_node.into();
+            let primary = primary.map(Into::into);
             activity.acknowledge(AcknowledgedWrite { invoked, client_node, primary });
             assert_eq!(waiting.as_mut().now_or_never().is_some(), is_enough);
         }

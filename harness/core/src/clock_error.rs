@@ -14,7 +14,8 @@ pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Ve
     let mut wrong: BTreeMap<String, Vec<WrongTime>> = BTreeMap::new();
     for injection in injections.iter().filter(|injection| injection.effect() != Effect::Skipped) {
         let healed = injection.healed.filter(|_| injection.is_healed());
-        let (from_ns, to_ns) = (injection.begin.time, healed.map_or(end_ns, |moment| moment.time));
+        let from_ns = injection.begin.time;
+        let to_ns = healed.map_or(end_ns, |moment| moment.time);
         for (node, disturbance) in &injection.disturbances {
             let range = offset_range(disturbance.clock, to_ns.saturating_sub(from_ns));
             let Some((ahead_min_ns, ahead_max_ns)) = range else { continue };

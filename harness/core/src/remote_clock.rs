@@ -36,7 +36,8 @@ impl ClockReading {
     }
 
     async fn round_trip(remote: &dyn Remote) -> Result<Self, RemoteError> {
-        let (wall, start) = (SystemTime::now(), Instant::now());
+        let wall = SystemTime::now();
+        let start = Instant::now();
         let wall_ns = remote.ask(ReadClock).await?;
         let error = start.elapsed() / 2;
         let local = (wall + error).duration_since(UNIX_EPOCH).unwrap_or_default();

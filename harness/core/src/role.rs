@@ -115,7 +115,9 @@ impl Roles {
         let mut others = nodes.to_vec();
         others.retain(|node| !self.nodes(Role::Victim).contains(node));
         others.shuffle(rng);
-        others.sort_by_key(|node| preferred.iter().position(|it| it == node).unwrap_or(usize::MAX));
+        others.sort_by_key(|node| {
+            preferred.iter().position(|first_choice| first_choice == node).unwrap_or(usize::MAX)
+        });
         self.set(Role::Spares, others.split_off(nodes.len() / 2));
         self.set(Role::Partners, others);
     }

@@ -224,9 +224,11 @@ mod tests {
 
     #[test]
     fn a_majority_is_one_of_the_current_members() {
-        let (rng, mut view) = (&mut ChaCha8Rng::seed_from_u64(1), view(5, TargetBias::Any));
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
+        let mut view = view(5, TargetBias::Any);
         view.removed = view.available.split_off(3);
-        let sizes = [Target::Minority, Target::Majority].map(|it| it.select(&view, rng).len());
+        let sizes =
+            [Target::Minority, Target::Majority].map(|target| target.select(&view, rng).len());
         assert_eq!(sizes, [1, 2]);
     }
 

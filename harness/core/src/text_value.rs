@@ -42,7 +42,8 @@ pub async fn invoke(client: &mut dyn Client, op: &Invocation) -> Result<Value, C
 /// Returns `NUMBER-PADDING-` and that many random hexadecimal digits, so that it compresses badly.
 fn encode(number: i64, padding: usize) -> String {
     let mut text = format!("{number}-{padding}-");
-    let (length, mut rng) = (text.len() + padding, ChaCha8Rng::seed_from_u64(number as u64));
+    let length = text.len() + padding;
+    let mut rng = ChaCha8Rng::seed_from_u64(number as u64);
     while text.len() < length {
         write!(text, "{:016x}", rng.random::<u64>()).expect("a string grows");
     }
@@ -53,7 +54,8 @@ fn encode(number: i64, padding: usize) -> String {
 fn decode(text: &str) -> Value {
     let number = || {
         let mut fields = text.splitn(3, '-');
-        let (number, padding) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let number = fields.next()?.parse().ok()?;
+        let padding = fields.next()?.parse().ok()?;
         (fields.next()?.len() == padding && encode(number, padding) == text).then_some(number)
     };
     let description = || format!("{} bytes, not intact: {}", text.len(), excerpt(text, 24)).into();
@@ -69,10 +71,11 @@ mod tests {
         for padding in [0, 1, 16, 1000] {
             assert_eq!(decode(&encode(7, padding)), Value::Int(7));
         }
-        let (text, other) = (encode(7, 1000), encode(8, 1000));
+        let text = encode(7, 1000);
+        let other = encode(8, 1000);
         let mixed = format!("{}{}", &text[..500], &other[500..]);
         for damaged in [&text[..900], &text.repeat(2), &mixed, "7-99999999999-", "7", ""] {
-            assert!(decode(damaged).as_str().is_some_and(|it| it.len() < 100), "{damaged}");
+            assert!(decode(damaged).as_str().is_some_and(|text| text.len() < 100), "{damaged}");
         }
     }
 }

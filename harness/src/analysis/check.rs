@@ -65,7 +65,8 @@ pub fn run_checker(
         budget_s: limits.check_time.as_secs(),
     });
     let cores = || std::thread::available_parallelism().map_or(1, Into::into);
-    let (start, threads) = (Instant::now(), limits.check_threads.unwrap_or_else(cores));
+    let start = Instant::now();
+    let threads = limits.check_threads.unwrap_or_else(cores);
     let budget =
         Budget::new(move || start.elapsed(), limits.check_time, limits.check_memory_bytes, threads);
     let analysis = catch_panic(|| checker.check(history, &budget)).unwrap_or_else(|panic| {

@@ -36,7 +36,8 @@ pub(super) fn excerpt(
     log: &CollectedLog,
     Selection { window, filter, fold, limit }: &Selection<'_>,
 ) -> io::Result<LogExcerpt> {
-    let (mut folder, mut lines) = (Folder::default(), Vec::new());
+    let mut folder = Folder::default();
+    let mut lines = Vec::new();
     reader.read(log, open(dir, log)?, |line: LogLine| {
         let within =
             line.time_ns.is_none_or(|time| (window.from_ns..=window.to_ns).contains(&time));

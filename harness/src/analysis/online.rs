@@ -25,7 +25,8 @@ pub(crate) fn first_violation(
     workload: &Arc<dyn Workload>,
     guarantees: &Guarantees,
 ) -> Option<Anomaly> {
-    let (mut ops, mut due) = (Vec::new(), INTERVAL);
+    let mut ops = Vec::new();
+    let mut due = INTERVAL;
     for op in events {
         let now = Duration::from_nanos(op.time);
         ops.push(op);
@@ -36,9 +37,9 @@ pub(crate) fn first_violation(
         let history = History::from_ops(Header { is_prefix: true, ..header.clone() }, &ops);
         let found = match workload.parts() {
             [] => violation(&history, &**workload, guarantees),
-            parts => {
-                parts.iter().find_map(|it| violation(&history.part(it.name()), &**it, guarantees))
-            }
+            parts => parts
+                .iter()
+                .find_map(|part| violation(&history.part(part.name()), &**part, guarantees)),
         };
         if found.is_some() {
             return found;

@@ -149,7 +149,8 @@ impl Args {
     }
 
     fn check_file(&self, path: &Path, plan: Plan, registry: &Registry) -> Result<u8, Failure> {
-        let (plan, events) = (self.apply(plan)?, stderr_events());
+        let plan = self.apply(plan)?;
+        let events = stderr_events();
         let guarantees = &plan.system.guarantees;
         let model = |name: &String, keyed| self.model(name, keyed, guarantees);
         let chosen = self.model.as_ref().map(|name| model(name, self.keyed)).transpose()?;
@@ -292,7 +293,8 @@ fn looks_keyed(history: &History) -> bool {
 
 /// Formats a check with its first violations and undecided parts.
 fn explain(check: &Check) -> Vec<String> {
-    let (analysis, mut lines) = (&check.analysis, vec![check_line(check).to_string()]);
+    let analysis = &check.analysis;
+    let mut lines = vec![check_line(check).to_string()];
     for anomaly in analysis.anomalies.iter().take(SHOWN_MAX) {
         lines.push(format!("\n{}", wrap("", &format!("{}: {}", anomaly.kind, anomaly.summary))));
         lines.extend(anomaly.argument().map(|sentence| wrap("  ", &sentence)));

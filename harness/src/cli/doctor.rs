@@ -60,8 +60,9 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if lab.is_some() {
         // A lab's nodes are all alike, and only the faults that work there depend on this machine.
         let first = &nodes[0].node.name;
-        findings
-            .retain(|it| it.state == Severity::Fail || (it.check == "faults" && it.node == *first));
+        findings.retain(|finding| {
+            finding.state == Severity::Fail || (finding.check == "faults" && finding.node == *first)
+        });
     }
     let failed = findings.iter().any(|finding| finding.state == Severity::Fail);
     out(&render(&findings))?;

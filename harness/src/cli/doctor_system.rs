@@ -129,7 +129,8 @@ pub(super) fn main(
                 Some(check) => format!("with {flags}, `{}` fails: {}", check.step, check.detail),
                 None => format!("the store also works with {flags}"),
             };
-            let (step, detail) = ((*name).into(), test.redactor.text(&detail));
+            let step = (*name).into();
+            let detail = test.redactor.text(&detail);
             all.checks.push(ConformanceCheck { step, passed: tried.failure().is_none(), detail });
             all = Conformance { checks: all.checks, ..tried };
         }
@@ -231,7 +232,8 @@ fn variants(test: &Test, registry: &Registry, consent: Consent) -> Result<Vec<Va
         };
         settings.push(("alternative", info.alternatives.iter().filter_map(chosen).collect()));
     }
-    let (given, mut variants) = (&test.plan.system.set, Vec::new());
+    let given = &test.plan.system.set;
+    let mut variants = Vec::new();
     for (name, mut own) in settings {
         own.retain(|option, _| !given.contains_key(option) && !info.attached);
         if own.is_empty() {

@@ -40,7 +40,8 @@ impl Hosts {
         inventory.notes.iter().for_each(|line| note(line));
 
         let nodes = Vec::from_iter(inventory.nodes.iter().map(|spec| spec.node.clone()));
-        let names = Vec::from_iter(nodes.iter().map(|it| format!("{} ({})", it.name, it.addr)));
+        let names =
+            Vec::from_iter(nodes.iter().map(|node| format!("{} ({})", node.name, node.addr)));
         let origin = chosen.origin();
         let source = if flags.name_a_cluster() { "" } else { " in DEPOSED_CLUSTER" };
         note(&format!("the hosts are {}, from {origin}{source}", names.join(", ")));
@@ -114,7 +115,8 @@ mod tests {
     fn flags_outrank_the_earlier_run_which_outranks_the_environment() {
         let none = &ClusterArgs::default();
         let file = &ClusterArgs { cluster: Some("/flag".into()), ..none.clone() };
-        let (lab, set) = (Some(ClusterPlan::EMBEDDED), Some(Path::new("/team")));
+        let lab = Some(ClusterPlan::EMBEDDED);
+        let set = Some(Path::new("/team"));
         for (flags, lab_nodes, earlier, variable, expected) in [
             (none, None, None, None, "lab"),
             (none, None, None, set, "/team"),

@@ -80,7 +80,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
 fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
     let entries = registry.systems.iter().map(|(name, system)| {
         let summary = system.summary()?;
-        let (info, defaults) = (&summary.info, &summary.info.defaults);
+        let info = &summary.info;
+        let defaults = &summary.info.defaults;
         let runnable = registry
             .workloads
             .values()

@@ -148,7 +148,8 @@ fn translate(
     store: Option<ImageReference>,
     omissions: Vec<String>,
 ) -> Result<String, Failure> {
-    let (store_tier, mut found) = (&layout.tiers[layout.store], BTreeMap::new());
+    let store_tier = &layout.tiers[layout.store];
+    let mut found = BTreeMap::new();
     if let Some(image) = store {
         let config = inspect(&image, args.no_install).unwrap_or_default();
         found.insert(&*store_tier.model().image, (image.to_string(), config));
@@ -189,7 +190,8 @@ fn find_image(args: &Args, file: &Path, container: &Container) -> Result<Image, 
         )));
     }
     let archive = format!("{}.tar", image.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
-    let (path, reference) = (args.name.join(&archive), format!("./{archive}"));
+    let path = args.name.join(&archive);
+    let reference = format!("./{archive}");
     let saved = Command::new("docker").args(["save", "-o"]).arg(&path).arg(image).output();
     if saved.is_ok_and(|output| output.status.success()) {
         let saved = ImageReference::parse(&reference, &args.name).map_err(Failure::usage)?;

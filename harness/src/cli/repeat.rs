@@ -37,7 +37,8 @@ pub(super) fn run(series: &Series<'_>, results: &Path) -> Result<u8, Failure> {
     let time = Utc::now().format("%Y-%m-%dT%H-%M-%SZ");
     let dir = results.join(format!("repeats/{time}-{}", std::process::id()));
     std::fs::create_dir_all(&dir).map_err(io_failure("create", &dir))?;
-    let (_owner, interrupt) = (sudo::UserOwned::new(&dir), Interrupt::new());
+    let _owner = sudo::UserOwned::new(&dir);
+    let interrupt = Interrupt::new();
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let listening = async { signals::listen(&interrupt, runner::heal_advice(series.plan)) };
     runtime.block_on(listening).map_err(Failure::infrastructure)?;
@@ -45,8 +46,8 @@ pub(super) fn run(series: &Series<'_>, results: &Path) -> Result<u8, Failure> {
     let mut rate = HitRate::default();
     for number in (1..=series.count.get()).take_while(|_| interrupt.by().is_none()) {
         let run_dir = dir.join(number.to_string());
-        let (log, place) =
-            (run_dir.with_extension("log"), ["--run-dir".into(), run_dir.clone().into()]);
+        let log = run_dir.with_extension("log");
+        let place = ["--run-dir".into(), run_dir.clone().into()];
         let words = [&series.words[..], &place].concat();
         let status =
             child::run(&words, &log, time_limit(series.plan), Some(&series.claimant), || {
@@ -100,7 +101,8 @@ pub(super) fn without_flags(
     words: impl Iterator<Item = OsString>,
     flags: &[&str],
 ) -> Vec<OsString> {
-    let (mut kept, mut is_value) = (Vec::new(), false);
+    let mut kept = Vec::new();
+    let mut is_value = false;
     for word in words {
         let text = word.to_string_lossy();
         let is_flag = flags.contains(&text.split('=').next().unwrap_or_default());

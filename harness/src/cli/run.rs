@@ -129,7 +129,8 @@ impl Args {
     /// Runs this command without `--repeat` several times, and returns the exit code for the series.
     fn repeat(&self, count: NonZeroU16, registry: &Registry) -> Result<u8, Failure> {
         let (plan, hosts) = self.prepare(self.stored_plan()?.as_ref(), registry)?;
-        let (results, name) = (&self.results.results, self.plan.as_deref().unwrap_or_default());
+        let results = &self.results.results;
+        let name = self.plan.as_deref().unwrap_or_default();
         let mut source = std::path::PathBuf::from(name);
         let mut origin = deposed_analysis::RunSummary::default();
         let mut finding = None;
@@ -199,7 +200,8 @@ impl Args {
         let _owner = sudo::UserOwned::new(dir.path());
         run_log::start(&dir.own_file("run.log"), test.redactor.clone())
             .map_err(Failure::infrastructure)?;
-        let (screen, interrupt) = (Screen::new(self.output), Interrupt::new());
+        let screen = Screen::new(self.output);
+        let interrupt = Interrupt::new();
         let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
         let result = runtime.block_on(async {
             signals::listen(&interrupt, runner::heal_advice(&test.plan))

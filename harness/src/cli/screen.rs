@@ -169,7 +169,8 @@ impl State {
             RunEvent::Progress(progress) => self.show_progress(progress),
             RunEvent::Fault { op } => self.show_nemesis(op),
             RunEvent::Ended(outcome) => {
-                let (total, seconds) = (outcome.totals.total(), outcome.time as f64 / 1e9);
+                let total = outcome.totals.total();
+                let seconds = outcome.time as f64 / 1e9;
                 let text =
                     format!("{total} operations in {seconds:.1} s\n{}", shares(outcome.totals));
                 self.print("run", &text, None);
@@ -179,7 +180,8 @@ impl State {
 
     fn show_progress(&mut self, Progress { time, rate, total }: &Progress) {
         // The run goes on beyond its planned time while a fault still has to have its turn.
-        let (time, limit) = (self.load_end_ns.min(*time), self.time_limit_ns);
+        let time = self.load_end_ns.min(*time);
+        let limit = self.time_limit_ns;
         let mut text =
             format!("{}/{}  {rate:.0} op/s  {}", clock(time), clock(limit), shares(*total));
         if let Some(bar) = &self.bar {
@@ -195,7 +197,9 @@ impl State {
     /// Shows a new set of leaders, or the evidence for an injection or a heal.
     fn show_nemesis(&mut self, op: &Op) {
         if let Some(ExperimentEvent::Checked { attempt, .. }) = ExperimentEvent::parse(op) {
-            let failures = Vec::from_iter(attempt.shortfalls.iter().map(|it| it.duty.to_string()));
+            let failures = Vec::from_iter(
+                attempt.shortfalls.iter().map(|shortfall| shortfall.duty.to_string()),
+            );
             if !failures.is_empty() {
                 let text = format!("checkpoint failed: {}", failures.join("; "));
                 self.print(&clock(op.time), &text, Some(Verdict::Unknown));
@@ -264,8 +268,8 @@ fn describe(plan: &Plan) -> String {
         if plan.faults.faults_are_optional() { "those of its experiments" } else { &faults };
     let nodes = counted(plan.cluster.nodes.len() as u64, "node");
     let bound = if plan.faults.scenario.is_some() { "at most " } else { "" };
-    let (clients, seconds) =
-        (counted(plan.load.concurrency as u64, "client"), plan.limits.time.as_secs());
+    let clients = counted(plan.load.concurrency as u64, "client");
+    let seconds = plan.limits.time.as_secs();
     format!(
         "{}  seed {:#x}  {} {}\n{nodes}  {clients}  {rate}  {bound}{seconds} s  faults: {faults}",
         plan.id, plan.seed, plan.system.name, plan.workload.name

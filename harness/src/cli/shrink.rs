@@ -67,7 +67,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         claimant(format!("`deposed shrink` for {}", plan.system.name), Some(args.budget));
     let _hold = hosts.map(|hosts| Hold::new(&hosts.nodes, &claimant));
 
-    let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(dir.path()));
+    let _lock = dir.lock()?;
+    let _owner = sudo::UserOwned::new(dir.path());
     let interrupt = Interrupt::new();
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     runtime
@@ -112,6 +113,7 @@ fn print_trial(ShrinkTrial { dir, config, proven, recurred, .. }: &ShrinkTrial) 
         None if dir.is_empty() => return,
         None => "could not tell",
     };
-    let (faults, nodes) = (config.injections(), config.nodes);
+    let faults = config.injections();
+    let nodes = config.nodes;
     note(&format!("{dir}  faults: {faults} ({proven} proven)  nodes: {nodes}  {result}"));
 }

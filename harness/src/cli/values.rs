@@ -93,7 +93,8 @@ pub(super) fn build_choice(word: &str) -> Result<BuildChoice, String> {
 pub(super) fn parse<A: clap::Args>(name: &'static str, words: &[String]) -> Result<A, Failure> {
     let command =
         A::augment_args(clap::Command::new(name)).no_binary_name(true).args_override_self(true);
-    let parsed = command.try_get_matches_from(words).and_then(|it| A::from_arg_matches(&it));
+    let parsed =
+        command.try_get_matches_from(words).and_then(|matches| A::from_arg_matches(&matches));
     parsed.map_err(|error| Failure::usage(anyhow!("flags for `deposed {name}`: {error}")))
 }
 

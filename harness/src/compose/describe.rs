@@ -110,8 +110,10 @@ fn service(
     project: &Path,
     omissions: &mut Vec<String>,
 ) -> String {
-    let (tier, is_store) = (&layout.tiers[position], position == layout.store);
-    let (replicas, is_alone) = (&tier.replicas, layout.tiers.len() == 1);
+    let tier = &layout.tiers[position];
+    let is_store = position == layout.store;
+    let replicas = &tier.replicas;
+    let is_alone = layout.tiers.len() == 1;
     let table = if is_alone { "service".into() } else { format!("services.{}", tier.name) };
     let mut lacks = Vec::new();
     let mut body = format!("\n[{table}]\n{}", role(layout, tier));
@@ -126,7 +128,8 @@ fn service(
         }
     }
     let volumes = replicas.iter().flat_map(|one| &one.data).chain(&config.volumes);
-    let volumes = IndexSet::<_>::from_iter(volumes.map(|it| literal(it.trim_end_matches('/'))));
+    let volumes =
+        IndexSet::<_>::from_iter(volumes.map(|volume| literal(volume.trim_end_matches('/'))));
     match &Vec::from_iter(volumes)[..] {
         [] => lacks.push("no volume: set `image_data`, or disk faults miss the data".into()),
         [only] => body += &assign("image_data", only),
@@ -185,7 +188,9 @@ fn each<T>(replicas: &[Container], value: impl Fn(&Container) -> Option<T>) -> O
 fn start(tier: &Tier) -> String {
     let replicas = &tier.replicas;
     let is_shared = |name: &String| replicas.iter().all(|one| one.env.contains_key(name));
-    let own = replicas.iter().map(|one| exports(one.env.iter().filter(|(it, _)| !is_shared(it))));
+    let own = replicas
+        .iter()
+        .map(|one| exports(one.env.iter().filter(|(variable, _)| !is_shared(variable))));
     let commands = Vec::from_iter(replicas.iter().map(|one| one.command.clone()));
     branches(tier, own) + &command(tier, "exec ", &commands)
 }
@@ -226,7 +231,8 @@ fn readiness(
 ) -> String {
     let replicas = &tier.replicas;
     let awaits_health = |one: &Container| {
-        let mut conditions = replicas.iter().filter_map(|it| one.depends_on.get(&it.service));
+        let mut conditions =
+            replicas.iter().filter_map(|replica| one.depends_on.get(&replica.service));
         conditions.any(|condition| condition == "service_healthy")
     };
     // `[init]` waits until the store is ready, but the store may be healthy only after it.
@@ -246,7 +252,8 @@ fn readiness(
 
 /// Returns the tables of `files`, which unlike uploads leave the node's own alone.
 fn files(tier: &Tier, table: &str, project: &Path) -> String {
-    let (replicas, mut entries) = (&tier.replicas, IndexMap::new());
+    let replicas = &tier.replicas;
+    let mut entries = IndexMap::new();
     let all = replicas.iter().enumerate();
     let all = all.flat_map(|(index, one)| one.files.iter().map(move |file| (index, file)));
     for (index, (to, MountedFile { contents, mode })) in all {
@@ -259,8 +266,8 @@ fn files(tier: &Tier, table: &str, project: &Path) -> String {
     }
     let mut text = String::new();
     for ((to, key, mode), values) in entries {
-        let (contents, to) =
-            (assign(key, &by_node(tier, &values, literal)), assign("to", &literal(to)));
+        let contents = assign(key, &by_node(tier, &values, literal));
+        let to = assign("to", &literal(to));
         text += &format!("\n[[{table}.files]]\n{contents}{to}mode = \"{mode:04o}\"\n");
     }
     text

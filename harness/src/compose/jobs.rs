@@ -94,7 +94,8 @@ pub(super) fn lone_health_checks(tiers: &mut [Tier]) -> Vec<Job> {
 /// Returns the jobs that concern the `tiers`, in the order in which they run. A job follows the tiers
 /// and jobs that it refers to, but precedes a tier that waits for it.
 pub(super) fn schedule(candidates: &[&Container], tiers: &[Tier], all: &[Container]) -> Vec<Job> {
-    let (mut rest, mut jobs) = (candidates.to_vec(), Vec::<Job>::new());
+    let mut rest = candidates.to_vec();
+    let mut jobs = Vec::<Job>::new();
     while !rest.is_empty() {
         let is_free = |job: &&Container| rest.iter().all(|other| !job.waits_for(other));
         let job = rest.remove(rest.iter().position(is_free).unwrap_or(0));

@@ -134,8 +134,9 @@ impl Layout {
             omissions.push(format!("the service {}{remark}", other.service));
         }
         for one in servers() {
-            let is_shared =
-                |volume: &&String| all.iter().filter(|it| it.volumes.contains(volume)).count() > 1;
+            let is_shared = |volume: &&String| {
+                all.iter().filter(|container| container.volumes.contains(volume)).count() > 1
+            };
             let shared = one.volumes.iter().filter(is_shared);
             omissions
                 .extend(shared.map(|name| {
@@ -237,7 +238,8 @@ fn tiers(servers: &[&Container]) -> Vec<Tier> {
     };
     let alike = |a: &Container, b: &Container| a.image == b.image && stem(a) == stem(b);
     let count = |one: &Container| servers.iter().filter(|other| alike(one, other)).count();
-    let (mut rest, mut tiers) = (servers.to_vec(), Vec::<Tier>::new());
+    let mut rest = servers.to_vec();
+    let mut tiers = Vec::<Tier>::new();
     while let Some(&model) = rest.iter().min_by_key(|one| Reverse(count(one))) {
         let is_replica = |one: &mut &Container| {
             // Of a pair, the standby often starts with a script that copies the primary.
@@ -267,7 +269,7 @@ fn tiers(servers: &[&Container]) -> Vec<Tier> {
 /// an application that uses it, unless it has ports and both are by one vendor.
 fn top_tier(tiers: &[Tier]) -> Option<&Tier> {
     let replicated =
-        Vec::from_iter(tiers.iter().filter(|it| it.is_replicated() && !is_tool(it.model())));
+        Vec::from_iter(tiers.iter().filter(|tier| tier.is_replicated() && !is_tool(tier.model())));
     let is_candidate = |tier: &&Tier| {
         let is_front = |back: &&Tier| {
             let has_ports = !tier.model().ports.declared.is_empty();

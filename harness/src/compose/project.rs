@@ -78,12 +78,14 @@ impl Project {
         omissions: &mut Vec<String>,
     ) -> IndexMap<String, MountedFile> {
         let mut pending = vec![(PathBuf::from(source), target.to_owned())];
-        let (mut files, mut left_out) = (IndexMap::new(), Vec::new());
+        let mut files = IndexMap::new();
+        let mut left_out = Vec::new();
         // The limit also ends a cycle of links.
         for _ in 0..ENTRIES_MAX {
             let Some((name, to)) = pending.pop() else { break };
             let found = self.follow(&name).and_then(|path| {
-                let (metadata, from) = (path.metadata()?, path.strip_prefix(&self.0));
+                let metadata = path.metadata()?;
+                let from = path.strip_prefix(&self.0);
                 let from = from.map_err(io::Error::other)?.to_owned();
                 if metadata.is_file() {
                     let mode = metadata.permissions().mode() & 0o777;

@@ -38,14 +38,20 @@ impl Translation {
         let source = SystemSource { label: project.into(), text: text.clone(), dir: None };
         let system = load_source(&source, &nodes, &SystemOptions::default());
         let system = system.unwrap_or_else(|error| panic!("{error}\n{text}"));
-        Self { text, omissions, nodes: nodes.iter().map(|it| system.configuration(it)).collect() }
+        Self {
+            text,
+            omissions,
+            nodes: nodes.iter().map(|node| system.configuration(node)).collect(),
+        }
     }
 
     /// Runs a node's command after the service's `env`. Returns each word that reaches the image
     /// between brackets, and then the value of `variable`.
     fn run(&self, node: usize, field: &str, variable: &str) -> String {
         let commands = &self.nodes[node].commands;
-        let find = |field: &str| commands.iter().find(|(key, _)| key == field).map(|(_, it)| &**it);
+        let find = |field: &str| {
+            commands.iter().find(|(key, _)| key == field).map(|(_, command)| &**command)
+        };
         let script = format!(
             "show() {{ printf '[%s]' \"$@\"; printf %s \"${{{variable}-unset}}\"; }}\n{}{}",
             find(&format!("{}.env", field.rsplit_once('.').unwrap().0)).unwrap_or_default(),
@@ -62,13 +68,17 @@ impl Translation {
     fn files(&self, node: usize) -> Vec<(PathBuf, &str, u32)> {
         let staged = format!("/var/lib/deposed-state/mine/n{}/staged/mine", node + 1);
         let uploads = self.nodes[node].uploads.iter();
-        uploads.map(|it| (it.from.clone(), it.to.strip_prefix(&staged).unwrap(), it.mode)).collect()
+        uploads
+            .map(|upload| {
+                (upload.from.clone(), upload.to.strip_prefix(&staged).unwrap(), upload.mode)
+            })
+            .collect()
     }
 
     #[track_caller]
     fn has(&self, lines: &[&str]) {
         for line in lines {
-            assert!(self.text.lines().any(|it| it == *line), "{line}\n{}", self.text);
+            assert!(self.text.lines().any(|own| own == *line), "{line}\n{}", self.text);
         }
     }
 }
@@ -183,7 +193,11 @@ fn settings_are_not_taken_for_secrets_and_an_override_is_named() {
         .unwrap();
     let db = Translation::of(dir.path().to_str().unwrap());
     db.has(&[r#"LICENSE = "community""#, r#"NUM_TOKENS = "16""#, r#"TLS_KEY_FILE = "/key""#]);
-    assert!(db.omissions.iter().any(|it| it.starts_with("compose.override.yml")), "{}", db.text);
+    assert!(
+        db.omissions.iter().any(|reported| reported.starts_with("compose.override.yml")),
+        "{}",
+        db.text
+    );
 }
 
 #[test]
@@ -195,7 +209,7 @@ fn a_shared_volume_is_named_and_a_node_advertises_itself() {
     );
     assert_eq!(db.run(0, "service.start", "ADVERTISE"), "[]10.0.0.1:9092");
     for start in ["that services share certs", "the loopback address in ADVERTISE"] {
-        assert!(db.omissions.iter().any(|it| it.starts_with(start)), "{}", db.text);
+        assert!(db.omissions.iter().any(|reported| reported.starts_with(start)), "{}", db.text);
     }
 }
 
@@ -359,7 +373,11 @@ fn nothing_outside_the_directory_is_read() {
     ] {
         let db = beside_secrets(&format!("services:\n  db:\n    image: a\n    {setting}\n"));
         assert!(db.files(0).is_empty(), "{}", db.text);
-        assert!(db.omissions.iter().any(|it| it.contains(omission)), "{setting}: {}", db.text);
+        assert!(
+            db.omissions.iter().any(|reported| reported.contains(omission)),
+            "{setting}: {}",
+            db.text
+        );
     }
 }
 

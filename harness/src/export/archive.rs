@@ -95,7 +95,7 @@ impl Archive {
     pub(super) fn is_redacted(&self, path: &str) -> bool {
         self.files
             .get(path)
-            .is_some_and(|it| String::from_utf8_lossy(&it.contents).contains(REDACTED))
+            .is_some_and(|file| String::from_utf8_lossy(&file.contents).contains(REDACTED))
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
@@ -166,7 +166,8 @@ mod tests {
         let key =
             "-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49AgEG\n-----END PRIVATE KEY-----";
         archive.add_file("key.gz", packed(key), false);
-        let (mut data, mut tar) = (self::archive(), Vec::new());
+        let mut data = self::archive();
+        let mut tar = Vec::new();
         data.add_text("tls.p12", "in no known encoding");
         data.write("data", 0, &mut tar).unwrap();
         archive.add_file("data.tar.gz", tar, false);

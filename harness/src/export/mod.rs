@@ -54,7 +54,8 @@ pub(crate) fn export(
     registry: &Registry,
     events: &Events,
 ) -> Result<Exported, Failure> {
-    let (run, name) = (&reproduction.run, reproduction.name());
+    let run = &reproduction.run;
+    let name = reproduction.name();
     let mut analyzed = Analyzed::load(run, events)?;
     analyzed.lead_with(&reproduction.finding);
     let kept = kept_files(&analyzed)?;
@@ -78,7 +79,9 @@ pub(crate) fn export(
 
     let reason = "it has a key, a secret or a local path that cannot be removed";
     let left_out = archive.left_out.iter().map(|path| (path, reason));
-    for (path, reason) in kept.withheld.iter().map(|(path, it)| (path, &**it)).chain(left_out) {
+    for (path, reason) in
+        kept.withheld.iter().map(|(path, reason)| (path, &**reason)).chain(left_out)
+    {
         events.warn(format!("{path} was left out: {reason}"));
         if !path.starts_with("run/") {
             needs.push(format!("The archive does not include {path}: {reason}. Supply your own."));
@@ -106,7 +109,10 @@ pub(crate) fn export(
         rate: reproduction.rate,
         is_reduced: reproduction.is_reduced,
         faults: built_in.chain(own).collect(),
-        workloads: workloads.iter().map(|it| (it.name().into(), it.about().into())).collect(),
+        workloads: workloads
+            .iter()
+            .map(|workload| (workload.name().into(), workload.about().into()))
+            .collect(),
         replay: vec![
             format!("tar -xzf {name}.tar.gz && cd {name}"),
             Vec::from_iter(command).join(" "),
@@ -184,7 +190,8 @@ fn redactor(
     let own_source = plan.system.source.as_ref().filter(|source| source.dir.is_some());
     if let Some(source) = own_source {
         own.push(source.text.clone().into_bytes());
-        let files = plan.cluster.nodes.iter().flat_map(|it| test.system.configuration(it).files);
+        let files =
+            plan.cluster.nodes.iter().flat_map(|node| test.system.configuration(node).files);
         for (path, text) in files {
             // A key file may hold nothing but the key, in no particular form.
             let is_bare = |line: &&str| line.len() >= 6 && !line.contains([' ', '\t']);
@@ -193,7 +200,9 @@ fn redactor(
             own.push(text.into_bytes());
         }
     }
-    for text in own.iter().filter(|it| !it.contains(&0)).map(|it| String::from_utf8_lossy(it)) {
+    for text in
+        own.iter().filter(|bytes| !bytes.contains(&0)).map(|bytes| String::from_utf8_lossy(bytes))
+    {
         secrets.extend(key_lines(&text).into_iter().chain(literal_passwords(&text)));
     }
     for log in record.logs.iter().filter_map(|log| run.resolve(&log.file).and_then(fs::read).ok()) {
@@ -232,7 +241,8 @@ fn files_in(run: &RunDir, name: &str) -> Vec<RunFile> {
 fn add_system(archive: &mut Archive, analyzed: &Analyzed, dir: &str, events: &Events) {
     let Some(source) = &analyzed.plan.system.source else { return };
     let mut files = files_in(&analyzed.dir, SYSTEM_DIR);
-    let (name, contents) = (format!("{dir}/system.toml"), source.text.clone().into_bytes());
+    let name = format!("{dir}/system.toml");
+    let contents = source.text.clone().into_bytes();
     files.push(RunFile { name, contents, is_executable: false });
     for RunFile { name, contents, is_executable } in files {
         if archive.add_file(&name, contents, is_executable) && !archive.left_out.contains(&name) {
@@ -285,10 +295,12 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
 
 /// Adds the commands and files of a node, as they were rendered.
 fn add_setup(archive: &mut Archive, system: &dyn System, node: &Node) {
-    let (configuration, services) = (system.configuration(node), system.services(node));
+    let configuration = system.configuration(node);
+    let services = system.services(node);
     let mut commands = String::new();
     for service in &services {
-        let (user, dir) = (service.user.as_deref(), service.data.as_deref().unwrap_or("/"));
+        let user = service.user.as_deref();
+        let dir = service.data.as_deref().unwrap_or("/");
         commands += &match &service.unit {
             Some(unit) => format!("# {} was already running, as {unit}.\n", service.name),
             None => format!("# {} runs as {} in {dir}.\n", service.name, user.unwrap_or("root")),

@@ -133,7 +133,8 @@ mod tests {
         let mut plan = Plan { cluster: embedded_lab(3), ..Plan::new("/home/ann/toy", 1) };
         plan.argv = vec!["/home/ann/bin/deposed".into()];
         plan.cluster.origin = "/home/ann/hosts.toml".into();
-        let (label, dir) = ("/home/ann/toy/system.toml".into(), Some("/home/ann/toy".into()));
+        let label = "/home/ann/toy/system.toml".into();
+        let dir = Some("/home/ann/toy".into());
         plan.system.source = Some(SystemSource { label, text: String::new(), dir });
         plan.system.path = Some("/home/ann/out".into());
         plan.system.upgrade = Some(BuildChoice::Image("/home/ann/new.tar".into()).into());

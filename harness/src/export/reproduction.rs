@@ -41,7 +41,8 @@ impl Reproduction {
             None => {
                 let (run, named) = find_run(results, target)?;
                 let finding = select_finding(&run.results()?, named.map(|_| target).or(wanted))?;
-                let (id, rate) = (finding.id(), HitRate::default());
+                let id = finding.id();
+                let rate = HitRate::default();
                 Self { run, finding, id, title: None, rate, is_reduced: false }
             }
         };
@@ -54,7 +55,8 @@ impl Reproduction {
     }
 
     fn of_scorecard(validation: &Path, found: ScorecardFinding) -> Result<Self, Failure> {
-        let (id, run) = (found.id(), trial_of(validation, &found)?);
+        let id = found.id();
+        let run = trial_of(validation, &found)?;
         let finding = shown_in(&run, &found.signature)?;
         let ScorecardFinding { title, repeats, reduced, .. } = found;
         Ok(Self { run, finding, id, title: Some(title), rate: repeats, is_reduced: reduced })
@@ -67,8 +69,10 @@ impl Reproduction {
             return None;
         }
         let minimal = shrunk.minimal.as_ref()?;
-        let trial =
-            shrunk.trials.iter().rfind(|it| it.recurred == Some(true) && it.config == *minimal)?;
+        let trial = shrunk
+            .trials
+            .iter()
+            .rfind(|trial| trial.recurred == Some(true) && trial.config == *minimal)?;
         let plan = self.run.resolve(Path::new(&trial.dir).join("plan.json")).ok()?;
         let run = RunDir::open(plan.parent()?)?;
         Some(Self {
@@ -88,7 +92,7 @@ fn shown_in(run: &RunDir, wanted: &Signature) -> Result<Signature, Failure> {
     let recurrence = Recurrence::of(wanted, &summary);
     let same = summary.findings.iter().filter(|found| recurrence.is_same(found, &summary));
     let found = same.map(|found| found.signature.clone().without_crash_point());
-    found.min_by_key(|it| it.anomaly != wanted.anomaly).ok_or_else(|| {
+    found.min_by_key(|signature| signature.anomaly != wanted.anomaly).ok_or_else(|| {
         let run = run.path().display();
         Failure::nothing_selected(anyhow!("{run} no longer shows {}", wanted.anomaly))
     })

@@ -61,7 +61,8 @@ impl Review {
         options: &BTreeMap<String, String>,
         is_bundled: bool,
     ) -> Self {
-        let (mut review, mut seen) = (Self::default(), HashSet::new());
+        let mut review = Self::default();
+        let mut seen = HashSet::new();
         for (name, value) in options {
             let text = archive.scrubber.text(&format!("{name}={value}"));
             if sign(&text, Author::User).is_some() {
@@ -158,7 +159,11 @@ mod tests {
             archive.add_text(path, text);
         }
         let options = [("flags", "-w horse"), ("sync", "always")];
-        Review::of(&archive, &options.map(|(name, it)| (name.into(), it.into())).into(), is_bundled)
+        Review::of(
+            &archive,
+            &options.map(|(name, value)| (name.into(), value.into())).into(),
+            is_bundled,
+        )
     }
 
     fn places(review: &Review) -> Vec<&str> {

@@ -92,7 +92,8 @@ impl Slot {
     /// Gives the thread a new worker, and so a new client. The old one closes its own.
     fn replace_client(&mut self, worker: Worker) {
         (self.worker, self.has_client) = (worker, false);
-        for service in self.service.iter_mut().filter(|it| !matches!(it, Service::Never)) {
+        for service in self.service.iter_mut().filter(|service| !matches!(service, Service::Never))
+        {
             *service = Service::Served;
         }
     }
@@ -479,8 +480,8 @@ impl Interpreter {
         if let Some(from) = from {
             self.record_stall(HarnessStall { cause: StallCause::ClientStart, from, to: now });
         }
-        let (slot, deadline) =
-            (&mut self.slots[thread], now.saturating_add(nanos(self.op_timeout)));
+        let slot = &mut self.slots[thread];
+        let deadline = now.saturating_add(nanos(self.op_timeout));
         slot.has_client = true;
         slot.in_flight.as_mut().expect("it was checked above").deadline = deadline;
         self.next_deadline = self.next_deadline.min(deadline);
@@ -611,7 +612,8 @@ impl Interpreter {
     fn keep_up_burst(&mut self) {
         let order = self.control.order();
         let (Load::Burst(_), Some(nodes)) = (order.load, order.nodes) else { return };
-        let (now, timeout) = (self.clock.now(), nanos(self.op_timeout));
+        let now = self.clock.now();
+        let timeout = nanos(self.op_timeout);
         let is_late = |slot: &Slot, flight: &InFlight| {
             slot.has_client
                 && nodes.iter().any(|name| *name == *slot.node.name)
@@ -697,7 +699,8 @@ impl Interpreter {
             node: Some(Arc::clone(&slot.node.name)),
             server,
         };
-        let (answer, is_write) = (Answer::of_completion(&op), writes(&op.f, &op.value));
+        let answer = Answer::of_completion(&op);
+        let is_write = writes(&op.f, &op.value);
         slot.has_asked_for_lock |= Function::named(&op.f) == Some(Function::Acquire);
         if Function::named(&op.f) == Some(Function::Read) && answer != Answer::Unserved {
             self.tasks.activity.read_served();
@@ -791,7 +794,8 @@ impl Interpreter {
         self.next_deadline = self.next_deadline.min(deadline);
         let ticket = self.next_ticket;
         self.next_ticket += 1;
-        let (invoked_at, op) = (op.time, invocation);
+        let invoked_at = op.time;
+        let op = invocation;
         self.recorded.push((thread, op.clone()));
         self.slots[thread].in_flight = Some(InFlight { ticket, op, invoked_at, deadline });
     }

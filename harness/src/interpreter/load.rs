@@ -185,7 +185,8 @@ impl Generator for Filtered {
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        if event.kind != OpType::Invoke && self.writer.take_if(|it| *it == thread).is_some() {
+        if event.kind != OpType::Invoke && self.writer.take_if(|writer| *writer == thread).is_some()
+        {
             self.written += usize::from(Answer::of_completion(event) == Answer::Progress);
         }
         self.workload.update(cx, thread, event);
@@ -250,7 +251,8 @@ mod tests {
     #[test]
     fn a_large_load_pads_text_values_until_it_has_written_enough() {
         let paddings = |load| {
-            let (control, mut paddings) = (LoadControl::default(), Vec::new());
+            let control = LoadControl::default();
+            let mut paddings = Vec::new();
             control.set(load, None);
             let workload = from_fn(|_, _| Some(Invocation::new(WRITE_TEXT, Value::Nil)));
             let mut steered = steered(workload.boxed(), None, vec![seat(0, false)], control);

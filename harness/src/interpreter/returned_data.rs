@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn only_a_result_with_data_shows_that_a_client_can_express_it() {
         let read = Invocation::new("read", json!(["k", null]).into());
-        let (mut returned, workload) = (ReturnedData::default(), WorkloadName::default());
+        let mut returned = ReturnedData::default();
+        let workload = WorkloadName::default();
         for empty in [json!(["k", null]), json!(["k", { "values": [], "node": "n1" }])] {
             returned.note(&workload, &read, &empty.into());
         }

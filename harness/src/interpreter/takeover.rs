@@ -91,7 +91,8 @@ mod tests {
             let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
             takeovers.observe(&Leadership { leaders, ..Default::default() });
         }
-        let (client_node, primary) = ("n3".into(), Some("n2".into()));
+        let client_node = "n3".into();
+        let primary = Some("n2".into());
         takeovers.acknowledge(&AcknowledgedWrite { invoked: Instant::now(), client_node, primary });
         assert!(takeovers.due(SECOND).is_some() && takeovers.due(60 * SECOND).is_none());
     }
@@ -114,7 +115,8 @@ mod tests {
         assert_eq!(poll(5, "n2"), None);
         assert_eq!(poll(6, "n2"), Some((vec!["n1".into()], SECOND)));
         for (primary, seconds, is_due) in [("n1", 20, true), ("n4", 30, true), ("n2", 40, false)] {
-            let (client_node, primary) = ("n3".into(), Some(primary.into()));
+            let client_node = "n3".into();
+            let primary = Some(primary.into());
             let write = AcknowledgedWrite { invoked: Instant::now(), client_node, primary };
             takeovers.acknowledge(&write);
             assert_eq!(takeovers.due(seconds * SECOND).is_some(), is_due);

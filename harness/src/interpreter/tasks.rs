@@ -62,7 +62,8 @@ impl Tasks {
         let mut _monitor = JoinSet::new();
         let stop_monitor = monitor.map(|monitor| {
             let (sender, stop) = Stop::channel();
-            let (running, inbox) = (monitor(events.clone(), stop), inbox.clone());
+            let running = monitor(events.clone(), stop);
+            let inbox = inbox.clone();
             let task = async move {
                 drop(catch_async_panic(running).await);
                 let _ = inbox.send(Message::MonitorEnded);
@@ -72,7 +73,8 @@ impl Tasks {
         });
         let (stop_sender, stop) = Stop::channel();
         let executor = executor.map(|executor| {
-            let (running, inbox) = (executor(events, stop), inbox.clone());
+            let running = executor(events, stop);
+            let inbox = inbox.clone();
             let task = async move {
                 let end = match catch_async_panic(running).await {
                     Ok(Ok(unfinished)) => ExecutorEnd::Healed { unfinished },

@@ -561,7 +561,8 @@ fn takeover(handshakes: Arc<Handshakes>) -> Task<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_takeover_frees_the_waiting_clients_except_those_of_the_old_leader() {
-    let (factory, interrupt) = (Factory::new(Connect::Works), Interrupt::new());
+    let factory = Factory::new(Connect::Works);
+    let interrupt = Interrupt::new();
     let switch = interrupt.clone();
     // The first operation that is given up ends the run, and with it the other.
     let generator = ops(&["hang", "hang"]).inspect(move |event| {
@@ -700,7 +701,8 @@ async fn an_executor_that_panics_or_does_not_stop_has_not_healed() {
 async fn interrupted(times: usize, op_timeout: Duration) -> (Run, usize) {
     let healed = Arc::new(AtomicUsize::new(0));
     let executor = one_fault(&healed);
-    let (factory, interrupt) = (Factory::new(Connect::Works), Interrupt::new());
+    let factory = Factory::new(Connect::Works);
+    let interrupt = Interrupt::new();
     let spec = RunSpec {
         op_timeout,
         final_generator: Some(once(op("ok")).boxed()),

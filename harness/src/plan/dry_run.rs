@@ -67,7 +67,7 @@ pub fn dry_run_for_consent(
     }
     // A plan could hide a command by declaring it a secret, so only the user's own are redacted.
     let typed =
-        plan.system.set.iter().filter(|(name, it)| stored.system.set.get(*name) != Some(it));
+        plan.system.set.iter().filter(|(name, value)| stored.system.set.get(*name) != Some(value));
     let mut secrets = test.system.info().secrets.clone();
     secrets.retain(|secret| typed.clone().any(|(_, value)| value.contains(secret)));
     // The redactor also removes whatever precedes this mark.
@@ -108,7 +108,8 @@ fn program(command: &str) -> String {
 
 /// Lists the commands from a host's settings that run on the controller under these `faults`.
 fn controller_steps(host: &NodeSpec, faults: &[NemesisKind], store_fences: bool) -> Vec<String> {
-    let (name, mut steps) = (&host.node.name, Vec::new());
+    let name = &host.node.name;
+    let mut steps = Vec::new();
     let mut first_hop = &host.ssh;
     while let Some(Proxy::Jump(bastion)) = &first_hop.proxy {
         first_hop = bastion;
@@ -117,7 +118,8 @@ fn controller_steps(host: &NodeSpec, faults: &[NemesisKind], store_fences: bool)
         steps.push(format!("run the proxy command{} to reach {name}", program(command)));
     }
     let Some(power) = &host.power else { return steps };
-    let (off, on) = (program(&power.off), program(&power.on));
+    let off = program(&power.off);
+    let on = program(&power.on);
     for fault in faults.iter().filter(|fault| fault.disturbance.processes == Processes::PoweredOff)
     {
         steps.push(format!(
@@ -144,7 +146,8 @@ fn describe(
 ) -> String {
     let Test { plan, system, registry, .. } = test;
     let subject = format!("{} on {}", plan.system.name, plan.cluster.origin);
-    let (mut lines, mut faults) = (Vec::new(), registry.nemeses.kinds_for(&**system));
+    let mut lines = Vec::new();
+    let mut faults = registry.nemeses.kinds_for(&**system);
     if let Some(search) = search {
         lines.push(format!("Dry run of the trials of {subject}. Each is a run as below."));
         lines.extend(search.variations.iter().map(|variation| format!("Trials {variation}.")));
@@ -196,8 +199,9 @@ fn describe(
     lines.push("\nthis machine".into());
     lines.extend(here.iter().map(|step| entry(step, "")));
     let specs = plan.fault_specs();
-    let has_disk_faults =
-        faults.iter().any(|it| matches!(it.family(), FaultFamily::PowerLoss | FaultFamily::Disk));
+    let has_disk_faults = faults
+        .iter()
+        .any(|fault| matches!(fault.family(), FaultFamily::PowerLoss | FaultFamily::Disk));
     for node in &plan.cluster.nodes {
         let mut steps = vec![
             "claim the node for as long as the command lasts, and heal faults left by earlier runs"
@@ -229,7 +233,10 @@ fn describe(
         }
         if !faults.is_empty() {
             steps.push("after a fault, start the store if it is down, and restart it if it is stuck or traced".into());
-            if system.recovery_procedure().is_some_and(|it| it.scripts.contains_key(&*node.name)) {
+            if system
+                .recovery_procedure()
+                .is_some_and(|procedure| procedure.scripts.contains_key(&*node.name))
+            {
                 steps.push(
                     "run the command of [recover] if the store does not recover by itself".into(),
                 );

@@ -13,7 +13,8 @@ impl Test {
         let is_host = |spec: &&NodeSpec| {
             spec.lab_socket.is_none() && self.plan.cluster.nodes.contains(&spec.node)
         };
-        let (mut hosts, mut ports) = (Vec::new(), BTreeSet::new());
+        let mut hosts = Vec::new();
+        let mut ports = BTreeSet::new();
         for NodeSpec { node, .. } in nodes.iter().filter(is_host) {
             let services = self.system.services(node);
             hosts.extend((!services.is_empty()).then(|| node.addr.to_string()));

@@ -166,7 +166,8 @@ pub fn resolve(
 /// Computes the SHA-256 of the files that a system uploads. `None` if there are none, or if one
 /// cannot be read, which the run itself reports.
 pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
-    let (paths, mut digest) = (&system.info().uploads, Sha256::new());
+    let paths = &system.info().uploads;
+    let mut digest = Sha256::new();
     for path in paths {
         digest.update(std::fs::read(path).ok()?);
     }
@@ -252,7 +253,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.actions = actions.map(|fault| fault.name.clone()).collect();
     // A random jump would mostly exceed a declared bound, and excuse the rest of the run.
     let bound_ms = plan.system.guarantees.clock_error_ms;
-    for spec in plan.faults.faults.iter_mut().filter(|it| **it == built_in(DEFAULT_CLOCK_FAULT)) {
+    for spec in plan.faults.faults.iter_mut().filter(|spec| **spec == built_in(DEFAULT_CLOCK_FAULT))
+    {
         if has_default_faults && bound_ms > 0 {
             *spec = FaultSpec {
                 option: Some(format!("jump=-{bound_ms}ms")),
@@ -274,7 +276,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     if !errors.is_empty() {
         return Err(Failure::usage(anyhow!(redactor.text(&errors.join("\n  ")))));
     }
-    let (plan, registry) = (redactor.plan(&plan), registry.clone());
+    let plan = redactor.plan(&plan);
+    let registry = registry.clone();
     Ok(Test {
         plan,
         system,
@@ -443,7 +446,8 @@ fn load_system(
 
 /// Assigns clients to nodes and completes the workload's options. Returns the errors.
 fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workload) -> Vec<String> {
-    let (mut errors, name) = (Vec::new(), workload.name());
+    let mut errors = Vec::new();
+    let name = workload.name();
     let serving = plan.cluster.nodes.iter().filter(|node| system.serves_clients(node));
     plan.cluster.client_nodes = serving.map(|node| node.name.to_string()).collect();
     let helpers = plan.cluster.nodes.iter().filter(|node| !system.is_replica(node));
@@ -568,7 +572,8 @@ mod tests {
         let workloads = |name: &str, overrides: &[&str]| {
             let mut plan = Plan::new("etcd", 1);
             plan.system.set.insert("read".into(), "serializable".into());
-            plan.system.guarantee_overrides = overrides.iter().map(|&it| it.into()).collect();
+            plan.system.guarantee_overrides =
+                overrides.iter().map(|&setting| setting.into()).collect();
             plan.workload.name = name.into();
             let test = validate(plan, &Registry::builtin(), Consent::default());
             test.map_or_else(|error| error.to_string(), |test| test.plan.workload.name)

@@ -99,7 +99,8 @@ pub(crate) fn remember_files(test: &Test) {
 
 /// Lists the parts of a plan, other than the [`files`] of its description.
 fn code(plan: &Plan, registry: &Registry) -> Vec<Code> {
-    let (system, source) = (&plan.system, own_source(plan, registry));
+    let system = &plan.system;
+    let source = own_source(plan, registry);
     let mut parts = Vec::from_iter(source.iter().map(description));
     let second = system.upgrade.as_ref().map(|upgrade| &upgrade.to);
     let builds = system.path.as_deref().into_iter().chain(second.and_then(|to| to.path()));
@@ -218,7 +219,8 @@ impl Code {
         };
         let mut digest = Sha256::new();
         for file in BTreeSet::from_iter(files_below(&root)) {
-            let (link, checksum) = (file.read_link().ok(), file_checksum(&file));
+            let link = file.read_link().ok();
+            let checksum = file_checksum(&file);
             digest.update(format!("{file:?} {link:?} {checksum:?}\n"));
         }
         hexadecimal(digest)
@@ -230,7 +232,8 @@ fn file_checksum(path: &Path) -> Option<String> {
     if !path.is_file() {
         return None;
     }
-    let (mut reader, mut digest) = (BufReader::new(File::open(path).ok()?), Sha256::new());
+    let mut reader = BufReader::new(File::open(path).ok()?);
+    let mut digest = Sha256::new();
     loop {
         let bytes = reader.fill_buf().ok()?;
         if bytes.is_empty() {

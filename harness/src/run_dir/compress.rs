@@ -21,7 +21,8 @@ pub(super) fn compress(plain: &Path, compressed: &Path) -> io::Result<()> {
 }
 
 fn verify(plain: &Path, compressed: &Path) -> io::Result<()> {
-    let (mut plain, mut copy) = (File::open(plain)?, zstd::Decoder::new(File::open(compressed)?)?);
+    let mut plain = File::open(plain)?;
+    let mut copy = zstd::Decoder::new(File::open(compressed)?)?;
     let block = |reader: &mut dyn Read| {
         let mut bytes = Vec::new();
         reader.take(1 << 16).read_to_end(&mut bytes).map(|_| bytes)
@@ -44,7 +45,8 @@ mod tests {
     #[test]
     fn the_original_is_only_replaced_by_an_identical_copy() {
         let dir = tempfile::tempdir().unwrap();
-        let (plain, copy) = (dir.path().join("a"), dir.path().join("b"));
+        let plain = dir.path().join("a");
+        let copy = dir.path().join("b");
         let text = "line\n".repeat(50_000);
         fs::write(&plain, &text).unwrap();
         for other in [&text[5..], &format!("{text}x"), &text.replace('n', "m")] {

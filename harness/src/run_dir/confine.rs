@@ -39,7 +39,8 @@ pub(crate) fn resolve_inside(dir: &Path, name: impl AsRef<Path>) -> io::Result<P
 pub(crate) fn ensure_self_contained(dir: &Path) -> Result<(), Failure> {
     let root = dir.canonicalize().map_err(Failure::usage)?;
     let is_inside = |path: &PathBuf| {
-        path.canonicalize().is_ok_and(|it| it.starts_with(&root) && (it.is_file() || it.is_dir()))
+        path.canonicalize()
+            .is_ok_and(|real| real.starts_with(&root) && (real.is_file() || real.is_dir()))
     };
     // A run that is under way may have renamed a file since it was listed.
     let exists = |path: &PathBuf| path.symlink_metadata().is_ok();

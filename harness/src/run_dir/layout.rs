@@ -261,8 +261,8 @@ impl RunDir {
 
 /// Atomically points the link `latest` in `dir` at `target`.
 pub(crate) fn link_latest(dir: &Path, target: &Path) -> Result<(), Failure> {
-    let (link, temporary) =
-        (dir.join("latest"), dir.join(format!(".latest.{}", std::process::id())));
+    let link = dir.join("latest");
+    let temporary = dir.join(format!(".latest.{}", std::process::id()));
     if link.symlink_metadata().is_ok_and(|found| !found.is_symlink()) {
         return Err(Failure::usage(anyhow!(
             "{} is not a link and would be replaced: move it, or choose another --results directory",
@@ -335,8 +335,8 @@ mod tests {
     #[test]
     fn nothing_outside_the_directory_is_read() {
         let results = tempfile::tempdir().unwrap();
-        let (run, private) =
-            (create(results.path(), "aaaa", "kill"), results.path().join("private"));
+        let run = create(results.path(), "aaaa", "kill");
+        let private = results.path().join("private");
         fs::write(&private, "{}").unwrap();
         symlink(&private, run.file("plan.json")).unwrap();
         run.resolve("status").unwrap();

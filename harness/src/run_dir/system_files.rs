@@ -54,7 +54,8 @@ impl SystemFiles {
         let private = BTreeSet::from_iter(private.map(|upload| normalized(&upload.from)));
 
         // As in `from = "../build/store"`, files may lie a little above the description.
-        let roots = || dir.ancestors().take(LEVELS_MAX + 1).filter(|it| it.parent().is_some());
+        let roots =
+            || dir.ancestors().take(LEVELS_MAX + 1).filter(|ancestor| ancestor.parent().is_some());
         let above = files.iter().filter_map(|file| roots().find(|root| file.starts_with(root)));
         let root = above.min().unwrap_or(dir);
         let name = |path: &Path| {
@@ -131,7 +132,7 @@ fn read_public(file: &Path, is_private: bool, redactor: &Redactor) -> Result<Vec
     if is_credential_name(file) || is_private {
         return Err("its name or its permissions are those of a key or a credential".into());
     }
-    if file.metadata().is_ok_and(|it| it.len() > FILE_BYTES_MAX) {
+    if file.metadata().is_ok_and(|metadata| metadata.len() > FILE_BYTES_MAX) {
         return Err(format!("it exceeds {} MiB", FILE_BYTES_MAX >> 20));
     }
     let contents = fs::read(file).map_err(|error| error.to_string())?;
@@ -139,7 +140,9 @@ fn read_public(file: &Path, is_private: bool, redactor: &Redactor) -> Result<Vec
     let text = String::from_utf8_lossy(&contents);
     // A program with a key in it is still of use once the key is redacted.
     let keys = key_lines(if is_text { &text } else { "" });
-    if !keys.is_empty() && file.extension().is_none_or(|it| it == "pem") && mode(file) & 0o100 == 0
+    if !keys.is_empty()
+        && file.extension().is_none_or(|extension| extension == "pem")
+        && mode(file) & 0o100 == 0
     {
         return Err("it is a private key".into());
     }
@@ -163,7 +166,8 @@ fn write(run: &RunDir, name: &str, contents: &[u8], mode: u32) -> Result<(), Fai
 fn with_dependencies(mut files: BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<PathBuf> {
     let mut pending = Vec::from_iter(files.iter().cloned());
     while let Some(file) = pending.pop() {
-        let is_small = file.metadata().is_ok_and(|it| it.is_file() && it.len() < 1 << 20);
+        let is_small =
+            file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() < 1 << 20);
         let Some(text) = is_small.then(|| fs::read_to_string(&file).ok()).flatten() else {
             continue;
         };
@@ -172,10 +176,11 @@ fn with_dependencies(mut files: BTreeSet<PathBuf>, dir: &Path) -> BTreeSet<PathB
             let mut found = mentioned_files(&text, base);
             found.extend(imported_files(&text, &file, base));
             // A link in another directory, such as a vendor's, may lead anywhere.
-            let is_beside =
-                |it: &Path| it.parent() == Some(beside) && resolve_inside(beside, it).is_ok();
-            found.retain(|it| it.starts_with(dir) || is_beside(it));
-            pending.extend(found.into_iter().filter(|it| files.insert(it.clone())));
+            let is_beside = |candidate: &Path| {
+                candidate.parent() == Some(beside) && resolve_inside(beside, candidate).is_ok()
+            };
+            found.retain(|candidate| candidate.starts_with(dir) || is_beside(candidate));
+            pending.extend(found.into_iter().filter(|candidate| files.insert(candidate.clone())));
         }
     }
     files
@@ -199,15 +204,17 @@ fn imported_files(text: &str, file: &Path, base: &Path) -> Vec<PathBuf> {
     let imports = text.lines().filter(|line| IMPORT.is_match(line));
     let names = imports.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'));
     let names = BTreeSet::from_iter(names);
-    let extensions = match file.extension().and_then(|it| it.to_str()) {
+    let extensions = match file.extension().and_then(|extension| extension.to_str()) {
         None | Some("pl") => vec!["py", "pm", "rb", "js"],
         Some(own) => vec![own],
     };
     let entries = fs::read_dir(base).into_iter().flatten().flatten().map(|entry| entry.path());
-    let is_named =
-        |path: &PathBuf| path.file_stem().is_some_and(|it| names.contains(&*it.to_string_lossy()));
-    let is_source =
-        |path: &PathBuf| path.extension().is_some_and(|it| extensions.iter().any(|own| it == *own));
+    let is_named = |path: &PathBuf| {
+        path.file_stem().is_some_and(|stem| names.contains(&*stem.to_string_lossy()))
+    };
+    let is_source = |path: &PathBuf| {
+        path.extension().is_some_and(|extension| extensions.iter().any(|own| extension == *own))
+    };
     entries.filter(is_named).flat_map(|path| files_below(&path)).filter(is_source).collect()
 }
 

@@ -29,7 +29,8 @@ pub(super) async fn append(
     let time = history.ops().next_back().map_or(0, |op| op.time());
     // The readings above cannot see clock faults that have been healed since.
     let wrong = wrong_times(&injections(&history), time);
-    let (mut bytes, mut count) = (Vec::new(), 0);
+    let mut bytes = Vec::new();
+    let mut count = 0;
     for CollectedLog { node, file, truncations, .. } in logs {
         let reading = readings[&*node].clone()?;
         let clock = NodeClock {

@@ -36,7 +36,8 @@ impl StartedClients {
         nodes: &[Node],
         threads: usize,
     ) -> Result<Self, String> {
-        let (mut by_process, mut start_time) = (BTreeMap::new(), Duration::ZERO);
+        let mut by_process = BTreeMap::new();
+        let mut start_time = Duration::ZERO;
         let assigned: Vec<(u32, &Node)> = (0..).zip(nodes.iter().cycle().take(threads)).collect();
         // One client per node at a time, so that start-up neither overloads the controller nor
         // repeats the same error for every thread.

@@ -44,7 +44,8 @@ pub(super) async fn keep(
     on_each(cluster, |remote| async move {
         let probe = system.state_probe().filter(|probe| probe.covers(remote))?;
         let state = probe.state(remote, StateDetail::Digest).await;
-        let (position, digest) = (state.as_ref().map(|state| state.0), state.and_then(|s| s.1));
+        let position = state.as_ref().map(|state| state.0);
+        let digest = state.and_then(|s| s.1);
         let text = format!("{:#}\n", json!({ "position": position, "digest": digest }));
         save(remote, dir, "state.json", text.as_bytes()).ok()
     })
@@ -158,7 +159,9 @@ pub(super) async fn keep_stacks(
                 Err(error) => Err(error.into()),
             };
             let path = format!("evidence/{}/{name}", remote.node().name);
-            results.push(saved.map(|()| path).map_err(|it| format!("{name} was not kept: {it}")));
+            results.push(
+                saved.map(|()| path).map_err(|error| format!("{name} was not kept: {error}")),
+            );
         }
         results
     });

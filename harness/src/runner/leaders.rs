@@ -34,7 +34,8 @@ pub(super) async fn record_primaries(deployment: &Deployment, events: &EventSend
     loop {
         let start = Instant::now();
         for (index, poll) in polls.iter_mut().enumerate().filter(|(_, poll)| !poll.in_flight) {
-            let (cluster, system) = (cluster.clone(), Arc::clone(system));
+            let cluster = cluster.clone();
+            let system = Arc::clone(system);
             poll.in_flight = true;
             queries.spawn(async move {
                 let answer = match system.primaries() {

@@ -54,7 +54,8 @@ pub async fn run(
     events: &Events,
     interrupt: &Interrupt,
 ) -> RunResult {
-    let (listener, redactor) = (events.clone(), test.redactor.clone());
+    let listener = events.clone();
+    let redactor = test.redactor.clone();
     let events = &Events::new(move |event| match event {
         Event::Warned { warning } => {
             listener.emit(Event::Warned { warning: redactor.text(&warning) })
@@ -288,7 +289,8 @@ impl Runner<'_> {
 
     /// Leaves the store on the nodes, and claims them for it.
     async fn keep_store(&self, state: &str) {
-        let (name, time) = (self.deployment.system.name(), self.test.keep_for);
+        let name = self.deployment.system.name();
+        let time = self.test.keep_for;
         let keep =
             || KeepStore { system: name.into(), who: self.claim.claimant().who.clone(), time };
         let kept =
@@ -354,9 +356,11 @@ impl Runner<'_> {
         self.follower.start(prepared.executor.own_outages().exits()).await;
         let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
-        let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
+        let factory = Arc::clone(&prepared.clients);
+        let nodes = self.deployment.client_nodes();
         // Where workloads take turns, the clients of each start with its turn.
-        let takes_turns = plan.faults.scenario.as_ref().is_some_and(|it| it.selects_workloads());
+        let takes_turns =
+            plan.faults.scenario.as_ref().is_some_and(|scenario| scenario.selects_workloads());
         let threads = if takes_turns { nodes.len() } else { plan.load.concurrency };
         let clients = StartedClients::start(factory, &nodes, threads).await;
         let clients = clients.map_err(|reason| Ending::Client { reason })?;
@@ -413,7 +417,7 @@ impl Runner<'_> {
         let is_victim = |node| victim.as_ref() == Some(&node);
         self.record
             .deaths
-            .retain(|it| shutdown::is_program_error(it) || is_victim(it.node.clone()));
+            .retain(|death| shutdown::is_program_error(death) || is_victim(death.node.clone()));
         if let Some(victim) = victim
             && let Ending::Infrastructure { reason } | Ending::Client { reason } = &failure
         {
@@ -436,7 +440,8 @@ impl Runner<'_> {
         Prepared { executor, clients, start_time, groups }: Prepared,
     ) -> Result<(), Ending> {
         let Test { plan, workload, .. } = self.test;
-        let (nodes, concurrency) = (self.deployment.client_nodes(), plan.load.concurrency);
+        let nodes = self.deployment.client_nodes();
+        let concurrency = plan.load.concurrency;
         let generators = workload.generators(&WorkloadOptions {
             concurrency,
             nodes: nodes.len(),
@@ -447,7 +452,8 @@ impl Runner<'_> {
             groups,
         });
         let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
-        let (outages, logs) = (executor.own_outages(), self.follower.nodes());
+        let outages = executor.own_outages();
+        let logs = self.follower.nodes();
         let recovery = async move {
             let unready = recover(&deployment, &outages, &logs).await;
             let down =
@@ -463,7 +469,8 @@ impl Runner<'_> {
         let services = plan.cluster.nodes.iter().flat_map(|node| self.test.system.services(node));
         let ready_time: Duration = services.map(|service| service.ready_timeout).sum();
         let silences = self.follower.silences.take().expect("a run has one workload");
-        let (deployment, limits) = (self.deployment.clone(), plan.limits);
+        let deployment = self.deployment.clone();
+        let limits = plan.limits;
         let monitor = Monitor { deployment, limits, silences, own_outages: executor.own_outages() };
         // The last checkpoint may fail, and be made again after each kind of repair.
         let checkpoint_time = (limits.recovery_time() * 2 + limits.convergence_time()) * 4;
@@ -563,7 +570,8 @@ impl Runner<'_> {
         recorder.redact(redactor);
         self.follower.set_clock(recorder.clock());
         if plan.fail_fast {
-            let (ops, events) = (recorder.subscribe(), self.events.clone());
+            let ops = recorder.subscribe();
+            let events = self.events.clone();
             let violated = Arc::clone(&self.violated);
             spawn_blocking(move || {
                 // From the final phase on there is nothing left to stop.
@@ -660,8 +668,10 @@ impl Runner<'_> {
     /// reports again so that they name the files.
     async fn keep_stacks(&mut self, result: &mut RunResult) {
         let Deployment { cluster, system } = &self.deployment;
-        let is_declared =
-            cluster.nodes().flat_map(|node| system.services(node)).any(|it| it.stacks.is_some());
+        let is_declared = cluster
+            .nodes()
+            .flat_map(|node| system.services(node))
+            .any(|service| service.stacks.is_some());
         if !is_declared || !self.dir.results().is_ok_and(|results| evidence::is_hung(&results)) {
             return;
         }
@@ -687,7 +697,9 @@ impl Runner<'_> {
         self.record.has_met_predecessor = self.claim.has_met_predecessor();
         self.is_complete.store(true, Ordering::Relaxed);
         let run = CheckedRun { test: self.test.clone(), dir: self.dir.clone() };
-        let (checked, record, events) = (run.clone(), self.record.clone(), self.events.clone());
+        let checked = run.clone();
+        let record = self.record.clone();
+        let events = self.events.clone();
         let analysis = spawn_blocking(move || {
             checked.dir.write_json("run.json", &record)?;
             checked.dir.compress_history().unwrap_or_else(|error| events.warn(error.to_string()));

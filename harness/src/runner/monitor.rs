@@ -28,8 +28,8 @@ pub(super) struct Monitor {
 impl Monitor {
     pub(super) async fn run(self, events: EventSender, stop: Stop) {
         let Self { deployment, limits, silences, own_outages } = self;
-        let (primaries, stalls) =
-            (record_primaries(&deployment, &events), record_silences(silences, &events));
+        let primaries = record_primaries(&deployment, &events);
+        let stalls = record_silences(silences, &events);
         let outages = own_outages.serve(events.clone(), stop.clone());
         let positions = replicas::sample(&deployment, limits.convergence_time(), &events, stop);
         tokio::select! {

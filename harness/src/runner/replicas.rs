@@ -25,7 +25,8 @@ pub(super) async fn sample(
     let Some(probe) = system.state_probe() else { return stop.wait().await };
     let remotes = || cluster.remotes().iter().map(|remote| &**remote).collect::<Vec<_>>();
     let under_load = async {
-        let (start, mut took) = (Instant::now(), Duration::ZERO);
+        let start = Instant::now();
+        let mut took = Duration::ZERO;
         loop {
             // On a slow node, sampling must not take the CPU from the store. Nor does a long run
             // need as many samples a second as a short one: faults take their own around a restart.
@@ -43,7 +44,8 @@ pub(super) async fn sample(
     let mut replicas = remotes();
     replicas.retain(|remote| probe.covers(*remote));
     let mut highest: Vec<Option<u64>> = Vec::new();
-    let (mut behind, mut changed_at) = (BTreeMap::new(), Instant::now());
+    let mut behind = BTreeMap::new();
+    let mut changed_at = Instant::now();
     loop {
         let began = Instant::now();
         let states = sample_states(probe, replicas.clone(), StateDetail::Digest, events).await;

@@ -66,7 +66,8 @@ pub(super) async fn shut_down(
             return Ok(None);
         };
         events.warn("the store crashed when it was stopped, so the run is checked again");
-        let (run, events) = (run.clone(), events.clone());
+        let run = run.clone();
+        let events = events.clone();
         let checked = spawn_blocking(move || run.check(ending, &events)).await;
         checked.map_err(Failure::bug)?.map(Some)
     };

@@ -102,11 +102,11 @@ pub(crate) fn shrink(
     interrupt: &Interrupt,
     progress: &dyn Fn(&ShrinkTrial),
 ) -> Result<Shrunk, Failure> {
-    let (results, plan) =
-        (dir.results()?, Plan { cluster: options.cluster.clone(), ..dir.plan()? });
+    let results = dir.results()?;
+    let plan = Plan { cluster: options.cluster.clone(), ..dir.plan()? };
     let finding = select_finding(&results, options.finding.as_deref())?;
     let is_selected = |signature: &Signature| signature.clone().without_crash_point() == finding;
-    let violation = results.findings.iter().find(|it| is_selected(&it.signature));
+    let violation = results.findings.iter().find(|found| is_selected(&found.signature));
     let run = &RunSummary::of(&results);
     let config = &config_of(&plan, run);
     let origin = Origin {
@@ -210,7 +210,8 @@ fn run_trials(
     options: &Options,
     progress: &dyn Fn(&ShrinkTrial),
 ) -> Result<(), Failure> {
-    let (start, mut cut_short) = (Instant::now(), Ok(()));
+    let start = Instant::now();
+    let mut cut_short = Ok(());
     let estimate = |config: &TrialConfig| origin.estimate(config, origin.config.time);
     loop {
         let Reduction { next, confirmation, .. } = origin.reduce(&trials.attempts());
@@ -259,7 +260,8 @@ impl Shrunk {
     fn describe(&self) -> String {
         let Self { finding, rate, original, .. } = self;
         let minimal = self.minimal.as_ref().unwrap_or(original);
-        let (count, original_faults) = (minimal.injections(), original.injections());
+        let count = minimal.injections();
+        let original_faults = original.injections();
         let specs = minimal.faults.scenario.iter().flat_map(Scenario::faults);
         let mut faults = Vec::from_iter(specs.take(NAMED_FAULTS_MAX).map(ToString::to_string));
         if count > NAMED_FAULTS_MAX {
@@ -280,7 +282,7 @@ impl Shrunk {
                 faults.join("; ")
             ),
         };
-        let dropped = original.settings.keys().filter(|it| !minimal.settings.contains_key(*it));
+        let dropped = original.settings.keys().filter(|name| !minimal.settings.contains_key(*name));
         let dropped = Vec::from_iter(dropped.map(String::as_str));
         if !dropped.is_empty() {
             text += &format!(" It also occurs with the default of {}.", dropped.join(", "));

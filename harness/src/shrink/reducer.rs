@@ -214,7 +214,9 @@ impl<'a> Procedure<'a> {
         }
         for &size in &self.origin.sizes {
             if size < self.config().nodes {
-                self.try_change(attempts, |it| (it.nodes, it.concurrency) = (size, 0))?;
+                self.try_change(attempts, |smaller| {
+                    (smaller.nodes, smaller.concurrency) = (size, 0)
+                })?;
             }
         }
         self.is_done = true;
@@ -240,7 +242,8 @@ impl<'a> Procedure<'a> {
     }
 
     fn reduce_faults(&mut self, attempts: usize) -> Progress<()> {
-        let (mut variants, mut position) = (self.config().with_simpler_faults(), 0);
+        let mut variants = self.config().with_simpler_faults();
+        let mut position = 0;
         while let Some(variant) = variants.get(position).cloned() {
             let experiments = count_experiments(self.config());
             if !self.try_change(attempts, |config| *config = variant)? {
@@ -289,7 +292,7 @@ impl<'a> Procedure<'a> {
         if self.hits.iter().any(|&hit| *self.config_of(hit) == config) {
             return Ok(false);
         }
-        let own = self.attempts.iter().enumerate().filter(|(_, it)| *it.config == config);
+        let own = self.attempts.iter().enumerate().filter(|(_, attempt)| *attempt.config == config);
         let own = Vec::from_iter(own);
         match own.iter().find(|(_, attempt)| attempt.hit == Some(true)) {
             Some(&(position, _)) => self.hits.push(Some(position)),
@@ -313,7 +316,8 @@ impl<'a> Procedure<'a> {
 
     /// The later attempts with the configuration of a hit.
     fn after(&self, hit: Hit) -> impl Iterator<Item = &'a Attempt<'a>> {
-        let (later, config) = (&self.attempts[hit.map_or(0, |at| at + 1)..], self.config_of(hit));
+        let later = &self.attempts[hit.map_or(0, |at| at + 1)..];
+        let config = self.config_of(hit);
         later.iter().filter(move |attempt| attempt.config == config)
     }
 
@@ -372,7 +376,8 @@ mod tests {
         let mut run = RunSummary::default();
         for experiment in 0..12 {
             let began_ms = experiment as u64 * 5000;
-            let (began_ns, ended_ns) = (began_ms * 1_000_000, Some((began_ms + 5000) * 1_000_000));
+            let began_ns = began_ms * 1_000_000;
+            let ended_ns = Some((began_ms + 5000) * 1_000_000);
             run.experiments.push(ExperimentRecord {
                 experiment,
                 began_ns,
@@ -401,7 +406,8 @@ mod tests {
 
     #[test]
     fn a_reduction_begins_with_the_experiment_of_the_violation_and_without_its_later_ending() {
-        let (config, run) = (&storm(), &run_of_storm());
+        let config = &storm();
+        let run = &run_of_storm();
         let played = config.faults.scenario.as_ref().map(|scenario| Played { scenario, run });
         for (time_ms, expected) in [(37_000, &["7"][..]), (39_800, &["7", "99"])] {
             let violation =
@@ -468,7 +474,9 @@ mod tests {
     #[test]
     fn every_pair_of_necessary_faults_is_isolated_and_shortened() {
         for (a, b) in (0..12).flat_map(|b| (0..b).map(move |a| (a, b))) {
-            let found = shrink(&storm(), |it| has(it, a, 1500) && has(it, b, 0)).unwrap();
+            let found =
+                shrink(&storm(), |candidate| has(candidate, a, 1500) && has(candidate, b, 0))
+                    .unwrap();
             assert_eq!(durations(&found), [(a, 2000), (b, 500)]);
         }
     }
@@ -503,7 +511,7 @@ mod tests {
         };
         let found = shrink(&config, |config| {
             let mut faults = config.faults.scenario.iter().flat_map(Scenario::faults);
-            faults.any(|it| it.kind == "kill")
+            faults.any(|spec| spec.kind == "kill")
                 && config.settings.contains_key("b")
                 && config.nodes > 1
         });

@@ -39,7 +39,10 @@ pub(super) struct Trials<'a> {
 
 impl Trials<'_> {
     pub(super) fn attempts(&self) -> Vec<Attempt<'_>> {
-        self.done.iter().map(|it| Attempt { config: &it.config, hit: it.recurred }).collect()
+        self.done
+            .iter()
+            .map(|trial| Attempt { config: &trial.config, hit: trial.recurred })
+            .collect()
     }
 
     pub(super) fn plan_for(&self, config: &TrialConfig) -> Plan {

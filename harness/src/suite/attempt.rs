@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use deposed_analysis::{FAIL_FAST, FindingRecord, Metrics, RESULTS_SCHEMA, Results, RunSummary, Severity};
+use deposed_analysis::{
+    FAIL_FAST, FindingRecord, Metrics, RESULTS_SCHEMA, Results, RunSummary, Severity,
+};
 use deposed_checkers::Verdict;
 use deposed_report::scorecard::{self, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard};
 use serde::{Deserialize, Serialize};
@@ -66,6 +68,7 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         let card: Scorecard = read_record(&path, SCORECARD_SCHEMA).ok()?;
         return Some((card.verdict(), summarize_scorecard(&card)));
     }
-    let results: Results = read_record(&resolve_inside(run_dir, "results.json").ok()?, RESULTS_SCHEMA).ok()?;
+    let results: Results =
+        read_record(&resolve_inside(run_dir, "results.json").ok()?, RESULTS_SCHEMA).ok()?;
     Some((results.verdict, RunSummary::of(&results)))
 }

@@ -62,7 +62,8 @@ fn changed_files(mut plan: Plan, registry: &Registry) -> Option<String> {
     if stored.is_some_and(|stored| stored.text != source.text) {
         return Some(source.label);
     }
-    let second = before.upgrade.as_ref().and_then(|it| it.to.path().zip(it.build.as_ref()));
+    let second =
+        before.upgrade.as_ref().and_then(|upgrade| upgrade.to.path().zip(upgrade.build.as_ref()));
     for (path, build) in before.path.as_deref().zip(before.build.as_ref()).into_iter().chain(second)
     {
         if local_store(&source, path).ok().is_none_or(|now| now.sha256 != build.sha256) {
@@ -91,7 +92,8 @@ pub(crate) fn tested(dir: &SuiteDir) -> Tested {
 /// only afterwards.
 pub(crate) fn mixture(before: &Tested, after: &Tested) -> Option<String> {
     before.iter().find_map(|(store, earlier)| {
-        let (old, new) = (earlier.first()?, after.get(store)?.difference(earlier).next()?);
+        let old = earlier.first()?;
+        let new = after.get(store)?.difference(earlier).next()?;
         Some(format!("{MIXED}: {store} was {old}, and {new} after --resume"))
     })
 }

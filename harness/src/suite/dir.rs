@@ -46,8 +46,7 @@ impl SuiteDir {
     /// Writes the manifest into a new directory below `results`.
     pub(crate) fn create(results: &Path, manifest: Manifest) -> Result<Self, Failure> {
         let parent = results.join(SUITES_DIR).join(slug(&manifest.name));
-        let name =
-            format!("{}-{}", manifest.started.format(TIME_FORMAT), slug(&manifest.id));
+        let name = format!("{}-{}", manifest.started.format(TIME_FORMAT), slug(&manifest.id));
         let path = parent.join(&name);
         fs::create_dir_all(&path).map_err(io_failure("create", &path))?;
         write_json(&path.join(MANIFEST), &manifest)?;
@@ -65,7 +64,8 @@ impl SuiteDir {
     /// left out, an earlier night would pass for the latest.
     fn unreadable(path: &Path, problem: String) -> Option<Self> {
         let suite = path.parent()?.file_name()?.to_str()?;
-        let (started, _) = NaiveDateTime::parse_and_remainder(path.file_name()?.to_str()?, TIME_FORMAT).ok()?;
+        let (started, _) =
+            NaiveDateTime::parse_and_remainder(path.file_name()?.to_str()?, TIME_FORMAT).ok()?;
         let manifest = Manifest { started: started.and_utc(), ..Manifest::new(suite) };
         Some(Self { path: path.into(), manifest, unreadable: Some(problem) })
     }
@@ -74,13 +74,15 @@ impl SuiteDir {
     pub(crate) fn all(root: &Path, warn: &dyn Fn(&str)) -> Vec<Self> {
         if root.join(MANIFEST).is_file() {
             let dir = Self::open(root).inspect_err(|error| warn(&error.to_string()));
-            return Vec::from_iter(dir.map_or_else(|error| Self::unreadable(root, error.to_string()), Some));
+            return Vec::from_iter(
+                dir.map_or_else(|error| Self::unreadable(root, error.to_string()), Some),
+            );
         }
         let entries = fs::read_dir(root).into_iter().flatten().flatten();
         let dirs = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         // CI artifacts turn the link `latest` into a copy.
-        let dirs =
-            dirs.filter(|it| it.file_name() != "latest" || !it.path().join(MANIFEST).exists());
+        let dirs = dirs
+            .filter(|entry| entry.file_name() != "latest" || !entry.path().join(MANIFEST).exists());
         let mut all: Vec<_> = dirs.flat_map(|entry| Self::all(&entry.path(), warn)).collect();
         all.sort_by_key(|dir| dir.manifest.started);
         all
@@ -217,7 +219,8 @@ impl SuiteDir {
             };
         }
         cell.expect.evaluate(attempts, *retries, |found, run| {
-            let (subject, run) = (&cell.subject, Some(run));
+            let subject = &cell.subject;
+            let run = Some(run);
             let occurrence = Occurrence { found, subject, run, date: started.date_naive() };
             if known_issues.iter().any(|issue| issue.covers(occurrence)) {
                 CellStatus::Known
@@ -248,7 +251,10 @@ impl SuiteDir {
     pub(crate) fn exit_code(&self, status: CellStatus) -> u8 {
         let is_bug = |attempt: Attempt| attempt.exit == Some(ChildExit::Code(exit::BUG));
         match status {
-            CellStatus::Passed | CellStatus::Deferred | CellStatus::Known | CellStatus::Tolerated => exit::VALID,
+            CellStatus::Passed
+            | CellStatus::Deferred
+            | CellStatus::Known
+            | CellStatus::Tolerated => exit::VALID,
             CellStatus::Failed | CellStatus::Missed => exit::INVALID,
             CellStatus::Unknown | CellStatus::NotRun => exit::UNKNOWN,
             CellStatus::Error

@@ -122,7 +122,11 @@ impl Expectation {
             let is_final = run.complete || figure != Figure::Availability;
             if is_final && figure.harm(value) > figure.harm(bound) {
                 let title = figure.title();
-                return Some(format!("{title}: {}, against a bound of {}", figure.format(value), figure.format(bound)));
+                return Some(format!(
+                    "{title}: {}, against a bound of {}",
+                    figure.format(value),
+                    figure.format(bound)
+                ));
             }
         }
         None
@@ -171,8 +175,9 @@ impl Expectation {
                 state.retries.push(state.detail.clone());
             }
             state.unexpected = run.iter().flat_map(|run| self.unexpected(run)).collect();
-            let worst =
-                run.iter().flat_map(|run| state.unexpected.iter().map(|it| status_of(it, run)));
+            let worst = run
+                .iter()
+                .flat_map(|run| state.unexpected.iter().map(|finding| status_of(finding, run)));
             let worst = worst.max().unwrap_or(CellStatus::Passed);
             // A violation or a broken bound stands however the run ended, and no retry may replace it.
             let violations = (worst == CellStatus::Failed).then(|| counts(&state.unexpected));
@@ -250,7 +255,8 @@ impl Expectation {
                 CellStatus::Unknown,
                 "`expect.window` was not measured, so its bound is unchecked".into(),
             )
-        } else if let Some((figure, _)) = self.bounds().find(|it| !run.figures.contains_key(&it.0))
+        } else if let Some((figure, _)) =
+            self.bounds().find(|bound| !run.figures.contains_key(&bound.0))
         {
             let title = figure.title();
             (

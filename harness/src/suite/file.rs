@@ -141,7 +141,8 @@ impl SuiteFile {
 
     /// Expands and validates all cells, and draws their seeds.
     pub(crate) fn plan(&self, planner: Planner<'_>) -> Result<Manifest, Failure> {
-        let (mut cells, mut errors) = (Vec::new(), Vec::new());
+        let mut cells = Vec::new();
+        let mut errors = Vec::new();
         for (number, table) in (1..).zip(&self.cells) {
             let name =
                 table.get("name").map(|name| format!(" ({})", text(name))).unwrap_or_default();

@@ -80,7 +80,8 @@ impl StoredRun {
         }
         fs::remove_dir_all(&self.path).map_err(io_failure("delete", &self.path))?;
         // Of an attempt in a suite only the record stays, and of a repetition nothing.
-        let is_repetition = self.path.ancestors().nth(2).is_some_and(|it| it.ends_with("repeats"));
+        let is_repetition =
+            self.path.ancestors().nth(2).is_some_and(|directory| directory.ends_with("repeats"));
         if is_repetition || self.is_attempt() {
             let _ = fs::remove_file(self.path.with_extension("log"));
         }
@@ -243,12 +244,9 @@ fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet
     let archive = Archive::load(results, warn);
     let mut cells = Vec::new();
     for suite in archive.triage() {
-        cells.extend(
-            suite
-                .findings
-                .iter()
-                .flat_map(|it| [it.first, it.first_bad, it.last].map(|seen| seen.cell)),
-        );
+        cells.extend(suite.findings.iter().flat_map(|finding| {
+            [finding.first, finding.first_bad, finding.last].map(|seen| seen.cell)
+        }));
         let all = suite.nights.iter().flat_map(|night| &night.cells);
         let failed =
             all.filter(|cell| cell.status >= CellStatus::Missed && cell.unexpected.is_empty());

@@ -53,7 +53,8 @@ pub(crate) fn write_dashboard(
     // Without the lock, a slow writer could replace a newer page with what it read earlier. The
     // page is still worth writing on a file system that cannot lock a directory.
     let _lock = File::open(results.join(SUITES_DIR)).and_then(|dir| dir.lock().map(|()| dir));
-    let (path, archive) = (results.join("dashboard.html"), Archive::load(results, warn));
+    let path = results.join("dashboard.html");
+    let archive = Archive::load(results, warn);
     match &archive.triage()[..] {
         [] => Ok(None),
         suites => {

@@ -28,16 +28,23 @@ pub(crate) fn reduce_new_findings(worker: &Worker<'_>, nights: &[Night]) {
             return;
         }
         // A run has one minimal plan.
-        let Some(run) = run_to_reduce(worker, finding).filter(|run| !reduced_runs.contains(run)) else { continue };
+        let Some(run) = run_to_reduce(worker, finding).filter(|run| !reduced_runs.contains(run))
+        else {
+            continue;
+        };
         let id = finding.signature.id();
         (worker.warn)(&format!("reducing the new finding {id}"));
 
-        let mut args = vec!["shrink".to_owned(), run.display().to_string(), format!("--finding={id}")];
+        let mut args =
+            vec!["shrink".to_owned(), run.display().to_string(), format!("--finding={id}")];
         args.extend([format!("--budget={}s", left.min(TIME_MAX / 2).as_secs()), "--".into()]);
-        args.extend(worker.settings.clusters.first().map(|file| format!("--cluster={}", file.display())));
+        args.extend(
+            worker.settings.clusters.first().map(|file| format!("--cluster={}", file.display())),
+        );
         args.extend(worker.settings.run_flags.iter().cloned());
         let log = run.with_extension("shrink.log");
-        let ended = child::run(&args, &log, left, worker.settings.holds.claimant(), || worker.level());
+        let ended =
+            child::run(&args, &log, left, worker.settings.holds.claimant(), || worker.level());
         if !matches!(ended, Ok(ChildExit::Code(exit::VALID))) {
             (worker.warn)(&format!("{id} was not reduced; see {}", log.display()));
         }

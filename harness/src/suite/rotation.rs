@@ -64,7 +64,11 @@ mod tests {
             cells: vec![CellResult { name: name.into(), status, ..CellResult::default() }],
             ..Night::default()
         };
-        let nights = [night("2", CellStatus::Known), night("3", CellStatus::Failed), night("3", CellStatus::NotRun)];
+        let nights = [
+            night("2", CellStatus::Known),
+            night("3", CellStatus::Failed),
+            night("3", CellStatus::NotRun),
+        ];
         let pending = [&cell(1, 1), &cell(2, 1), &cell(3, 1), &cell(4, 60)];
         assert_eq!(deferred(&pending, Duration::from_mins(10), &nights), [1, 2]);
     }
@@ -74,7 +78,8 @@ mod tests {
         let mut cells =
             ["a", "b", "c", "canary"].map(|name| Cell { name: name.into(), ..Cell::default() });
         cells[3].expect.finds = vec!["stale-read".into()];
-        let (mut nights, mut order) = (Vec::new(), Vec::new());
+        let mut nights = Vec::new();
+        let mut order = Vec::new();
         for _ in 0..4 {
             let mut sorted = cells.clone();
             sort(&mut sorted, &nights);

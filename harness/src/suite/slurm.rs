@@ -87,7 +87,8 @@ fn sbatch(
 
 /// Waits until no job of that name is left, and cancels the jobs if the suite has to stop.
 fn wait(worker: &Worker<'_>, name: &str) -> Result<(), Failure> {
-    let (mut signalled, mut answered) = (BTreeSet::new(), Instant::now());
+    let mut signalled = BTreeSet::new();
+    let mut answered = Instant::now();
     loop {
         let level = worker.level();
         if level != InterruptLevel::None {

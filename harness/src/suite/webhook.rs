@@ -36,7 +36,8 @@ impl Webhook<'_> {
         nights: &mut [Night],
         base: &str,
     ) -> anyhow::Result<()> {
-        let (mut failure, last) = (None, nights.len().saturating_sub(1));
+        let mut failure = None;
+        let last = nights.len().saturating_sub(1);
         for (position, dir) in dirs.iter().enumerate().skip(last.saturating_sub(RETRY_NIGHTS)) {
             // Each attempt at a service that is down takes half a minute.
             let is_futile = matches!(failure, Some(PostError::Unreachable(_))) && position < last;

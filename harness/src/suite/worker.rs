@@ -58,7 +58,8 @@ pub(crate) struct Worker<'a> {
 impl Worker<'_> {
     /// Runs the pending cells on this machine, `jobs` at a time.
     pub(crate) fn run_locally(&self, jobs: usize) {
-        let (pending, next) = (self.dir.pending(), AtomicUsize::new(0));
+        let pending = self.dir.pending();
+        let next = AtomicUsize::new(0);
         thread::scope(|scope| {
             for _ in 0..jobs {
                 scope.spawn(|| {
@@ -245,8 +246,8 @@ impl Worker<'_> {
             }
             self.spawn(cell, &["check".into(), run_dir.display().to_string()], run_dir)?;
         }
-        let (error, run) =
-            (error.chars().take(300).collect(), summarize(run_dir).map(|(_, summary)| summary));
+        let error = error.chars().take(300).collect();
+        let run = summarize(run_dir).map(|(_, summary)| summary);
         write_json(&run_dir.with_extension("json"), &Attempt { exit, error, run })
     }
 

@@ -30,10 +30,12 @@ pub(super) fn choose(
     };
     // The number of a combination's pairs that are not new, and how often its pairs have been tried.
     let staleness = |settings: &Settings| {
-        let (mut old_pairs, mut trials) = (0, 0);
+        let mut old_pairs = 0;
+        let mut trials = 0;
         for a in alternatives.keys() {
             for b in alternatives.keys() {
-                let agrees = |it: &&&Settings| [a, b].iter().all(|&n| it.get(n) == settings.get(n));
+                let agrees =
+                    |walk: &&&Settings| [a, b].iter().all(|&n| walk.get(n) == settings.get(n));
                 let count = earlier.iter().filter(agrees).count();
                 (old_pairs, trials) = (old_pairs + count.min(1), trials + count);
             }
@@ -56,12 +58,14 @@ mod tests {
         let names = ["a", "b", "c", "d", "e", "f"];
         let alternatives = names.map(|name| (name.to_owned(), vec!["yes".to_owned()])).into();
         for seed in 0..10 {
-            let (rng, mut walks) = (&mut ChaCha8Rng::seed_from_u64(seed), Vec::new());
+            let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+            let mut walks = Vec::new();
             for _ in 0..10 {
                 walks.push(choose(&alternatives, &Vec::from_iter(&walks), rng));
             }
             for (a, b) in names.iter().flat_map(|&a| names.map(|b| (a, b))).filter(|(a, b)| a < b) {
-                let pairs = BTreeSet::from_iter(walks.iter().map(|it| (it.get(a), it.get(b))));
+                let pairs =
+                    BTreeSet::from_iter(walks.iter().map(|walk| (walk.get(a), walk.get(b))));
                 assert_eq!(pairs.len(), 4, "seed {seed}: {a} and {b}");
             }
         }

@@ -45,12 +45,14 @@ impl Avoidance {
             if !rng.random_ratio(2 * occurrences, 2 * occurrences + 1) {
                 continue;
             }
-            let (known, suspects) =
-                (investigate(finding, records, store), finding.suspect_injections());
-            let showing =
-                finding.occurrences.iter().map(|&(trial, it)| trial.workload_of(it).cloned());
+            let known = investigate(finding, records, store);
+            let suspects = finding.suspect_injections();
+            let showing = finding
+                .occurrences
+                .iter()
+                .map(|&(trial, violation)| trial.workload_of(violation).cloned());
             let showing: Option<BTreeSet<String>> = showing.collect();
-            if let Some(at_point) = suspects.iter().rfind(|it| it.hit.is_some()) {
+            if let Some(at_point) = suspects.iter().rfind(|injection| injection.hit.is_some()) {
                 // After one occurrence, the table goes on to other rows by itself.
                 if occurrences > 1 {
                     avoided.at_crash_points.insert(at_point.fault.clone());
@@ -64,14 +66,14 @@ impl Avoidance {
                 }
             } else if let Some(workloads) = showing
                 && workloads.len() * 2 < store.workloads.len()
-                && !records.iter().any(|it| is_valid_walk_through(it, finding))
+                && !records.iter().any(|record| is_valid_walk_through(record, finding))
             {
                 avoided.workloads_in_walks.extend(workloads);
             } else if known.reduction.is_complete {
                 // It needs them all. Partitions and crashes sort first, and most situations need those.
-                avoided.families.extend(suspects.iter().map(|it| it.family).max());
+                avoided.families.extend(suspects.iter().map(|suspect| suspect.family).max());
             } else {
-                avoided.families.extend(suspects.choose(rng).map(|it| it.family));
+                avoided.families.extend(suspects.choose(rng).map(|suspect| suspect.family));
             }
         }
         avoided

@@ -144,7 +144,8 @@ impl LongFault {
             let on_follower = basic.iter().filter(|part| part.0 != Clients);
             all.extend(on_follower.map(alone(TargetRule::FOLLOWER)));
         }
-        let exists = |long: &Self, part| cluster.faults.iter().any(|it| long.can_use(it, part));
+        let exists =
+            |long: &Self, part| cluster.faults.iter().any(|fault| long.can_use(fault, part));
         all.retain(|long| long.parts.iter().all(|&part| exists(long, part)));
         all
     }
@@ -152,7 +153,9 @@ impl LongFault {
     /// Whether a fault can be one of the parts. Damage is done at once, and operations end by themselves.
     pub(super) fn can_use(&self, fault: &UsableFault, (family, skew): Part) -> bool {
         let can_last = !fault.is_event && family != Damage && fault.targets.contains(&self.target);
-        can_last && fault.family == family && skew.is_none_or(|it| fault.skews.contains(&it))
+        can_last
+            && fault.family == family
+            && skew.is_none_or(|needed| fault.skews.contains(&needed))
     }
 
     /// The name in the coverage: `Clock Slow and Pause on leader`.
@@ -181,7 +184,8 @@ pub(super) fn time_alone(budget: Duration) -> Duration {
 ///
 /// The experiments of one trial end the same guarantees, and the trials that end any come last.
 pub(super) fn trials(store: &Store, cluster: &SizedCluster) -> Vec<(Variant, Vec<Subject>)> {
-    let (all, variants) = (LongFault::all(cluster), store.variants());
+    let all = LongFault::all(cluster);
+    let variants = store.variants();
     let is_deposing = |long: &&LongFault| {
         long.target == all[0].target && matches!(long.parts[..], [only] if DEPOSING.contains(&only))
     };
@@ -223,7 +227,7 @@ fn storage_experiments(cluster: &SizedCluster) -> Vec<Subject> {
         let has_role = target == TargetRule::FOLLOWER || cluster.can_move_leader;
         let faults = cluster.faults.iter().filter(|fault| has_role && fault.strikes_storage());
         let usable = faults.filter(|fault| fault.targets.contains(&target));
-        experiments.extend(usable.map(|it| Subject::Storage { fault: it.name.clone(), target }));
+        experiments.extend(usable.map(|own| Subject::Storage { fault: own.name.clone(), target }));
     }
     experiments
 }
@@ -281,12 +285,14 @@ pub(crate) fn estimate(store: &Store, jobs: usize) -> Estimate {
 }
 
 fn estimate_within(store: &Store, jobs: usize, budget: Duration) -> Estimate {
-    let (trials, mut busy) = (trials(store, &store.clusters[0]), vec![Duration::ZERO; jobs.max(1)]);
+    let trials = trials(store, &store.clusters[0]);
+    let mut busy = vec![Duration::ZERO; jobs.max(1)];
     busy[0] = time_alone(budget) * store.workloads.len() as u32 + TRIAL_OVERHEAD;
     for (_, experiments) in &trials {
         busy.sort_unstable();
         busy[0] +=
-            experiments.iter().map(|it| it.time(store.timers)).sum::<Duration>() + TRIAL_OVERHEAD;
+            experiments.iter().map(|experiment| experiment.time(store.timers)).sum::<Duration>()
+                + TRIAL_OVERHEAD;
     }
     Estimate {
         experiments: trials.iter().map(|(_, experiments)| experiments.len()).sum::<usize>()

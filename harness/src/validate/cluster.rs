@@ -109,7 +109,8 @@ impl SizedCluster {
     pub(super) fn usable(&self, records: &[Record]) -> Self {
         let own = records.iter().filter(|record| record.trial.config.nodes == self.nodes);
         let outcomes = own.filter_map(|record| Some(&record.outcome.as_ref()?.run));
-        let unsupported = BTreeSet::from_iter(outcomes.flat_map(|it| it.unsupported.keys()));
+        let unsupported =
+            BTreeSet::from_iter(outcomes.flat_map(|outcome| outcome.unsupported.keys()));
         let mut cluster = self.clone();
         cluster.faults.retain(|fault| !unsupported.contains(&fault.name));
         for fault in &mut cluster.faults {

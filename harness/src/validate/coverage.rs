@@ -89,7 +89,9 @@ impl Coverage {
     pub(crate) fn with(mut self, records: &[Record]) -> Self {
         for record in records.iter().filter(|record| record.verdict().is_some()) {
             let Some(played) = record.played() else { continue };
-            for option in played.run.injections.iter().filter_map(|it| it.corruption.clone()) {
+            for option in
+                played.run.injections.iter().filter_map(|injection| injection.corruption.clone())
+            {
                 *self.corruptions.entry(option).or_default() += 1;
             }
             for (credits, experiment) in record.trial.credits.iter().zip(&played.run.experiments) {
@@ -103,7 +105,8 @@ impl Coverage {
 
     /// Forgets everything but the order in which rows were last done, for another build of the store.
     pub(super) fn for_new_build(self) -> Self {
-        let (build, mut last_builds) = (self.build + 1, self.last_builds);
+        let build = self.build + 1;
+        let mut last_builds = self.last_builds;
         let done = self.attempts.into_iter().filter(|(_, attempts)| attempts.finished > 0);
         last_builds.extend(done.map(|(name, _)| (name, build)));
         Self { build, last_builds, ..Self::default() }
@@ -132,11 +135,13 @@ impl Coverage {
         match &credit.goal {
             Goal::Choice { topic, name } => {
                 let is_conclusive = record.verdict() != Some(Verdict::Unknown);
-                let proven = injection.filter(|it| is_conclusive && it.effect == Effect::Proven);
+                let proven = injection
+                    .filter(|injection| is_conclusive && injection.effect == Effect::Proven);
                 let count = self.count_mut(*topic, name);
                 count.tried += 1;
                 count.proven += u32::from(proven.is_some());
-                count.challenges += u32::from(proven.is_some_and(|it| !it.challenged.is_empty()));
+                count.challenges +=
+                    u32::from(proven.is_some_and(|injection| !injection.challenged.is_empty()));
                 count.answered += u32::from(is_finished || has_violation);
                 if *topic == Topic::Situation {
                     self.add_time(name, experiment);

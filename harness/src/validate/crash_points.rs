@@ -150,7 +150,8 @@ pub(super) fn rows<'a>(
     coverage: &Coverage,
     timers: Timers,
 ) -> Vec<Row<'a>> {
-    let (points, mut rows) = (points_by_site(cluster, coverage), Vec::new());
+    let points = points_by_site(cluster, coverage);
+    let mut rows = Vec::new();
     for action in Action::all(cluster) {
         let mut queue = Vec::new();
         for (site, points) in &points {
@@ -174,7 +175,9 @@ fn rows_at<'a>(
     action: Action<'a>,
     time: Duration,
 ) -> Vec<((u8, Duration), Row<'a>)> {
-    let (mut points, mut rows, mut turn) = (points.to_vec(), Vec::new(), Duration::ZERO);
+    let mut points = points.to_vec();
+    let mut rows = Vec::new();
+    let mut turn = Duration::ZERO;
     points.sort_by_key(|point| action.rank(point.call));
     for point in points {
         for &side in action.sides(point.call) {
@@ -193,7 +196,8 @@ fn points_by_site<'a, 'c>(
     cluster: &'a SizedCluster,
     coverage: &'c Coverage,
 ) -> Vec<(Site<'a>, Vec<&'c CrashPoint>)> {
-    let (mut all, mut plain) = (Vec::new(), BTreeSet::new());
+    let mut all = Vec::new();
+    let mut plain = BTreeSet::new();
     for site in Site::all(cluster) {
         let is_own = |&point: &&'c CrashPoint| {
             let is_plain =

@@ -192,7 +192,8 @@ impl ValidationDir {
             link_latest(&parent, name.as_ref())?;
         } else if let Ok(within) = path.strip_prefix(results) {
             // The next validation, as on a suite's next night, continues where this one ends.
-            let (link, target) = (parent.join(&name), Path::new("../..").join(within));
+            let link = parent.join(&name);
+            let target = Path::new("../..").join(within);
             fs::create_dir_all(&parent)
                 .and_then(|()| std::os::unix::fs::symlink(target, &link))
                 .map_err(io_failure("link", &link))?;
@@ -345,7 +346,7 @@ impl ValidationDir {
         let outcome = Some(Outcome { took, ended_after: self.manifest.elapsed(), ..outcome });
         let record = Record { outcome, ..claim.record };
         let played = record.played().and_then(|played| played.within(0..usize::MAX, None));
-        if let Some(text) = played.and_then(|it| toml::to_string(&it).ok()) {
+        if let Some(text) = played.and_then(|scenario| toml::to_string(&scenario).ok()) {
             note_own_file(&path, "played.toml");
             write(&path.join("played.toml"), &text)?;
         }
@@ -380,8 +381,9 @@ pub(crate) fn find_finding(
     results: &Path,
     id: &str,
 ) -> Option<(PathBuf, scorecard::ScorecardFinding)> {
-    let entries =
-        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+    let entries = |path: PathBuf| {
+        fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
     // The links named `latest` lead to directories that are found anyway.
     let real = |path: PathBuf| entries(path).filter(|path| !path.is_symlink());
     let own = real(results.join(VALIDATIONS_DIR)).flat_map(real);
@@ -392,7 +394,7 @@ pub(crate) fn find_finding(
         let finding = card.findings.into_iter().find(|finding| finding.id() == id)?;
         Some((card.started, path, finding))
     });
-    found.max_by_key(|it| it.0).map(|(_, path, finding)| (path, finding))
+    found.max_by_key(|candidate| candidate.0).map(|(_, path, finding)| (path, finding))
 }
 
 /// Summarizes a run directory that has results.

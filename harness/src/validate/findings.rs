@@ -46,10 +46,10 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
         }
     }
     // Of two that explain each other, the one that has had reduction trials stays, or else the earlier.
-    candidates.sort_by_key(|it| {
-        let ended = it.first.outcome.as_ref().map(|outcome| outcome.ended_after);
-        let harshness = it.reduced.map(|_| Violation::harshness_of(it.columns()));
-        (it.symptom.rank(), it.reduced.is_none(), harshness, ended)
+    candidates.sort_by_key(|candidate| {
+        let ended = candidate.first.outcome.as_ref().map(|outcome| outcome.ended_after);
+        let harshness = candidate.reduced.map(|_| Violation::harshness_of(candidate.columns()));
+        (candidate.symptom.rank(), candidate.reduced.is_none(), harshness, ended)
     });
     let mut findings: Vec<FindingGroup<'_>> = Vec::new();
     for candidate in candidates {
@@ -59,7 +59,8 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
             None => findings.push(candidate),
         }
     }
-    findings.sort_by_key(|it| (it.impact(store), it.faults_needed(store), it.key));
+    findings
+        .sort_by_key(|finding| (finding.impact(store), finding.faults_needed(store), finding.key));
     findings
 }
 
@@ -81,7 +82,8 @@ impl<'a> FindingGroup<'a> {
         symptom: Violation<'a>,
         records: &'a [Record],
     ) -> Self {
-        let (key, main) = (FindingKey { trial: first.number, position }, symptom.violation);
+        let key = FindingKey { trial: first.number, position };
+        let main = symptom.violation;
         let recurrence_from = |record: &Record| {
             Recurrence::of(&main.signature, record.checked_run().expect("it has a violation"))
         };
@@ -145,7 +147,8 @@ impl<'a> FindingGroup<'a> {
     /// still told apart from one that has only been seen with some.
     fn is_indistinguishable_from(&self, other: &Self) -> bool {
         let are_unreduced = self.reduced.is_none() && other.reduced.is_none();
-        let (own, others) = (self.suspects(), other.suspects());
+        let own = self.suspects();
+        let others = other.suspects();
         let is_same_anomaly = self.main.signature.anomaly == other.main.signature.anomaly;
         let may_share_cause =
             !own.is_disjoint(&others) || is_same_anomaly && own.is_empty() == others.is_empty();
@@ -226,7 +229,9 @@ impl<'a> FindingGroup<'a> {
     pub(super) fn faults_needed(&self, store: &Store) -> FaultsNeeded {
         let mut injections = self.causes.clone();
         let (round, _) = self.simplest().round();
-        injections.retain(|it| it.place.experiment < round && !store.is_bulk_load(&it.fault));
+        injections.retain(|injection| {
+            injection.place.experiment < round && !store.is_bulk_load(&injection.fault)
+        });
         FaultsNeeded::of(&injections)
     }
 
@@ -269,7 +274,8 @@ impl<'a> FindingGroup<'a> {
     /// The number of trials that showed it without being meant to.
     pub(super) fn occurrences_in_search(&self) -> usize {
         let trials = self.occurrences.iter().map(|(record, _)| record);
-        let searching = trials.filter(|it| !matches!(it.trial.purpose, Purpose::Reduction { .. }));
+        let searching =
+            trials.filter(|record| !matches!(record.trial.purpose, Purpose::Reduction { .. }));
         BTreeSet::from_iter(searching.map(|record| record.number)).len()
     }
 }

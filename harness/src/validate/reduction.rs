@@ -27,7 +27,8 @@ pub(super) fn investigate<'a>(
     records: &'a [Record],
     store: &Store,
 ) -> Investigation<'a> {
-    let (first, purpose) = (finding.first, Purpose::Reduction { finding: finding.key() });
+    let first = finding.first;
+    let purpose = Purpose::Reduction { finding: finding.key() };
     let own = Vec::from_iter(records.iter().filter(|record| record.trial.purpose == purpose));
     let mut ended = own.clone();
     ended.retain(|record| record.end().is_some_and(|end| *end != End::CutOff));
@@ -40,7 +41,8 @@ pub(super) fn investigate<'a>(
     sizes.sort_unstable();
     let is_idle = own.iter().all(|record| record.outcome.is_some());
     let from = |occurrence: &'a Record, violation| {
-        let (config, played) = (&occurrence.trial.config, occurrence.played());
+        let config = &occurrence.trial.config;
+        let played = occurrence.played();
         let origin = Origin { config, violation, played, sizes: sizes.clone(), repeats: REPEATS };
         let reduction = origin.reduce(&attempts);
         let [next, confirmation] = [&reduction.next, &reduction.confirmation].map(|config| {

@@ -43,10 +43,11 @@ impl Validation<'_> {
         let groups = group(self.records, self.store);
         let findings = Vec::from_iter(groups.iter().map(|group| self.describe(group)));
         let trials =
-            self.records.iter().filter_map(|it| result(self.store, it, &groups, &findings));
+            self.records.iter().filter_map(|record| result(self.store, record, &groups, &findings));
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
-        for (group, finding) in groups.iter().zip(&findings).filter(|(_, it)| !it.reduced) {
+        for (group, finding) in groups.iter().zip(&findings).filter(|(_, finding)| !finding.reduced)
+        {
             judgement.guarantees.suspect(&finding.id(), &group.columns(), finding.first_trial);
         }
         let outcomes = || self.checked().map(|(_, outcome)| outcome);
@@ -101,12 +102,13 @@ impl Validation<'_> {
         let family =
             |name: &str| (!self.store.is_bulk_load(name)).then(|| self.store.family_of(name));
         let mut seen = BTreeSet::new();
-        let faults = played.faults().filter(|it| family(&it.kind).is_some());
-        let faults = Vec::from_iter(faults.filter(|it| seen.insert(*it)).cloned());
+        let faults = played.faults().filter(|spec| family(&spec.kind).is_some());
+        let faults = Vec::from_iter(faults.filter(|spec| seen.insert(*spec)).cloned());
         // Causes were added before their consequences.
         let mut seen = BTreeSet::new();
-        let symptoms = finding.occurrences.iter().map(|(_, it)| &it.signature.anomaly);
-        let symptoms = Vec::from_iter(symptoms.filter(|it| seen.insert(*it)).cloned());
+        let symptoms =
+            finding.occurrences.iter().map(|(_, violation)| &violation.signature.anomaly);
+        let symptoms = Vec::from_iter(symptoms.filter(|anomaly| seen.insert(*anomaly)).cloned());
         let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
@@ -124,7 +126,7 @@ impl Validation<'_> {
                 .first
                 .outcome
                 .as_ref()
-                .map_or(0, |it| it.ended_after.as_secs()),
+                .map_or(0, |outcome| outcome.ended_after.as_secs()),
             workload: finding.main.workload.clone().unwrap_or(match &config.workloads[..] {
                 [only] => only.clone(),
                 _ => "mixed".into(),
@@ -132,7 +134,7 @@ impl Validation<'_> {
             nodes: config.nodes,
             faults,
             rounds,
-            families: finding.suspects().iter().map(|it| it.title().into()).collect(),
+            families: finding.suspects().iter().map(|column| column.title().into()).collect(),
             settings: config.settings.clone(),
             reduced: reduction.is_complete,
             repeats: reduction.repeats,
@@ -158,7 +160,8 @@ impl Validation<'_> {
     /// Returns what can be tested here. Only a `valid` trial can show that something cannot.
     fn scope(&self) -> Scope {
         let valid = || self.checked().filter(|(verdict, _)| *verdict == Verdict::Valid);
-        let works = |need: &String| valid().all(|(_, it)| !it.unsupported.contains_key(need));
+        let works =
+            |need: &String| valid().all(|(_, outcome)| !outcome.unsupported.contains_key(need));
         let columns = self.columns(works);
         let unsupported = &self.columns(|_| true) - &columns;
         Scope { unsupported, ..scope(self.store, columns, &self.coverage()) }
@@ -183,7 +186,8 @@ impl Validation<'_> {
 
     /// Whether every site has been surveyed without the store passing any point.
     fn shows_no_crash_points(&self) -> bool {
-        let (coverage, sites) = (self.coverage(), Site::all(&self.store.clusters[0]));
+        let coverage = self.coverage();
+        let sites = Site::all(&self.store.clusters[0]);
         !sites.is_empty() && sites.iter().all(|site| coverage.has_no_points(&site.name()))
     }
 
@@ -212,7 +216,8 @@ impl Validation<'_> {
             self.records.iter().filter(|record| record.trial.purpose == Purpose::Baseline);
         let outcomes = baseline.filter_map(Record::checked_run);
         let outcomes = outcomes.filter(|outcome| !outcome.failover_ns.is_empty());
-        let mut times = Vec::from_iter(outcomes.clone().flat_map(|it| &it.failover_ns).copied());
+        let mut times =
+            Vec::from_iter(outcomes.clone().flat_map(|outcome| &outcome.failover_ns).copied());
         times.sort_unstable();
         Some(Failovers {
             count: times.len() as u64,
@@ -225,15 +230,19 @@ impl Validation<'_> {
     fn depth(&self) -> Depth {
         let coverage = self.coverage();
         let all = self.checked().flat_map(|(_, outcome)| &outcome.injections);
-        let moves =
-            self.faults().flat_map(|it| it.targets.iter().map(|&target| it.move_name(target)));
+        let moves = self
+            .faults()
+            .flat_map(|fault| fault.targets.iter().map(|&target| fault.move_name(target)));
         let moves = BTreeSet::from_iter(moves);
 
-        let sizes =
-            self.records.iter().filter(|it| it.verdict().is_some()).map(|it| it.trial.config.nodes);
+        let sizes = self
+            .records
+            .iter()
+            .filter(|record| record.verdict().is_some())
+            .map(|record| record.trial.config.nodes);
         Depth {
-            injections: all.filter(|it| it.effect == Effect::Proven).count() as u64,
-            moves_tried: coverage.proven(Topic::Move).filter(|it| moves.contains(*it)).count()
+            injections: all.filter(|injection| injection.effect == Effect::Proven).count() as u64,
+            moves_tried: coverage.proven(Topic::Move).filter(|tried| moves.contains(*tried)).count()
                 as u64,
             moves: moves.len() as u64,
             experiments: self.records.iter().map(Record::finished_experiments).sum::<usize>()
@@ -257,18 +266,21 @@ impl Validation<'_> {
             }
         }
         let injections = || self.checked().flat_map(|(_, outcome)| &outcome.injections);
-        let mut unproven = BTreeSet::from_iter(self.faults().map(|it| it.name.clone()));
+        let mut unproven = BTreeSet::from_iter(self.faults().map(|fault| fault.name.clone()));
         unproven.retain(|name| {
-            !injections().any(|it| it.fault == *name && it.effect == Effect::Proven)
+            !injections()
+                .any(|injection| injection.fault == *name && injection.effect == Effect::Proven)
                 && !unsupported.values().any(|faults| faults.contains(name))
         });
-        let (unproven, untried) =
-            unproven.into_iter().partition(|name| injections().any(|it| it.fault == *name));
+        let (unproven, untried) = unproven
+            .into_iter()
+            .partition(|name| injections().any(|injection| injection.fault == *name));
         let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
         let run =
             BTreeSet::from_iter(valid.flat_map(|record| record.trial.config.workloads.clone()));
         let unrun =
-            &BTreeSet::from_iter(self.store.workloads.iter().map(|it| it.name.clone())) - &run;
+            &BTreeSet::from_iter(self.store.workloads.iter().map(|workload| workload.name.clone()))
+                - &run;
 
         let mut omit = |noun, names: BTreeSet<String>, why: &str| {
             if !names.is_empty() {
@@ -330,7 +342,8 @@ impl Validation<'_> {
 
 /// Returns the least number of writes that a trial lost, in all its workloads, if any can tell.
 fn lost_writes(outcome: &RunSummary) -> Option<u64> {
-    let is_loss = |it: &&FindingRecord| AnomalyKind::from(it.signature.anomaly.as_str()).is_loss();
+    let is_loss =
+        |finding: &&FindingRecord| AnomalyKind::from(finding.signature.anomaly.as_str()).is_loss();
     let seen = outcome.findings.iter().filter(is_loss).map(|loss| loss.count).max();
     outcome.lost_writes.or(seen)
 }
@@ -338,8 +351,10 @@ fn lost_writes(outcome: &RunSummary) -> Option<u64> {
 /// Returns the scope of a table with some columns.
 pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverage) -> Scope {
     let site = Site::taking_writes(&store.clusters[0]).name();
-    let (guarantees, waived) = (store.guarantees(), store.waived.clone());
-    let (unsupported, writes_unseen) = (BTreeSet::new(), coverage.has_no_points(&site));
+    let guarantees = store.guarantees();
+    let waived = store.waived.clone();
+    let unsupported = BTreeSet::new();
+    let writes_unseen = coverage.has_no_points(&site);
     Scope {
         columns,
         unsupported,
@@ -352,7 +367,8 @@ pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverag
 
 /// Returns the table of a scorecard, without the ids of its findings.
 pub(super) fn table(store: &Store, scope: &Scope, records: &[Record]) -> GuaranteeTable {
-    let trials = Vec::from_iter(records.iter().filter_map(|it| result(store, it, &[], &[])));
+    let trials =
+        Vec::from_iter(records.iter().filter_map(|record| result(store, record, &[], &[])));
     Judgement::new(scope, &trials, None).guarantees
 }
 
@@ -364,7 +380,8 @@ fn result<'a>(
     groups: &[FindingGroup<'_>],
     findings: &[scorecard::ScorecardFinding],
 ) -> Option<TrialResult<'a>> {
-    let (verdict, run) = (record.verdict()?, record.checked_run()?);
+    let verdict = record.verdict()?;
+    let run = record.checked_run()?;
     let id = |found: &FindingRecord| {
         let own = groups.iter().zip(findings).find(|(group, _)| group.has(found));
         own.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())

@@ -82,8 +82,9 @@ pub(super) struct Variant {
 impl StoreWorkload {
     /// Whether it has the store keep leases or locks.
     pub(super) fn has_timers(&self) -> bool {
-        let is_timed =
-            |it: &Guarantee| matches!(it, Guarantee::MutualExclusion | Guarantee::LeaseExpiry);
+        let is_timed = |guarantee: &Guarantee| {
+            matches!(guarantee, Guarantee::MutualExclusion | Guarantee::LeaseExpiry)
+        };
         self.guarantees.iter().any(is_timed)
     }
 
@@ -97,7 +98,8 @@ impl Store {
     /// have more nodes than the test has.
     pub(crate) fn new(test: &Test, base: &Plan, consent: Consent, may_grow: bool) -> Self {
         let Test { plan, system, registry, .. } = test;
-        let (info, nodes) = (system.info(), plan.cluster.nodes.len());
+        let info = system.info();
+        let nodes = plan.cluster.nodes.len();
         let (mut workloads, mut no_workloads) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
         let mut longest = info.longest_timer.unwrap_or_default();
         for (&name, workload) in &registry.workloads {
@@ -137,7 +139,8 @@ impl Store {
             }
         }
         let is_free = |name: &String| !plan.system.set.contains_key(name) && !info.attached;
-        let (mut stress, mut alternatives) = (info.stress.clone(), info.alternatives.clone());
+        let mut stress = info.stress.clone();
+        let mut alternatives = info.alternatives.clone();
         stress.retain(|name, _| is_free(name));
         alternatives.retain(|name, _| is_free(name));
         let mut left_out = Vec::new();
@@ -147,7 +150,7 @@ impl Store {
         }
         let services = plan.cluster.nodes.iter().flat_map(|node| system.services(node));
         let spared = BTreeSet::from_iter(services.flat_map(|service| service.unverified));
-        let has_damage = clusters[0].faults.iter().any(|it| it.family == FaultFamily::Damage);
+        let has_damage = clusters[0].faults.iter().any(|fault| fault.family == FaultFamily::Damage);
         if has_damage && !spared.is_empty() {
             let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
             left_out.push(Omission { what, why: "the store does not verify these files".into() });
@@ -186,14 +189,18 @@ impl Store {
     pub(super) fn guarantees(&self) -> BTreeSet<Guarantee> {
         let all = self.workloads.iter().flat_map(|workload| workload.guarantees.clone());
         // A guarantee that needs a failover cannot be tested where none can be seen.
-        all.filter(|&it| it != Guarantee::OneLeader || self.clusters[0].can_move_leader).collect()
+        all.filter(|&guarantee| {
+            guarantee != Guarantee::OneLeader || self.clusters[0].can_move_leader
+        })
+        .collect()
     }
 
     /// Returns the names of the workloads that can run together, then of each that runs alone.
     pub(super) fn groups(&self) -> Vec<Vec<String>> {
-        let (mixing, solitary): (Vec<_>, Vec<_>) = self.workloads.iter().partition(|it| it.mixes);
-        let mut groups = vec![Vec::from_iter(mixing.iter().map(|it| it.name.clone()))];
-        groups.extend(solitary.iter().map(|it| vec![it.name.clone()]));
+        let (mixing, solitary): (Vec<_>, Vec<_>) =
+            self.workloads.iter().partition(|workload| workload.mixes);
+        let mut groups = vec![Vec::from_iter(mixing.iter().map(|workload| workload.name.clone()))];
+        groups.extend(solitary.iter().map(|workload| vec![workload.name.clone()]));
         groups.retain(|group| !group.is_empty());
         groups
     }
@@ -259,8 +266,11 @@ impl Store {
         plan.system.set.extend(config.settings.clone());
         plan.workload =
             WorkloadPlan { name: config.workloads.join(","), ..WorkloadPlan::default() };
-        let workloads = || self.workloads.iter().filter(|it| config.workloads.contains(&it.name));
-        plan.system.guarantee_overrides.retain(|one| workloads().any(|it| it.can_check(one)));
+        let workloads =
+            || self.workloads.iter().filter(|workload| config.workloads.contains(&workload.name));
+        plan.system
+            .guarantee_overrides
+            .retain(|one| workloads().any(|workload| workload.can_check(one)));
         (plan.load.concurrency, plan.load.rate) = (config.concurrency, config.rate);
         (plan.limits.time, plan.fail_fast) = (config.time, true);
         // Many trials have faults that cause no failover. The scorecard shows which ones did.
@@ -270,19 +280,24 @@ impl Store {
 
     /// Whether a size of cluster has one replica, although the user's has more.
     pub(super) fn is_unreplicated(&self, nodes: usize) -> bool {
-        let is_lone = self.clusters.iter().any(|it| it.nodes == nodes && it.replicas == 1);
+        let is_lone =
+            self.clusters.iter().any(|cluster| cluster.nodes == nodes && cluster.replicas == 1);
         is_lone && self.clusters[0].replicas > 1
     }
 
     /// Whether a fault is an operation that only adds load.
     pub(super) fn is_bulk_load(&self, fault: &str) -> bool {
         let mut faults = self.clusters.iter().flat_map(|cluster| &cluster.faults);
-        faults.any(|it| it.name == fault && it.operation == Some(deposed_core::Operation::Load))
+        faults.any(|usable| {
+            usable.name == fault && usable.operation == Some(deposed_core::Operation::Load)
+        })
     }
 
     pub(super) fn family_of(&self, fault: &str) -> FaultFamily {
         let mut faults = self.clusters.iter().flat_map(|cluster| &cluster.faults);
-        faults.find(|it| it.name == fault).map_or(FaultFamily::Other, |it| it.family)
+        faults
+            .find(|usable| usable.name == fault)
+            .map_or(FaultFamily::Other, |usable| usable.family)
     }
 }
 

@@ -116,7 +116,7 @@ fn play_with(
     let end_ms = config.time.as_secs() * STEPS_PER_SECOND as u64 * 1000;
     let mut now_ms = 0;
     for (experiment, planned) in
-        config.faults.scenario.iter().flat_map(|it| &it.experiments).enumerate()
+        config.faults.scenario.iter().flat_map(|scenario| &scenario.experiments).enumerate()
     {
         if now_ms >= end_ms {
             break;
@@ -179,7 +179,7 @@ fn inject(store: &Store, spec: &deposed_core::FaultSpec, place: Place, begin_ms:
     };
     if let Some(trigger) = &spec.trigger {
         let mut points = crash_points();
-        points.retain(|it| it.call != PointCall::Rename || !spec.is_at_first_start());
+        points.retain(|point| point.call != PointCall::Rename || !spec.is_at_first_start());
         injected.listed = Some(points);
         if trigger.pattern == "/" {
             injected.effect = Effect::Skipped;
@@ -222,8 +222,13 @@ fn applied(record: &Record) -> impl Iterator<Item = &Injected> {
 
 /// Gives a trial a violation at the first injection that `is_cause` selects, if there is one.
 fn violate(outcome: &mut Outcome, anomaly: &str, is_cause: impl Fn(&Injected) -> bool) {
-    let proven = |it: &Injected| it.effect == Effect::Proven;
-    let Some(at) = outcome.run.injections.iter().position(|it| proven(it) && is_cause(it)) else {
+    let proven = |injection: &Injected| injection.effect == Effect::Proven;
+    let Some(at) = outcome
+        .run
+        .injections
+        .iter()
+        .position(|injection| proven(injection) && is_cause(injection))
+    else {
         return;
     };
     let time_ms = outcome.run.injections[at].begin_ms;
@@ -265,7 +270,8 @@ fn simulate_for(
     earlier: &Coverage,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
-    let (mut records, mut now) = (Vec::<Record>::new(), Duration::ZERO);
+    let mut records = Vec::<Record>::new();
+    let mut now = Duration::ZERO;
     // The outcome that each running trial will have, with its position among the records.
     let mut running: Vec<(usize, Outcome)> = Vec::new();
     loop {
@@ -318,7 +324,8 @@ fn any_walk() -> Record {
 }
 
 fn scorecard(records: &[Record]) -> Scorecard {
-    let (plan, store) = (test_of("toy").plan, &*TOY_STORE);
+    let plan = test_of("toy").plan;
+    let store = &*TOY_STORE;
     let manifest = &Manifest::new(plan, MINUTE);
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
         .scorecard(MINUTE, None)
@@ -353,9 +360,11 @@ fn every_trial_for_every_bundled_store_has_a_valid_plan() {
 /// for at least `time` without a change of the load.
 fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
     let mut found = Vec::new();
-    let scenarios = records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref());
+    let scenarios =
+        records.iter().filter_map(|record| record.trial.config.faults.scenario.as_ref());
     for experiment in scenarios.flat_map(|scenario| &scenario.experiments) {
-        let (mut victim, mut active) = ("", Vec::new());
+        let mut victim = "";
+        let mut active = Vec::new();
         for step in experiment.steps() {
             match step {
                 Step::Victim(rule) => victim = TargetRule::Node(*rule).name(),
@@ -405,7 +414,8 @@ fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
     let mut store = store_of("etcd");
     store.timers.clock_error = Duration::from_millis(100);
     // etcd fails over in 3 s, and a lease of 3 s may end 5 s late.
-    let (timers, budget) = (Duration::from_secs(11), default_budget(&store));
+    let timers = Duration::from_secs(11);
+    let budget = default_budget(&store);
     let families = ["pause", "partition", "kill", "disk-power-loss", "packets", "disk-full"];
     let mut expected = vec!["disk-power-loss:all".to_owned()];
     for fault in families.into_iter().chain(["clock:jump=-125000ms", "clock:jump=125000ms"]) {
@@ -426,7 +436,7 @@ fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
             outcome.run = play_with(&store, &trial.config, |_, _| false).run
         };
         let mut records = simulate_for(budget, seed, &store, &Coverage::default(), flawless);
-        records.retain(|it| it.outcome.as_ref().unwrap().ended_after <= budget / 3);
+        records.retain(|record| record.outcome.as_ref().unwrap().ended_after <= budget / 3);
         let played = faults_longer_than(timers, &records);
         assert_eq!(played[0], "pause:leader");
         for fault in &expected {
@@ -446,16 +456,19 @@ fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     assert!(slow.length > 3 * MINUTE && slow.budget() >= slow.length * faults as u32 * 3);
 
     // The first trials are still running when the next is chosen.
-    let (mut records, earlier, budget) = (Vec::new(), &Coverage::default(), slow.budget());
+    let mut records = Vec::new();
+    let earlier = &Coverage::default();
+    let budget = slow.budget();
     for number in 1..=store.groups().len() + 2 {
-        let (store, remaining) = (&store, budget);
+        let store = &store;
+        let remaining = budget;
         let search =
             Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None };
         records.push(Record { number, trial: search.next().unwrap(), outcome: None });
     }
     let (alone, with_faults) = records.split_at(store.groups().len());
-    assert!(alone.iter().all(|it| it.trial.purpose == Purpose::Contention));
-    assert!(with_faults.iter().all(|it| it.trial.purpose == Purpose::Baseline));
+    assert!(alone.iter().all(|record| record.trial.purpose == Purpose::Contention));
+    assert!(with_faults.iter().all(|record| record.trial.purpose == Purpose::Baseline));
     assert_ne!(with_faults[0].trial.credits, with_faults[1].trial.credits);
 }
 
@@ -534,7 +547,7 @@ fn the_quorum_is_tested_after_the_largest_minority_was_out() {
     let scenarios = healthy(0).iter().filter(|record| record.trial.config.nodes == 5);
     let mut experiments = scenarios
         .flat_map(|record| &record.trial.config.faults.scenario)
-        .flat_map(|it| &it.experiments);
+        .flat_map(|scenario| &scenario.experiments);
     assert!(experiments.any(|experiment| {
         let removals =
             experiment.faults().filter(|spec| spec.kind == deposed_core::MEMBERSHIP_FAULT);
@@ -547,9 +560,9 @@ fn the_quorum_is_tested_after_the_largest_minority_was_out() {
 fn the_baseline_gets_past_a_finding_and_comes_before_its_reductions() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
-            violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
+            violate(outcome, "lease-overlap", |injection| injection.family == FaultFamily::Pause);
         });
-        let before = records.iter().position(|it| is_reduction(&it)).unwrap();
+        let before = records.iter().position(|record| is_reduction(&record)).unwrap();
         let coverage = Coverage::default().with(&records[..before]);
         assert_eq!(
             coverage.counts[&Topic::Baseline].len(),
@@ -562,10 +575,11 @@ fn the_baseline_gets_past_a_finding_and_comes_before_its_reductions() {
 fn most_walks_get_past_a_finding_that_needs_no_fault() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {
-            if trial.config.workloads.iter().any(|it| it == "register") {
+            if trial.config.workloads.iter().any(|name| name == "register") {
                 let found =
                     FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
-                let (workload, first_ms) = (Some("register".into()), Some(0));
+                let workload = Some("register".into());
+                let first_ms = Some(0);
                 outcome.run.findings =
                     vec![FindingRecord { workload, first_ms, observed_ms: first_ms, ..found }];
                 outcome.end = End::Checked { verdict: Verdict::Invalid };
@@ -574,27 +588,35 @@ fn most_walks_get_past_a_finding_that_needs_no_fault() {
                 }
             }
         });
-        let walks = Vec::from_iter(records.iter().filter(|it| it.trial.purpose == Purpose::Walk));
-        let valid = walks.iter().filter(|it| it.verdict() == Some(Verdict::Valid)).count();
+        let walks =
+            Vec::from_iter(records.iter().filter(|record| record.trial.purpose == Purpose::Walk));
+        let valid = walks.iter().filter(|record| record.verdict() == Some(Verdict::Valid)).count();
         assert!(valid * 2 > walks.len(), "{valid} of {}", walks.len());
-        assert!(walks.iter().all(|it| applied(it).count() > 0));
+        assert!(walks.iter().all(|record| applied(record).count() > 0));
     });
 }
 
 #[test]
 fn a_fault_that_breaks_one_workload_still_challenges_the_others() {
     for_each_seed(|seed| {
-        let (store, earlier) = (&*TOY_STORE, &Coverage::default());
+        let store = &*TOY_STORE;
+        let earlier = &Coverage::default();
         let records = simulate_with(seed, store, earlier, |trial, outcome| {
-            if trial.config.workloads.iter().any(|it| it == "lock") {
-                violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
-                outcome.run.findings.iter_mut().for_each(|it| it.workload = Some("lock".into()));
+            if trial.config.workloads.iter().any(|name| name == "lock") {
+                violate(outcome, "lease-overlap", |injection| {
+                    injection.family == FaultFamily::Pause
+                });
+                outcome
+                    .run
+                    .findings
+                    .iter_mut()
+                    .for_each(|finding| finding.workload = Some("lock".into()));
             }
         });
-        let mut mixed = records.iter().filter(|it| it.trial.config.workloads.len() > 1);
+        let mut mixed = records.iter().filter(|record| record.trial.config.workloads.len() > 1);
         let pauses = Column::Family(FaultFamily::Pause);
-        assert!(mixed.any(|it| it.verdict() == Some(Verdict::Valid)
-            && applied(it).any(|injection| injection.column() == pauses)));
+        assert!(mixed.any(|record| record.verdict() == Some(Verdict::Valid)
+            && applied(record).any(|injection| injection.column() == pauses)));
     });
 }
 
@@ -604,18 +626,28 @@ fn walks_begin_with_the_column_that_lacks_a_challenge() {
         let mut store = store_of("toy");
         store.clusters.truncate(1);
         let records = simulate_with(seed, &store, &Coverage::default(), |_, outcome| {
-            for injection in
-                outcome.run.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
+            for injection in outcome
+                .run
+                .injections
+                .iter_mut()
+                .filter(|injection| injection.family == FaultFamily::Packets)
             {
                 injection.challenged.remove(&Guarantee::Durability);
             }
         });
-        let walks = records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
+        let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
         // The earlier walks still have other cells to fill.
         let later = walks.clone().skip(walks.count() / 2);
-        for walk in later.filter(|it| it.trial.config.workloads.len() > 1) {
-            let first =
-                walk.trial.config.faults.scenario.iter().flat_map(|it| it.faults()).next().unwrap();
+        for walk in later.filter(|record| record.trial.config.workloads.len() > 1) {
+            let first = walk
+                .trial
+                .config
+                .faults
+                .scenario
+                .iter()
+                .flat_map(|scenario| scenario.faults())
+                .next()
+                .unwrap();
             assert_eq!(store.family_of(&first.kind), FaultFamily::Packets, "trial {}", walk.number);
         }
     });
@@ -624,11 +656,13 @@ fn walks_begin_with_the_column_that_lacks_a_challenge() {
 #[test]
 fn only_the_trials_with_an_upgrade_get_the_second_build() {
     for_each_seed(|seed| {
-        let (registry, consent) = (Registry::builtin(), Consent::default());
+        let registry = Registry::builtin();
+        let consent = Consent::default();
         let mut base = Plan { cluster: plan::embedded_lab(3), ..Plan::new("etcd", 1) };
         base.system.upgrade = Some(deposed_core::BuildChoice::Version("3.5".into()).into());
         let test = plan::validate(base.clone(), &registry, consent).unwrap();
-        let (store, mut seen) = (Store::new(&test, &base, consent, true), BTreeSet::new());
+        let store = Store::new(&test, &base, consent, true);
+        let mut seen = BTreeSet::new();
         for record in simulate_with(seed, &store, &Coverage::default(), |_, _| {}) {
             let plan = store.plan(&record.trial.config, &base, 1);
             assert_eq!(plan.system.upgrade.is_some(), plan.has_upgrade());
@@ -691,9 +725,10 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
             store.clusters.truncate(1);
             let records = simulate_with(seed, &store, &Coverage::default(), |_, _| {});
             let scenarios =
-                records.iter().filter_map(|it| it.trial.config.faults.scenario.as_ref());
-            let mut specs =
-                BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(ToString::to_string)));
+                records.iter().filter_map(|record| record.trial.config.faults.scenario.as_ref());
+            let mut specs = BTreeSet::from_iter(
+                scenarios.flat_map(|scenario| scenario.faults().map(ToString::to_string)),
+            );
             specs.retain(|spec| spec.starts_with("corrupt") || spec.starts_with("wipe"));
             Vec::from_iter(specs)
         };
@@ -708,7 +743,9 @@ fn walks_use_both_the_default_and_the_alternative_of_an_option() {
     for_each_seed(|seed| {
         let records = healthy(seed);
         let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
-        let uses = Vec::from_iter(walks.map(|it| it.trial.config.settings.contains_key("session")));
+        let uses = Vec::from_iter(
+            walks.map(|record| record.trial.config.settings.contains_key("session")),
+        );
         assert!(uses[0] != uses[1], "{uses:?}");
     });
 }
@@ -731,8 +768,11 @@ fn rows_played(records: &[Record]) -> Vec<&str> {
 
 /// Runs nothing but the table of crash points, as `--budget full` does.
 fn finish_table(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
-    let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 600 * MINUTE);
-    let (mut records, focus) = (Vec::new(), Some(Focus::CrashPoints));
+    let store = &*TOY_STORE;
+    let earlier = &Coverage::default();
+    let budget = 600 * MINUTE;
+    let mut records = Vec::new();
+    let focus = Some(Focus::CrashPoints);
     loop {
         let search =
             Search { store, seed: 1, records: &records, earlier, budget, remaining: budget, focus };
@@ -746,7 +786,8 @@ fn finish_table(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
 #[test]
 fn a_full_budget_plays_every_row_once_and_renames_before_writes_and_log_lines() {
     let records = finish_table(|_, _| {});
-    let (played, table) = (rows_played(&records), scorecard(&records).depth.crash_points);
+    let played = rows_played(&records);
+    let table = scorecard(&records).depth.crash_points;
     assert_eq!((table.rows_done, table.rows_open), (table.rows, 0));
     assert_eq!(played.len() as u64, table.rows);
     for action in
@@ -764,9 +805,16 @@ fn a_full_budget_plays_every_row_once_and_renames_before_writes_and_log_lines() 
 
 #[test]
 fn a_row_does_not_count_if_its_trial_was_inconclusive_or_ended_before_its_ending() {
-    let inconclusive: fn(&mut Outcome) = |it| it.end = End::Checked { verdict: Verdict::Unknown };
+    let inconclusive: fn(&mut Outcome) =
+        |outcome| outcome.end = End::Checked { verdict: Verdict::Unknown };
     let cut_short: fn(&mut Outcome) = |outcome| {
-        let time_ms = outcome.run.injections.iter().find(|it| is_at_rename(it)).unwrap().begin_ms;
+        let time_ms = outcome
+            .run
+            .injections
+            .iter()
+            .find(|injection| is_at_rename(injection))
+            .unwrap()
+            .begin_ms;
         cut_off(&mut outcome.run, time_ms);
     };
     for spoil in [inconclusive, cut_short] {
@@ -783,7 +831,8 @@ fn a_row_does_not_count_if_its_trial_was_inconclusive_or_ended_before_its_ending
 
 #[test]
 fn the_next_validation_and_that_of_a_new_build_begin_with_the_rows_that_were_left() {
-    let (done, earlier) = (rows_played(healthy(0)), Coverage::default().with(healthy(0)));
+    let done = rows_played(healthy(0));
+    let earlier = Coverage::default().with(healthy(0));
     for earlier in [earlier.clone(), earlier.for_new_build()] {
         let records = simulate_with(1, &TOY_STORE, &earlier, |_, _| {});
         let mut next = rows_played(&records);
@@ -809,8 +858,9 @@ fn a_rare_finding_is_made_frequent_and_then_reduced() {
     for_each_seed(|seed| {
         let is_first = std::cell::Cell::new(true);
         let records = simulate(seed, |trial, outcome| {
-            let is_cause = |it: &Injected| it.family == FaultFamily::Partition;
-            let rounds = trial.config.faults.scenario.as_ref().map_or(0, |it| it.round().1);
+            let is_cause = |injection: &Injected| injection.family == FaultFamily::Partition;
+            let rounds =
+                trial.config.faults.scenario.as_ref().map_or(0, |scenario| scenario.round().1);
             if outcome.run.injections.iter().any(is_cause) && (is_first.take() || rounds > 3) {
                 violate(outcome, "duplicate-apply", is_cause);
             }
@@ -824,7 +874,10 @@ fn a_rare_finding_is_made_frequent_and_then_reduced() {
 fn the_scorecard_says_so_if_no_walk_could_force_a_snapshot() {
     for_each_seed(|seed| {
         let is_left_out = |records: &[Record]| {
-            scorecard(records).left_out.iter().any(|it| it.what == "catching up from a snapshot")
+            scorecard(records)
+                .left_out
+                .iter()
+                .any(|omission| omission.what == "catching up from a snapshot")
         };
         assert!(!is_left_out(healthy(seed)));
         let give_up = |trial: &Trial, outcome: &mut Outcome| {
@@ -854,7 +907,8 @@ fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
                 outcome.run.single_stall_ms = Some(outcome.run.injections[10].begin_ms);
             }
         });
-        let is_repetition = |it: &&Record| matches!(it.trial.purpose, Purpose::Stall { .. });
+        let is_repetition =
+            |record: &&Record| matches!(record.trial.purpose, Purpose::Stall { .. });
         let repeating = Vec::from_iter(records.iter().filter(is_repetition));
         let [again] = repeating[..] else { panic!("expected one repetition") };
         let scenario = again.trial.config.faults.scenario.as_ref().unwrap();
@@ -871,11 +925,14 @@ fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
-            violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
+            violate(outcome, "lost-element", |injection| {
+                injection.family == FaultFamily::Partition
+            });
             violate(outcome, "replica-divergence", is_at_rename);
         });
         let findings = findings_of(&records);
-        let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.main.signature.anomaly));
+        let names =
+            BTreeSet::from_iter(findings.iter().map(|finding| &*finding.main.signature.anomaly));
         assert_eq!(names, ["lost-element", "replica-divergence"].into());
         let spent: Duration = records.iter().filter(is_reduction).map(Record::cost).sum();
         assert!(spent < records.iter().map(Record::cost).sum::<Duration>() / 2, "{spent:?}");
@@ -886,7 +943,7 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
 fn a_finding_that_needs_no_fault_does_not_take_in_another_workloads_that_needs_one() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {
-            if trial.config.workloads.iter().any(|it| it == "failover-log") {
+            if trial.config.workloads.iter().any(|name| name == "failover-log") {
                 let found = FindingRecord::new(
                     Signature::new("toy", "lost-acked-write"),
                     Severity::Violation,
@@ -900,8 +957,8 @@ fn a_finding_that_needs_no_fault_does_not_take_in_another_workloads_that_needs_o
                 }];
                 outcome.end = End::Checked { verdict: Verdict::Invalid };
             }
-            violate_in((trial, outcome), "register", "lost-acked-write", |it| {
-                it.family == FaultFamily::Crash && it.hit.is_none()
+            violate_in((trial, outcome), "register", "lost-acked-write", |injection| {
+                injection.family == FaultFamily::Crash && injection.hit.is_none()
             });
         });
         let [faultless, other] = &Vec::from_iter(causes(&records))[..] else {
@@ -929,7 +986,8 @@ fn a_crash_and_a_loss_in_one_trial_are_two_findings_and_the_loss_comes_first() {
 fn symptoms_that_were_only_seen_together_are_one_finding() {
     let with = |number, anomalies: &[&str]| {
         let mut walk = Record { number, ..any_walk() };
-        let (outcome, mut findings) = (walk.outcome.as_mut().unwrap(), Vec::new());
+        let outcome = walk.outcome.as_mut().unwrap();
+        let mut findings = Vec::new();
         for anomaly in anomalies {
             violate(outcome, anomaly, |_| true);
             findings.append(&mut outcome.run.findings);
@@ -947,8 +1005,8 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
     for_each_seed(|seed| {
         let families = [FaultFamily::Pause, FaultFamily::Clock];
         let records = simulate(seed, |_, outcome| {
-            violate(outcome, "lease-overlap", |it| {
-                it.hit.is_none() && families.contains(&it.family)
+            violate(outcome, "lease-overlap", |injection| {
+                injection.hit.is_none() && families.contains(&injection.family)
             });
         });
         let card = scorecard(&records);
@@ -978,17 +1036,24 @@ fn violate_in(
     anomaly: &str,
     is_cause: impl Fn(&Injected) -> bool,
 ) {
-    if outcome.run.findings.is_empty() && trial.config.workloads.iter().any(|it| it == workload) {
+    if outcome.run.findings.is_empty() && trial.config.workloads.iter().any(|name| name == workload)
+    {
         violate(outcome, anomaly, is_cause);
-        outcome.run.findings.iter_mut().for_each(|it| it.workload = Some(workload.into()));
+        outcome
+            .run
+            .findings
+            .iter_mut()
+            .for_each(|finding| finding.workload = Some(workload.into()));
     }
 }
 
 /// The main anomaly and the needs of each finding.
 fn causes(records: &[Record]) -> BTreeSet<String> {
-    let findings = findings_of(records).into_iter().map(|it| it.signature());
+    let findings = findings_of(records).into_iter().map(|finding| finding.signature());
     findings
-        .map(|it| format!("{}: {}", it.anomaly, it.needs.unwrap_or_default().join(", ")))
+        .map(|signature| {
+            format!("{}: {}", signature.anomaly, signature.needs.unwrap_or_default().join(", "))
+        })
         .collect()
 }
 
@@ -997,9 +1062,10 @@ fn a_duplicate_under_any_absence_is_one_finding_and_a_loss_is_one_for_each_cause
     for_each_seed(|seed| {
         let under_any_absence = |anomaly| {
             causes(&simulate(seed, |trial, outcome| {
-                violate_in((trial, outcome), "failover-log", anomaly, |it| {
+                violate_in((trial, outcome), "failover-log", anomaly, |injection| {
                     use FaultFamily::{Partition, Pause, PowerLoss};
-                    it.hit.is_none() && matches!(it.family, Partition | Pause | PowerLoss)
+                    injection.hit.is_none()
+                        && matches!(injection.family, Partition | Pause | PowerLoss)
                 });
             }))
         };
@@ -1051,12 +1117,17 @@ fn a_loss_without_faults_does_not_take_in_one_that_faults_cause_in_another_workl
 fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| match trial.purpose {
-            Purpose::FullLoad => violate(outcome, "G-nonadjacent-item", |it| it.fault == "vacuum"),
+            Purpose::FullLoad => {
+                violate(outcome, "G-nonadjacent-item", |injection| injection.fault == "vacuum")
+            }
             Purpose::Reduction { .. } => {}
-            _ => violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition),
+            _ => {
+                violate(outcome, "G2-item", |injection| injection.family == FaultFamily::Partition)
+            }
         });
-        let names =
-            BTreeSet::from_iter(findings_of(&records).iter().map(|it| &*it.main.signature.anomaly));
+        let names = BTreeSet::from_iter(
+            findings_of(&records).iter().map(|finding| &*finding.main.signature.anomaly),
+        );
         assert!(names.contains("G-nonadjacent-item"), "{names:?}");
     });
 }
@@ -1066,14 +1137,17 @@ fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
     for_each_seed(|seed| {
         let records = simulate(seed, |trial, outcome| {
             if trial.config.settings.contains_key("segment") {
-                violate(outcome, "lost-element", |it| it.fault == "vacuum");
+                violate(outcome, "lost-element", |injection| injection.fault == "vacuum");
             }
         });
         let [finding] = &findings_of(&records)[..] else { panic!("expected one finding") };
         let known = investigate(finding, &records, &TOY_STORE);
         assert!(known.reduction.is_complete && known.next.is_none());
         assert_eq!(Vec::from_iter(known.simplest.trial.config.settings.keys()), ["segment"]);
-        assert_eq!(Vec::from_iter(applied(known.simplest).map(|it| &it.fault)), ["vacuum"]);
+        assert_eq!(
+            Vec::from_iter(applied(known.simplest).map(|injection| &injection.fault)),
+            ["vacuum"]
+        );
         assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
         assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
     });
@@ -1111,7 +1185,9 @@ fn a_simplification_that_recurred_only_once_is_not_offered() {
         let lucky = std::cell::Cell::new(true);
         let records = simulate(seed, |trial, outcome| {
             if !trial.config.settings.is_empty() || lucky.take() {
-                violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
+                violate(outcome, "lost-element", |injection| {
+                    injection.family == FaultFamily::Partition
+                });
             }
         });
         let known = investigate(&findings_of(&records)[0], &records, &TOY_STORE);
@@ -1125,7 +1201,9 @@ fn a_simplification_that_recurred_only_once_is_not_offered() {
 fn a_fault_that_cannot_work_is_not_planned_again() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
-            if outcome.run.injections.extract_if(.., |it| it.fault == "clock").count() > 0 {
+            if outcome.run.injections.extract_if(.., |injection| injection.fault == "clock").count()
+                > 0
+            {
                 outcome.run.unsupported.insert("clock".into(), "no vDSO".into());
             }
         });

@@ -33,7 +33,7 @@ impl Trial {
     }
 
     pub(super) fn runs_any_of(&self, workloads: &[String]) -> bool {
-        self.config.workloads.iter().any(|it| workloads.contains(it))
+        self.config.workloads.iter().any(|own| workloads.contains(own))
     }
 }
 

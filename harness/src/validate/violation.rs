@@ -53,9 +53,10 @@ impl<'a> Violation<'a> {
             let name = record.workload_of(violation);
             let is_exact = match violation.signature.guarantee() {
                 WritesOnce => true,
-                Durability | LinearizableReads => {
-                    store.workloads.iter().any(|it| Some(&it.name) == name && it.keeps_values)
-                }
+                Durability | LinearizableReads => store
+                    .workloads
+                    .iter()
+                    .any(|workload| Some(&workload.name) == name && workload.keeps_values),
                 _ => false,
             };
             Self { violation, workload: name, is_exact }

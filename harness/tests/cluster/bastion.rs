@@ -10,8 +10,10 @@ fn run_works_through_a_bastion_with_clients_on_nodes() {
     succeeded(lab.exec(&["ip", "route", "add", "unreachable", "10.73.0.0/30"]));
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();
-    let (program, cluster, config, run) =
-        (path("deposed"), path("cluster.toml"), path("config"), path("run"));
+    let program = path("deposed");
+    let cluster = path("cluster.toml");
+    let config = path("config");
+    let run = path("run");
     // The executable is uploaded to each node, and symbols are most of its size.
     succeeded(Command::new("strip").args(["-o", &program, PROGRAM]).output().unwrap());
     // Only the bastion, n4, can resolve the SSH host names.

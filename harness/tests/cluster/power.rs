@@ -11,10 +11,12 @@ use crate::sshd::Sshd;
 async fn node_that_was_only_unreachable_does_not_count_as_power_cycled() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    let (dir, port) = (sshd.path("").display().to_string(), sshd.port);
+    let dir = sshd.path("").display().to_string();
+    let port = sshd.port;
     let relay = format!("bash -c 'exec 3<>/dev/tcp/127.0.0.1/{port}; cat <&3 & cat >&3'");
     spec.ssh.proxy = Some(Proxy::Command(format!("[ -e {dir}n1.off ] || {relay}")));
-    let (off, on) = (format!("touch {dir}$DEPOSED_NODE.off"), format!("mv {dir}n1.off {dir}on"));
+    let off = format!("touch {dir}$DEPOSED_NODE.off");
+    let on = format!("mv {dir}n1.off {dir}on");
     spec.power = Some(PowerCommands { off, on, cycle_if_hung: false });
     let control = machine_control(&spec).unwrap();
 

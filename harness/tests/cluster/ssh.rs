@@ -420,7 +420,8 @@ async fn bastion_without_forwarding_is_explained() {
 async fn proxy_command_connects_or_shows_its_stderr() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    let (dir, port) = (sshd.path("").display().to_string(), sshd.port);
+    let dir = sshd.path("").display().to_string();
+    let port = sshd.port;
     spec.ssh.proxy = Some(Proxy::Command(format!(
         "ssh -F none -i {dir}key -o UserKnownHostsFile={dir}known_hosts -p {port} \
          -W 127.0.0.1:{port} root@127.0.0.1"
@@ -438,7 +439,8 @@ async fn user_certificates_log_in() {
     sshd::keygen("ed25519", &authority, "");
     let sshd = Sshd::start_with(&format!("TrustedUserCAKeys {}.pub", authority.display()));
     for kind in ["ed25519", "ecdsa", "rsa"] {
-        let (mut spec, key) = (sshd.spec(), dir.path().join(kind));
+        let mut spec = sshd.spec();
+        let key = dir.path().join(kind);
         sshd::keygen(kind, &key, "");
         spec.ssh.keys = vec![key.clone()];
         let sign = |principal| {

@@ -93,8 +93,8 @@ fn a_finding_is_reported_reduced_and_repeated_and_its_validation_resumes() {
     signal(&shrink, "INT");
     Finished::of(shrink.wait_with_output().unwrap()).exits(0);
     let reduced = sandbox.scorecard("toy");
-    let (dir, finding) =
-        (sandbox.results().join("validations/toy/latest"), &reduced["findings"][0]);
+    let dir = sandbox.results().join("validations/toy/latest");
+    let finding = &reduced["findings"][0];
     assert!(dir.join(finding["report"].as_str().unwrap()).is_file());
     let command = finding["command"].as_str().unwrap().replace('\'', "");
     sandbox.run(arguments(&command)).exits(1);
@@ -137,7 +137,8 @@ fn the_benchmark_finds_a_planted_defect_and_stops_there() {
 /// Whether a finding has recurred, at the crash point in the gap that the tutorial describes.
 fn is_the_tutorials(finding: &Value) -> bool {
     let faults = finding["faults"].to_string();
-    let is_in_gap = ["after unlink journal", "before rename journal"].map(|it| faults.contains(it));
+    let is_in_gap =
+        ["after unlink journal", "before rename journal"].map(|point| faults.contains(point));
     is_in_gap.contains(&true) && finding["repeats"]["hits"].as_u64() > Some(0)
 }
 

@@ -12,7 +12,8 @@ fn far_future() -> u64 {
 
 #[test]
 fn a_restarted_store_and_new_clients_on_its_node_have_its_wrong_clock() {
-    let (sandbox, future) = (Sandbox::new(), far_future());
+    let sandbox = Sandbox::new();
+    let future = far_future();
     let at_start = format!("[ $(date +%s) -lt {future} ] || echo started in the future");
     // An `info` ends a client, so that the next one starts during the fault.
     let before_reply = format!(

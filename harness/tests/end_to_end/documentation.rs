@@ -52,7 +52,8 @@ fn documents() -> Vec<(PathBuf, String)> {
 #[test]
 fn documented_commands_parse() {
     let command = Regex::new(r"(?m)^(?:\$ )?(deposed [^#|>\n]*)").unwrap();
-    let (mut count, mut errors) = (0, Vec::new());
+    let mut count = 0;
+    let mut errors = Vec::new();
     for (path, text) in documents() {
         for block in text.replace("\\\n", " ").split("```").skip(1).step_by(2) {
             for (_, [line]) in command.captures_iter(block).map(|found| found.extract()) {
@@ -126,7 +127,8 @@ fn the_other_commands_of_the_readme_run() {
 #[test]
 fn the_worked_examples_have_the_documented_anomalies() {
     let sandbox = Sandbox::new();
-    let (histories, sessions) = (blocks(CHECKING, "edn"), blocks(CHECKING, "console"));
+    let histories = blocks(CHECKING, "edn");
+    let sessions = blocks(CHECKING, "console");
     assert_eq!((histories.len(), sessions.len()), (3, 3));
     for (history, session) in histories.into_iter().zip(sessions) {
         let (command, output) = session.split_once('\n').unwrap();

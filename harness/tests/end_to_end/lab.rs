@@ -25,8 +25,9 @@ impl<'a> DetachedLab<'a> {
 
     /// A command that runs deposed in the lab's network.
     pub(crate) fn deposed(&self, words: &str) -> Command {
-        let (name, binary, words) =
-            (&self.name, env!("CARGO_BIN_EXE_deposed"), with_test_defaults(words));
+        let name = &self.name;
+        let binary = env!("CARGO_BIN_EXE_deposed");
+        let words = with_test_defaults(words);
         self.sandbox.deposed(&format!("lab exec --name {name} -- {binary} {words}"))
     }
 
@@ -51,7 +52,8 @@ impl<'a> DetachedLab<'a> {
         let hold = format!("lab exec --name {} -- sh -c", self.name);
         let mut hold = self.sandbox.deposed(&hold);
         hold.arg("echo $$; exec cat").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let (mut holder, mut pid) = (hold.spawn().unwrap(), String::new());
+        let mut holder = hold.spawn().unwrap();
+        let mut pid = String::new();
         BufReader::new(holder.stdout.take().unwrap()).read_line(&mut pid).unwrap();
         let network = File::open(format!("/proc/{}/ns/net", pid.trim())).unwrap();
         holder.wait().unwrap();

@@ -135,7 +135,8 @@ fn a_killed_controller_leaves_the_invocation_of_all_that_happened() {
         assert_eq!(child.wait().unwrap().signal(), Some(9));
 
         let history = history(dir.path());
-        let (invoked, seen) = (invoked(&history), seen(&seen_path));
+        let invoked = invoked(&history);
+        let seen = seen(&seen_path);
         let missing: Vec<&i64> = seen.difference(&invoked).collect();
         assert!(missing.is_empty(), "{missing:?} happened and were never invoked");
         assert!(seen.len() > 100, "only {} operations", seen.len());

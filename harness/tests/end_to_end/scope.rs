@@ -65,7 +65,8 @@ fn consent_ends_when_anything_that_would_run_has_changed() {
 #[test]
 fn a_suite_that_asks_for_labs_gets_hosts_only_from_a_flag() {
     let sandbox = &Sandbox::new();
-    let (lab, hosts) = ("on embedded lab", "hosts.toml:");
+    let lab = "on embedded lab";
+    let hosts = "hosts.toml:";
     for (defaults, cell, flags, place, other) in [
         ("", "", "", hosts, lab),
         ("", "lab-nodes = 1", "", lab, hosts),
@@ -115,7 +116,8 @@ fn a_store_that_is_kept_runs_until_the_next_run_cleans_up() {
     sandbox.run("run toy --keep always").exits(64).prints(&["deposed lab up"]);
     let lab = DetachedLab::new(sandbox, "kept", 1);
     let run = format!("run toy --rate 200 {}", until_writes(100));
-    let (has_data, listens) = ("test -d /var/lib/deposed/toy", "ss -Hltn | grep :7000");
+    let has_data = "test -d /var/lib/deposed/toy";
+    let listens = "ss -Hltn | grep :7000";
     let assert_kept = |is_kept: bool| {
         for script in [has_data, listens] {
             lab.on("n1", script).exits(u8::from(!is_kept));

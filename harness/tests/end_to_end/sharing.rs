@@ -130,8 +130,8 @@ fn a_run_from_elsewhere_reaches_no_file_and_no_host_of_the_receiver() {
     let sandbox = &Sandbox::new();
     let stranger = |words: &str| as_stranger(sandbox, sandbox.deposed(words));
     run_store(sandbox);
-    let (received, precious) =
-        (sandbox.dir.path().join("received"), sandbox.write("precious", "mine-4712"));
+    let received = sandbox.dir.path().join("received");
+    let precious = sandbox.write("precious", "mine-4712");
     fs::rename(sandbox.latest(), &received).unwrap();
 
     stranger("shrink received").exits(64).prints(&["--trust-plan"]);

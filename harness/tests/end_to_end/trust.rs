@@ -36,7 +36,8 @@ fn assert_export_replays(sandbox: &Sandbox, private: &[&str], finding: &str) {
     let replay = issue.lines().find(|line| line.starts_with("deposed ")).unwrap();
     let elsewhere = tempfile::tempdir().unwrap();
     let shell = |script: &str| {
-        let (out, deposed) = (sandbox.dir.path().join("out"), env!("CARGO_BIN_EXE_deposed"));
+        let out = sandbox.dir.path().join("out");
+        let deposed = env!("CARGO_BIN_EXE_deposed");
         let script = format!("cp {}/*.tar.gz . && {unpack} && {script}", out.display());
         let mut command = sandbox.command("sh".as_ref(), "-c");
         command.arg(script.replace("deposed run", &format!("{deposed} run")));

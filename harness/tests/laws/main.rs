@@ -215,7 +215,8 @@ fn less_is_never_more() {
             let is_fault = events.iter().any(|event| event["value"]["choice"]["step"] == place);
             let altered = run.with_events(events);
             for (index, declared) in share(turn, if is_fault { 7 } else { 61 }) {
-                let (less, whole) = (altered.results(declared), &all[index]);
+                let less = altered.results(declared);
+                let whole = &all[index];
                 let context = format!("{} without {place} under {declared:?}", run.name);
                 assert!(finished(&less) <= finished(whole), "{context}");
                 for row in &less.guarantees {
@@ -281,7 +282,8 @@ fn one_run_one_story() {
                 "{context}"
             );
             for row in &results.guarantees {
-                let (title, result) = (row.guarantee.title(), row.status.as_str());
+                let title = row.guarantee.title();
+                let result = row.status.as_str();
                 let context = format!("{context}: {row:?}");
                 let line = terminal.iter().find(|line| line.text.starts_with(title)).unwrap();
                 assert!(

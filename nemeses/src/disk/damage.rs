@@ -77,7 +77,8 @@ pub(super) fn wipe(args: &FaultArgs<'_>) -> Built {
     let option = args.option();
     option.map(|option| option_index(option, &WIPE_OPTIONS)).transpose()?;
     let damage = Damage { at_once: option.is_some(), ..Damage::new(vec![Corruption::Wipe], args) };
-    let (count, max_nodes) = (replicas(args), damage.max_nodes);
+    let count = replicas(args);
+    let max_nodes = damage.max_nodes;
     let nemesis = adapt(damage, args)?;
     let target = args.spec.target.clone().unwrap_or(Target::One);
     if max_nodes == 0 || size(&target, count) > max_nodes {
@@ -185,7 +186,8 @@ enum Change {
 
 impl Damage {
     fn new(choices: Vec<Corruption>, args: &FaultArgs<'_>) -> Self {
-        let (minority, log) = (minority(replicas(args)), args.shared.damage.clone());
+        let minority = minority(replicas(args));
+        let log = args.shared.damage.clone();
         Self { choices, minority, max_nodes: minority, at_once: false, log }
     }
 
@@ -197,7 +199,9 @@ impl Damage {
         };
         let mut choice = FileChoice { nodes: node.cx.node_names(), ..FileChoice::default() };
         if pattern == "*" {
-            choice.spared.extend(node.services.iter().flat_map(|it| it.service.unverified.clone()));
+            choice.spared.extend(
+                node.services.iter().flat_map(|running| running.service.unverified.clone()),
+            );
         }
         for (option, &times) in &self.log.log().corruptions {
             choice.tried.extend(option.strip_prefix(prefix).map(|kind| (kind.to_owned(), times)));
@@ -240,7 +244,9 @@ impl Damage {
 
     /// Begins to wait until the others can do without a node that is down, and had reached `position`.
     fn await_peers(&self, node: &TargetNode, position: Option<u64>) -> JoinHandle<bool> {
-        let (cx, name, limit) = (node.cx.clone(), node.name.clone(), patience(node));
+        let cx = node.cx.clone();
+        let name = node.name.clone();
+        let limit = patience(node);
         let writes = self.log.await_writes(limit);
         tokio::spawn(async move {
             // The node may have gone further since it was asked, and may have been down already.

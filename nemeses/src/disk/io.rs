@@ -97,8 +97,8 @@ impl NodeFault for DiskIo {
         let action = match self {
             Self::Errors { injected, .. } => {
                 injected.store(true, Ordering::Relaxed);
-                let (stop, start) =
-                    (node.steps(&ServiceAction::Kill), node.steps(&ServiceAction::TryStart));
+                let stop = node.steps(&ServiceAction::Kill);
+                let start = node.steps(&ServiceAction::TryStart);
                 Action::FailAll { kinds: node.parameter("fail")?, stop, start }
             }
             Self::Latency(_) => Action::DelaySyncs { delay_ms: node.parameter("fsync_ms")? },

@@ -83,7 +83,8 @@ impl Change {
         node: &str,
         first_turn: usize,
     ) -> Self {
-        let (node, turn) = (node.to_owned(), first_turn.into());
+        let node = node.to_owned();
+        let turn = first_turn.into();
         Self {
             cx,
             membership,
@@ -257,7 +258,8 @@ impl Change {
 
     fn undecided(&self, poll: &Poll) -> FaultError {
         let [listing, others] = [true, false].map(|is_member| poll.saying(is_member).len());
-        let (node, asked) = (&self.node, poll.0.len());
+        let node = &self.node;
+        let asked = poll.0.len();
         FaultError::Contradicted(format!(
             "of {asked} other members, {listing} list {node} and {others} do not"
         ))

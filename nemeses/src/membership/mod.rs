@@ -49,12 +49,18 @@ const FAILED_JOIN: &str = "failed_join";
 
 /// Returns whether an attempt to heal failed only because the store did not take a node back.
 pub(crate) fn has_failed_to_join(healing: &Evidence) -> bool {
-    healing.figures.as_object().into_iter().flatten().any(|(_, it)| it.get(FAILED_JOIN).is_some())
+    healing
+        .figures
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(_, figures)| figures.get(FAILED_JOIN).is_some())
 }
 
 pub(crate) fn kind() -> NemesisKind {
     let about = "remove a node from the cluster, then add it back";
-    let targets = Target::KEYWORDS.into_iter().filter(|it| matches!(it.0, "one" | "primaries"));
+    let targets =
+        Target::KEYWORDS.into_iter().filter(|keyword| matches!(keyword.0, "one" | "primaries"));
     NemesisKind { targets: targets.collect(), ..NemesisKind::new(MEMBERSHIP_FAULT, about, build) }
         .with_options(&OPTIONS)
         .causing(Disturbance { is_removed: true, ..Processes::Stopped.into() })
@@ -200,9 +206,11 @@ impl Nemesis for RemoveMember {
         if !self.removed.reserve(node, replicas.len()) {
             return Err(FaultError::NoTarget("a majority of the replicas must stay".into()));
         }
-        let (membership, removed) = (self.membership.clone(), self.removed.clone());
+        let membership = self.membership.clone();
+        let removed = self.removed.clone();
         let change = Arc::new(Change::new(cx.clone(), membership, removed, node, first_turn));
-        let (mut removal, remover) = (JoinSet::new(), change.clone());
+        let mut removal = JoinSet::new();
+        let remover = change.clone();
         removal.spawn(async move {
             let evidence = remover.remove(stopped).await?;
             Ok(if restarted { evidence + &remover.restart_outside().await } else { evidence })
@@ -224,7 +232,8 @@ impl Nemesis for RemoveMember {
         let summary = match injection.change.bring_back(&mut injection.way_back).await {
             Err(FaultError::Contradicted(reason)) => {
                 let figures = choice.nodes.iter().map(|node| (node, json!({ FAILED_JOIN: true })));
-                let (effect, figures) = (Effect::Indeterminate, figures.collect());
+                let effect = Effect::Indeterminate;
+                let figures = figures.collect();
                 return Ok(Evidence { effect, summary: reason, figures });
             }
             other => other?,
@@ -241,7 +250,9 @@ impl NemesisHooks for RemoveMember {
         let replicas = Vec::from_iter(self.membership.scripts.keys().cloned());
         if self.membership.wipe {
             on_nodes(&replicas, |node| async move {
-                for service in change::services(cx, node)?.iter().filter(|it| it.data.is_some()) {
+                for service in
+                    change::services(cx, node)?.iter().filter(|service| service.data.is_some())
+                {
                     let owned = service.owned_data(&**cx.remote(node)?).await;
                     owned.map_err(|error| FaultError::Unsupported(error.to_string()))?;
                 }

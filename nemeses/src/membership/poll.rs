@@ -81,7 +81,8 @@ impl MemberList {
     }
 
     fn parse<'a>(text: String, nodes: impl IntoIterator<Item = &'a Node>) -> Self {
-        let (mut members, mut total) = (Vec::new(), 0);
+        let mut members = Vec::new();
+        let mut total = 0;
         for node in nodes {
             let count = mentions(&text, &node.name) + mentions(&text, &node.addr.to_string());
             members.extend((count > 0).then(|| node.name.to_string()));

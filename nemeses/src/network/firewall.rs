@@ -26,7 +26,7 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
     for rule in rules
         .to_lowercase()
         .lines()
-        .filter(|rule| [" drop", " reject"].iter().any(|it| rule.contains(it)))
+        .filter(|rule| [" drop", " reject"].iter().any(|verdict| rule.contains(verdict)))
     {
         let after = |names: &[&str]| {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)

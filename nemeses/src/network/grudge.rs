@@ -273,7 +273,8 @@ impl Shape {
         let mut order = nodes.to_vec();
         order.shuffle(rng);
         let n = order.len();
-        let (mut grudge, mut near_side) = (Grudge::default(), Vec::new());
+        let mut grudge = Grudge::default();
+        let mut near_side = Vec::new();
         let mut split = |grudge: &mut Grudge, order: &mut [String], size| {
             let description = split(grudge, order, size);
             near_side = order[..size].to_vec();
@@ -430,7 +431,8 @@ mod tests {
 
     #[test]
     fn only_links_between_the_two_sides_are_cut() {
-        let (nodes, mut rng) = (names(5), ChaCha8Rng::seed_from_u64(42));
+        let nodes = names(5);
+        let mut rng = ChaCha8Rng::seed_from_u64(42);
         let mut draw = |text: &str, leaders: &[String]| {
             Shape::of(&Target::parse(text), &nodes).unwrap().partition(&nodes, leaders, &mut rng)
         };

@@ -222,7 +222,8 @@ impl Nemesis for Packets {
         let bias = if self.target.is_some() { TargetBias::Any } else { view.bias };
         let view = &ClusterView { bias, ..view.clone() };
         let target = self.target.clone().unwrap_or_else(|| Target::draw(view, rng));
-        let peers = self.peers.as_ref().map_or(view.available.clone(), |it| it.select(view, rng));
+        let peers =
+            self.peers.as_ref().map_or(view.available.clone(), |target| target.select(view, rng));
         let links = links_of(&target.select(view, rng), &peers);
         if links.is_empty() {
             return Err(FaultError::NoTarget(format!("no available link matches `{target}`")));
@@ -243,7 +244,8 @@ impl Nemesis for Packets {
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
         self.topology.refresh_addresses(cx, &choice.nodes).await?;
-        let (fault, this) = (&Degradation::deserialize(&choice.parameters)?, &*self);
+        let fault = &Degradation::deserialize(&choice.parameters)?;
+        let this = &*self;
         this.obstructed.add(name, fault.links.iter().map(|(from, to)| (&**from, &**to)));
         let apply = |node| async move {
             let spec = fault.spec(name, node, &this.topology);
@@ -273,7 +275,8 @@ impl Nemesis for Packets {
             );
         }
         let receivers = fault.receivers();
-        let (this, fault) = (&*self, &fault);
+        let this = &*self;
+        let fault = &fault;
         let observations = receivers
             .iter()
             .map(|node| eventually(TRAFFIC_WAIT, move || this.observe(cx, node, fault, name)));

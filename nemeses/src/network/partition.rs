@@ -87,7 +87,8 @@ impl Partitioner {
     }
 
     fn spec(&self, name: &str, receiver: &str, grudge: &Grudge) -> Spec {
-        let (topology, host) = (&self.topology, &self.topology.hosts[receiver]);
+        let topology = &self.topology;
+        let host = &self.topology.hosts[receiver];
         let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
         let mut roaming = topology.roaming(receiver, |sender| grudge.drops(receiver, sender));
         roaming.addresses.retain(|ip| ip.is_ipv4() || host.filters_ipv6);
@@ -146,7 +147,8 @@ impl Partitioner {
     ) -> Result<(u64, Value)> {
         let receivers = grudge.receivers();
         let blocked = on_nodes(&receivers, |node| self.blocked_on(cx, node, name)).await?;
-        let (mut total, mut figures) = (0, json!({}));
+        let mut total = 0;
+        let mut figures = json!({});
         for (receiver, sender) in grudge.links() {
             let no_rule = || {
                 FaultError::Contradicted(format!("{receiver} has no firewall rule for {sender}"))

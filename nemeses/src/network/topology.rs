@@ -78,7 +78,8 @@ impl Topology {
         let has_ipv6 = |node: &str| topology.addresses(node).iter().any(IpAddr::is_ipv6);
         let has_ipv6_links = nodes.iter().filter(|node| has_ipv6(node)).count() > 1;
         for node in cx.cluster.nodes() {
-            let (name, host) = (&node.name, &topology.hosts[&*node.name]);
+            let name = &node.name;
+            let host = &topology.hosts[&*node.name];
             let problem = if !topology.addresses(name).contains(&node.addr) {
                 format!(
                     "{} does not identify {name}; give each node a unique address other than loopback",
@@ -118,7 +119,8 @@ impl Topology {
     pub(super) async fn discover_store_ports(&mut self, cx: &FaultContext) -> Result<()> {
         let nodes = cx.node_names();
         let listening = on_nodes(&nodes, |node| async move {
-            let (remote, mut pids) = (&**cx.remote(node)?, Vec::new());
+            let remote = &**cx.remote(node)?;
+            let mut pids = Vec::new();
             for service in cx.system.services(remote.node()) {
                 pids.extend(service.processes(remote).await?.iter().map(|p| p.pid));
             }
@@ -178,7 +180,8 @@ impl Topology {
         if let Some(owner) = self.fixed_owner(end.peer.ip()) {
             return owner == sender;
         }
-        let is_paired = |end: &Connection| connections.values().flatten().any(|it| it.mirrors(end));
+        let is_paired =
+            |end: &Connection| connections.values().flatten().any(|other| other.mirrors(end));
         let is_translated = |other: &Connection| {
             (other.local.port(), other.peer.port()) == (end.peer.port(), end.local.port())
                 && other.has_sent

@@ -54,7 +54,8 @@ impl TargetNode {
     pub(crate) async fn take_over_clocks(&self) -> Result<()> {
         for (_, target) in self.running_services() {
             if !self.has_timekeeper(target).await {
-                let (name, processes) = (target.timekeeper(), target.processes.clone());
+                let name = target.timekeeper();
+                let processes = target.processes.clone();
                 let timekeeper = Timekeeper { name, processes, marker: None };
                 self.agent.apply(&target.timekeeper(), Spec::Timekeeper(timekeeper)).await?;
             }
@@ -62,7 +63,8 @@ impl TargetNode {
         if self.clients_injection().is_some()
             && self.agent.verify(CLIENTS_TIMEKEEPER).await.is_err()
         {
-            let (name, marker) = (CLIENTS_TIMEKEEPER.into(), Some(CLIENT_MARKER.into()));
+            let name = CLIENTS_TIMEKEEPER.into();
+            let marker = Some(CLIENT_MARKER.into());
             let timekeeper = Timekeeper { name, processes: Vec::new(), marker };
             self.agent.apply(CLIENTS_TIMEKEEPER, Spec::Timekeeper(timekeeper)).await?;
         }

@@ -327,7 +327,7 @@ impl<F: NodeFault> Adapter<F> {
         let is_ours = |data: &String| std::path::Path::new(data).starts_with(data_disk::DATA_ROOT);
         let mut nodes = self.candidates.clone();
         nodes.retain(|node| {
-            self.services[node].iter().filter_map(|it| it.data.as_ref()).any(is_ours)
+            self.services[node].iter().filter_map(|service| service.data.as_ref()).any(is_ours)
         });
         let gib = cx.system.info().lab_disk_gib;
         let make = |node| async move { Ok(data_disk::make(&**cx.remote(node)?, gib).await?) };

@@ -94,7 +94,8 @@ pub(crate) async fn hold_syncs(
     {
         return Ok(None);
     }
-    let (when, call) = (trace::When::Before, trace::Call::Sync);
+    let when = trace::When::Before;
+    let call = trace::Call::Sync;
     let action = Action::HoldAll(trace::Trigger { when, nth: 1, call, pattern: "*".into() });
     node.agent
         .apply(name, Spec::Trace(Trace { name: name.into(), ..trace_of(node, action) }))
@@ -149,7 +150,8 @@ impl Triggered {
 
 /// Returns whether a tracer has seen the store change a file in its data directory.
 pub(crate) async fn has_seen_data_file(node: &TargetNode, undone: &mut Undone) -> Result<bool> {
-    let is_data = |it: &CrashPoint| it.call != PointCall::Log && !it.subject.starts_with('/');
+    let is_data =
+        |point: &CrashPoint| point.call != PointCall::Log && !point.subject.starts_with('/');
     Ok(points_of(&report(node, undone).await?)?.iter().any(|seen| is_data(&seen.point)))
 }
 
@@ -180,8 +182,8 @@ impl NodeFault for Triggered {
 
     async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
         let trigger = self.agent_trigger()?;
-        let (suppress_restart, start) =
-            (node.suppress_restart_steps(), node.steps(&ServiceAction::TryStart));
+        let suppress_restart = node.suppress_restart_steps();
+        let start = node.steps(&ServiceAction::TryStart);
         let action = match self.strike {
             Strike::Kill => Action::Kill { trigger, tear: None, suppress_restart, start },
             Strike::Tear => Action::Kill {
@@ -192,7 +194,8 @@ impl NodeFault for Triggered {
             },
             Strike::Hold => Action::Hold(trigger),
             Strike::Fail(_) => {
-                let (failures, seed) = (node.parameter("failures")?, node.parameter("seed")?);
+                let failures = node.parameter("failures")?;
+                let seed = node.parameter("seed")?;
                 Action::Fail {
                     trigger,
                     failures,
@@ -231,7 +234,8 @@ impl NodeFault for Triggered {
             node.ensure_down().await?;
         }
         ensure!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
-        let (activity, outcome) = (activity(&hit), report.interference.unwrap_or_default());
+        let activity = activity(&hit);
+        let outcome = report.interference.unwrap_or_default();
         let summary = match self.strike {
             Strike::Kill => format!("killed {hit}"),
             Strike::Tear => format!("killed while {activity}: {outcome}"),

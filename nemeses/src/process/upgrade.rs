@@ -184,7 +184,8 @@ impl RollingUpgrade {
         node: &str,
         build: Build,
     ) -> Result<Observation> {
-        let (remote, system) = (&**cx.remote(node)?, upgradable(cx)?);
+        let remote = &**cx.remote(node)?;
+        let system = upgradable(cx)?;
         let users = |build, services: Vec<&'a Service>| async move {
             let Some(files) = system.build(build) else { return Ok(None) };
             let mut pids = Vec::new();
@@ -237,7 +238,8 @@ fn upstream_version(packaged: &str) -> &str {
 impl Nemesis for RollingUpgrade {
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let (node, build) = self.route.next(&lock(&self.taken), view, rng)?;
-        let (steps, members) = (self.route.steps(), self.route.members.clone());
+        let steps = self.route.steps();
+        let members = self.route.members.clone();
         Ok(Choice { nodes: vec![node], parameters: json!(UpgradeStep { build, steps, members }) })
     }
 
@@ -296,7 +298,8 @@ mod tests {
 
     /// Lists all steps in a cluster that `n1` leads throughout.
     fn walk(route: &Route) -> String {
-        let (view, rng) = (view(3, TargetBias::Leader), &mut ChaCha8Rng::seed_from_u64(1));
+        let view = view(3, TargetBias::Leader);
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
         let mut taken = Vec::new();
         while let Ok(step) = route.next(&taken, &view, rng) {
             taken.push(step);

@@ -94,7 +94,8 @@ struct Drawn<'a> {
 
 impl Drawn<'_> {
     fn inject(&self) -> Step {
-        let (fault, name) = (self.fault.spec.clone(), self.name.clone());
+        let fault = self.fault.spec.clone();
+        let name = self.name.clone();
         Step::Inject { fault, name, prefer: self.prefer, is_optional: false }
     }
 
@@ -242,7 +243,8 @@ struct Timed<'a> {
 impl Timed<'_> {
     /// Returns whether another injection that would begin at `start` is sure to conflict with this one.
     fn is_in_the_way(&self, next: &Drawn<'_>, start: Duration, nodes: usize) -> bool {
-        let (own, other) = (self.drawn.fault, next.fault);
+        let own = self.drawn.fault;
+        let other = next.fault;
         let named = other.spec.named_nodes();
         let shares_node = nodes == 1
             || [own, other].iter().any(|fault| fault.hits_all_nodes())

@@ -127,10 +127,12 @@ impl<'a> Driver<'a> {
     ) -> Evidence {
         self.fault.nemesis.before_healing().await;
         self.record(event, FaultAction::Heal, None).await;
-        let (locks, patience) = (&self.run.locks, JOIN_TIME + self.run.timing.failover_limit);
+        let locks = &self.run.locks;
+        let patience = JOIN_TIME + self.run.timing.failover_limit;
         locks.begin_healing(self.index);
-        let (mut final_attempts, mut period, mut since) =
-            (0, locks.healing_period(), Instant::now());
+        let mut final_attempts = 0;
+        let mut period = locks.healing_period();
+        let mut since = Instant::now();
         loop {
             final_attempts += u32::from(self.is_stopped());
             let evidence = conclude(self.remove(choice, name).await);
@@ -162,7 +164,8 @@ impl<'a> Driver<'a> {
             self.record(event, FaultAction::Heal, Some(evidence)).await;
             return self.discard_undo_steps(choice, name).await.map(|()| choice.nodes.clone());
         }
-        let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
+        let healed = evidence.effect == Effect::Proven;
+        let mut failed = Vec::new();
         if healed && self.fault.footprint().restarts_services() {
             failed = self.restart_services(&choice.nodes, &mut evidence).await;
             let seen = self.verify_restarted(choice, event, &failed).await;
@@ -191,7 +194,8 @@ impl<'a> Driver<'a> {
             }
             _ => self.fault.nemesis.verify_restarted(&self.run.cx, choice).await,
         };
-        let (later, mut evidence) = (conclude(later.transpose()?), self.evidence.clone()?);
+        let later = conclude(later.transpose()?);
+        let mut evidence = self.evidence.clone()?;
         if later.effect != Effect::Proven {
             evidence.effect = Effect::Indeterminate;
         }
@@ -249,7 +253,8 @@ impl<'a> Driver<'a> {
     ) -> Vec<String> {
         let Coordinator { cx, locks, .. } = self.run;
         locks.begin_recovery(self.index);
-        let (mut restarts, mut failed) = (Vec::new(), Vec::new());
+        let mut restarts = Vec::new();
+        let mut failed = Vec::new();
         // A step of a series is verified after the restart, and keeps its node until then.
         let is_series = self.fault.nemesis.series().is_some();
         for node in nodes {

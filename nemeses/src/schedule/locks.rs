@@ -235,7 +235,8 @@ mod tests {
 
     #[test]
     fn only_conflicting_faults_exclude_each_other() {
-        let (locks, nodes) = (TargetLocks::default(), ["n1", "n2", "n3"].map(String::from));
+        let locks = TargetLocks::default();
+        let nodes = ["n1", "n2", "n3"].map(String::from);
         assert!(locks.try_lock(0, kind("power-off"), &nodes[..1]));
         assert!(locks.try_lock(1, kind("kill"), &nodes[1..2]));
         assert_eq!(locks.available(kind("partition"), &nodes), nodes[1..]);
@@ -247,7 +248,8 @@ mod tests {
 
     #[test]
     fn a_nested_kill_takes_over_the_restart() {
-        let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
+        let locks = TargetLocks::default();
+        let nodes = ["n1", "n2"].map(String::from);
         assert!(locks.try_nest(0, kind("kill"), &nodes));
         assert!(locks.try_nest(1, kind("kill"), &nodes[..1]));
         locks.begin_recovery(0);
@@ -306,7 +308,8 @@ mod tests {
 
     #[test]
     fn a_recovered_node_is_free_before_the_others() {
-        let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
+        let locks = TargetLocks::default();
+        let nodes = ["n1", "n2"].map(String::from);
         assert!(locks.try_lock(0, kind("kill"), &nodes));
         assert_eq!(locks.healing_period(), None);
         locks.begin_healing(0);

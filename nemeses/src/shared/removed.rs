@@ -41,7 +41,7 @@ mod tests {
         for (replicas, expected) in [(2, 0), (3, 1), (4, 1), (5, 2)] {
             let removed = Removed::default();
             let reserved = ["n1", "n1", "n2", "n3"].map(|node| removed.reserve(node, replicas));
-            assert_eq!(reserved.into_iter().filter(|&it| it).count(), expected);
+            assert_eq!(reserved.into_iter().filter(|&is_reserved| is_reserved).count(), expected);
             assert_eq!(removed.nodes().len(), expected);
         }
     }

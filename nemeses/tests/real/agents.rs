@@ -45,7 +45,8 @@ fn restore_agent(net: &Namespaces) {
 #[tokio::test]
 async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
     let (net, cx) = cluster(5).await;
-    let (shared, mut faults) = (lease(4), Vec::new());
+    let shared = lease(4);
+    let mut faults = Vec::new();
     for spec in ["partition:n5", "slow-disk:50ms:n4", "pause:n1", "kill:n2", "corrupt:flip:n3"] {
         let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
         fault.inject().await.unwrap();
@@ -95,7 +96,8 @@ async fn a_false_claim_of_injection_is_detected() {
 async fn a_false_claim_of_healing_is_detected() {
     let (net, cx) = cluster(4).await;
     // The faults share one lease, as in a run.
-    let (shared, mut faults) = (lease(300), Vec::new());
+    let shared = lease(300);
+    let mut faults = Vec::new();
     for (spec, expected) in [
         ("partition:n1", "rules are still present"),
         ("pause:n1", "still stopped"),

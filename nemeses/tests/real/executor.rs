@@ -37,7 +37,8 @@ impl Run {
     async fn start(cx: &FaultContext, plan: FaultPlan, capacity: usize) -> Self {
         let (stop, stopped) = Stop::channel();
         let recorded = Arc::<Mutex<Vec<Op>>>::default();
-        let (ops, start) = (recorded.clone(), Instant::now());
+        let ops = recorded.clone();
+        let start = Instant::now();
         let events = EventSender::new(move |event| {
             let mut ops = ops.lock().unwrap();
             if ops.len() == capacity {
@@ -84,7 +85,8 @@ const FOREVER: Duration = Duration::from_secs(500);
 
 #[tokio::test]
 async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
-    let (net, store) = (Namespaces::new(3), Store::new(3));
+    let net = Namespaces::new(3);
+    let store = Store::new(3);
     let leader = store.leader.clone();
     let cx = store.deploy(&net).await;
     let plan = FaultPlan {
@@ -127,7 +129,8 @@ async fn the_seed_orders_the_faults_unless_they_name_nodes() {
 
 #[tokio::test]
 async fn an_injection_that_fails_leaves_its_experiment_unfinished() {
-    let (net, mut store) = (Namespaces::new(1), Store::new(1));
+    let net = Namespaces::new(1);
+    let mut store = Store::new(1);
     store.faults[0].scripts.values_mut().for_each(|scripts| scripts.inject += "; false");
     let cx = store.deploy(&net).await;
     let mut run = Run::start(&cx, holding("flag", FOREVER), usize::MAX).await;
@@ -143,7 +146,8 @@ async fn an_injection_that_fails_leaves_its_experiment_unfinished() {
 
 #[tokio::test]
 async fn a_fault_keeps_its_turn_during_an_election() {
-    let (net, store) = (Namespaces::new(1), Store::new(1));
+    let net = Namespaces::new(1);
+    let store = Store::new(1);
     let leader = store.leader.clone();
     let cx = store.deploy(&net).await;
     let faults = ["flag:n1", "pause:primaries", "kill:n1"].map(|spec| spec.parse().unwrap()).into();

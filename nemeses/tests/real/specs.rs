@@ -114,7 +114,8 @@ fn errors_say_what_was_expected_and_are_reported_together() {
 
 #[test]
 fn destructive_faults_on_an_attached_store_need_consent() {
-    let (registry, mut store) = (Nemeses::builtin(), Store::new(3));
+    let registry = Nemeses::builtin();
+    let mut store = Store::new(3);
     (store.info.attached, store.faults[0].destructive) = (true, true);
     validate_with(&registry, &store, "partition,kill,pause,clock,packets").unwrap();
     let destructive = "wipe,corrupt,disk-power-loss,power-off,disk-full,disk-error,slow-disk,flag,\

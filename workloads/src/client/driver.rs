@@ -210,7 +210,8 @@ struct DriverClient {
 impl Client for DriverClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         let timeout = op.patience.unwrap_or(self.endpoint.timeout);
-        let (driver, mut attempt) = (&self.endpoint.driver, Attempt::new(timeout));
+        let driver = &self.endpoint.driver;
+        let mut attempt = Attempt::new(timeout);
         let on_replica = matches!(ClientOperation::parse(op), Ok(ClientOperation::ReplicaTxn(_)));
         self.was_on_replica = on_replica;
         let slot = if on_replica { &mut self.replica } else { &mut self.connection };

@@ -24,7 +24,9 @@ impl Marker {
     /// Returns a marker that differs from those of any other `number`, unless the operations allow none.
     pub fn new(supports: &OpSet, number: u16) -> Option<Self> {
         let n = UNUSED + i64::from(number);
-        let (key, log, id) = (format!("k{n}"), format!("log-{n}"), format!("m{n}"));
+        let key = format!("k{n}");
+        let log = format!("log-{n}");
+        let id = format!("m{n}");
         let choices = [
             ("write", json!([key, n]), "read", json!([key, null]), json!(n)),
             (

@@ -283,7 +283,8 @@ impl Stream {
         });
         self.command(format!("$JS.API.CONSUMER.CREATE.{}", self.name), &consumer.to_string())
             .await?;
-        let (mut messages, mut bodies) = (messages.enumerate(), Vec::new());
+        let mut messages = messages.enumerate();
+        let mut bodies = Vec::new();
         while let Some((index, message)) = messages.next().await {
             // Delivery is at most once, and a message dropped on the way is not lost by the stream.
             let numbers = message.reply.as_deref().and_then(sequence_numbers);

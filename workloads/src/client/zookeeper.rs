@@ -90,7 +90,8 @@ impl ZooKeeper {
     }
 
     async fn server_report(self) -> std::io::Result<String> {
-        let (mut stream, mut report) = (TcpStream::connect(self.addr).await?, String::new());
+        let mut stream = TcpStream::connect(self.addr).await?;
+        let mut report = String::new();
         stream.write_all(b"srvr").await?;
         stream.read_to_string(&mut report).await?;
         Ok(report)
@@ -238,7 +239,8 @@ impl Znodes {
         version: Option<i32>,
         value: impl ToString,
     ) -> Result<Value, Error> {
-        let (path, data) = (format!("/{key}"), value.to_string().into_bytes());
+        let path = format!("/{key}");
+        let data = value.to_string().into_bytes();
         if version.is_some() {
             self.client.set_data(&path, &data, version).await?;
         } else {

@@ -223,7 +223,8 @@ impl System for DescribedSystem {
         let services = config.services_and_jobs();
         let others = services.iter().filter_map(|one| self.other_images.get(&one.name));
         steps.extend(self.store.iter().chain(others).map(|store| {
-            let (from, to) = (store.dir.display(), &store.node_dir);
+            let from = store.dir.display();
+            let to = &store.node_dir;
             format!("copy {from} to {to} unless it is there; the copy is deleted after a week without use")
         }));
         steps.extend(config.services.iter().flat_map(Service::dry_run));
@@ -232,7 +233,8 @@ impl System for DescribedSystem {
 
     fn configuration(&self, node: &Node) -> Configuration {
         let Ok(config) = self.config(node) else { return Configuration::default() };
-        let (mut files, mut uploads) = (BTreeMap::new(), Vec::new());
+        let mut files = BTreeMap::new();
+        let mut uploads = Vec::new();
         for NodeFile { path, contents, mode, .. } in &config.files {
             match contents {
                 Contents::Text(text) => drop(files.insert(path.clone(), text.clone())),
@@ -467,7 +469,8 @@ mod tests {
     async fn a_node_is_starting_until_each_of_its_services_is_ready() {
         let starting = Starting::default();
         assert!(starting.is_over().await);
-        let (first, second) = (starting.begin(), starting.begin());
+        let first = starting.begin();
+        let second = starting.begin();
         drop(first);
         assert!(!starting.is_over().await);
         drop(second);

@@ -64,8 +64,8 @@ impl Upgradable for DescribedSystem {
     }
 
     async fn select_build(&self, remote: &dyn Remote, build: Build) -> Result<(), SystemError> {
-        let (config, state) =
-            (self.config(remote.node())?, NodeState::new(self.name(), remote.node()));
+        let config = self.config(remote.node())?;
+        let state = NodeState::new(self.name(), remote.node());
         for file in config.files_of(build) {
             // The other files keep their contents, since the store may have rewritten them.
             let is_same = |other: &NodeFile| {

@@ -70,7 +70,8 @@ impl Checker for BankAtLevel {
 }
 
 fn generators(options: &WorkloadOptions) -> Generators {
-    let (accounts, reads) = (options.get(ACCOUNTS), options.get(READS));
+    let accounts = options.get(ACCOUNTS);
+    let reads = options.get(READS);
     let read = move || {
         Invocation::new("bank-read", json!({ "accounts": accounts }).into()).recorded_as("read")
     };

@@ -96,9 +96,10 @@ fn is_linearizable(settings: &Guarantees) -> bool {
 }
 
 fn set(options: &WorkloadOptions) -> Generators {
-    let (reads, elements) = (options.get(SET_READS), Sequence::default());
-    let (size, added) =
-        (Arc::new(AtomicUsize::new(0)), |op: &Op| op.kind == OpType::Ok && &*op.f == "add");
+    let reads = options.get(SET_READS);
+    let elements = Sequence::default();
+    let size = Arc::new(AtomicUsize::new(0));
+    let added = |op: &Op| op.kind == OpType::Ok && &*op.f == "add";
     let known_size = Arc::clone(&size);
     let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
     let add = move || Invocation::new("set-add", (elements.next() + 1).into()).recorded_as("add");
@@ -112,7 +113,8 @@ fn set(options: &WorkloadOptions) -> Generators {
 }
 
 fn queue(options: &WorkloadOptions) -> Generators {
-    let (elements, then_ack) = (Sequence::default(), options.supports.contains(Invocation::ACK));
+    let elements = Sequence::default();
+    let then_ack = options.supports.contains(Invocation::ACK);
     let dequeue = move || Invocation { then_ack, ..Invocation::new("dequeue", Value::Nil) };
     let enqueue = move || Invocation::new("enqueue", (elements.next() + 1).into());
     let script = single(enqueue.clone());
@@ -122,7 +124,8 @@ fn queue(options: &WorkloadOptions) -> Generators {
             Some(if rng.random_range(0..200) < dequeues_of_200 { dequeue() } else { enqueue() })
         })
     };
-    let (dequeues, target) = (options.get(DEQUEUES), options.get(BACKLOG));
+    let dequeues = options.get(DEQUEUES);
+    let target = options.get(BACKLOG);
     let main = Backlog { filling: mix(dequeues), full: mix(2 * dequeues), length: 0, target };
     with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| dequeue())))
 }

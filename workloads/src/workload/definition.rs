@@ -70,8 +70,9 @@ impl Workload for Definition {
     }
 
     fn longest_timer(&self) -> Duration {
-        let timer =
-            |it: &Property| if let Property::LongestTimer(time) = *it { Some(time) } else { None };
+        let timer = |property: &Property| {
+            if let Property::LongestTimer(time) = *property { Some(time) } else { None }
+        };
         self.properties.iter().find_map(timer).unwrap_or_default()
     }
 

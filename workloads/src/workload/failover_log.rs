@@ -79,7 +79,8 @@ fn generators(
     let numbers = Sequence::starting_at(options.first_number);
     // All threads share each log, so that the clients of all nodes meet on it.
     let one_log_after_another = |_| {
-        let (entry, numbers) = (entry.clone(), numbers.clone());
+        let entry = entry.clone();
+        let numbers = numbers.clone();
         let keys = repeat_with(move || Value::from(format!("{LOG_PREFIX}{}", numbers.next())));
         let log = move |_: &Value| {
             let entry = entry.clone();

@@ -56,7 +56,8 @@ impl FormerHolder {
     pub(super) fn new(case: usize, ids: Sequence, has_resource: bool) -> Self {
         use Action::{Acquire, AcquireAndStop, AwaitExpiry, Release, Renew, Request, Write};
         let late_use = [Write, Renew, Release][case % 3];
-        let (has_expired, is_held) = (case / 3 % 2 == 1, case / 6 % 2 == 1);
+        let has_expired = case / 3 % 2 == 1;
+        let is_held = case / 6 % 2 == 1;
         let mut steps = match (has_expired, is_held) {
             (false, _) => vec![(FORMER, Acquire), (FORMER, Release)],
             (true, false) => vec![(FORMER, AcquireAndStop), (FORMER, AwaitExpiry)],
@@ -137,9 +138,9 @@ mod tests {
     #[test]
     fn twelve_cases_differ_and_each_asks_for_the_lock_after_the_late_use() {
         let cases = Vec::from_iter(
-            (5..17).map(|it| FormerHolder::new(it, Sequence::default(), true).steps),
+            (5..17).map(|number| FormerHolder::new(number, Sequence::default(), true).steps),
         );
-        assert_eq!(BTreeSet::from_iter(cases.iter().map(|it| format!("{it:?}"))).len(), 12);
+        assert_eq!(BTreeSet::from_iter(cases.iter().map(|holder| format!("{holder:?}"))).len(), 12);
         for steps in cases {
             let asks =
                 |step: &&(usize, Action)| matches!(step.1, Action::Acquire | Action::Request);

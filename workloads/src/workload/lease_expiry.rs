@@ -42,7 +42,8 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
-    let (lease_ms, mut keys) = (options.get(LEASE_MS) as u32, numbered_keys("leased-final-"));
+    let lease_ms = options.get(LEASE_MS) as u32;
+    let mut keys = numbered_keys("leased-final-");
     let script = move |done: &[Op]| match done {
         [] => Some(put(keys.next()?, lease_ms)),
         [put] => Some(read(key_and_payload(put).0)),

@@ -67,7 +67,8 @@ pub(super) const LOCK: Definition = Definition {
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
-    let (ids, has_resource) = (Sequence::default(), has_resource(options));
+    let ids = Sequence::default();
+    let has_resource = has_resource(options);
     let contenders = Contenders::new(options, ids.clone());
     let passed = independent(options.get(CLIENTS), numbered_keys("lock-"), move |_| {
         contenders.clone().boxed()
@@ -79,7 +80,8 @@ fn generators(options: &WorkloadOptions) -> Generators {
     // Consecutive threads are on different nodes. With a pair for each node, whichever node a fault
     // hits, some pairs have a client on it and the others go on. At least two clients pass a lock.
     let keeping = 2 * options.nodes.min(options.concurrency.saturating_sub(2) / 2);
-    let (mut cases, former_ids) = (0.., ids.clone());
+    let mut cases = 0..;
+    let former_ids = ids.clone();
     let former = independent(2, numbered_keys("lock-former-"), move |_| {
         FormerHolder::new(cases.next().unwrap_or(0), former_ids.clone(), has_resource).boxed()
     });

@@ -39,7 +39,8 @@ pub(super) const OVERWRITE: Definition = Definition {
 
 fn generators(options: &WorkloadOptions) -> Generators {
     let has = |name| options.supports.contains(name);
-    let (has_text, can_delete) = (has(WRITE_TEXT) && has(READ_TEXT), has("delete"));
+    let has_text = has(WRITE_TEXT) && has(READ_TEXT);
+    let can_delete = has("delete");
     let (write_name, read_name) =
         if has_text { (WRITE_TEXT, READ_TEXT) } else { ("write", "read") };
     let values = Sequence::starting_at(1);
@@ -50,8 +51,10 @@ fn generators(options: &WorkloadOptions) -> Generators {
         Invocation::new(read_name, Value::pair(key.clone(), Value::Nil)).recorded_as("read")
     };
 
-    let (objects, reads) = (options.get(OBJECTS) as i64, options.get(READS));
-    let (mut used, write_final) = (1, write.clone());
+    let objects = options.get(OBJECTS) as i64;
+    let reads = options.get(READS);
+    let mut used = 1;
+    let write_final = write.clone();
     let main = from_fn(move |_, rng| {
         used += i64::from(rng.random_ratio(1, OPS_PER_KEY));
         let number = (used - distance(rng, used.min(objects))) % objects;

@@ -98,13 +98,17 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let readers = (options.get(READERS) * options.nodes).min(options.concurrency / 2);
     let writers = (options.concurrency - readers).max(1);
     let group_size = writers.div_ceil(writers.div_ceil(options.get(WRITERS)));
-    let (values, ops_per_key) = (options.get(VALUES) as i64, options.get(OPS_PER_KEY));
+    let values = options.get(VALUES) as i64;
+    let ops_per_key = options.get(OPS_PER_KEY);
     let active = ActiveKeys::default();
     let traces = Traces::default();
     let writes = independent(group_size, numbered_keys("k"), {
-        let (active, traces) = (active.clone(), traces.clone());
+        let active = active.clone();
+        let traces = traces.clone();
         move |key| {
-            let (key, active, traces) = (key.clone(), active.clone(), traces.clone());
+            let key = key.clone();
+            let active = active.clone();
+            let traces = traces.clone();
             traces.lock().expect("not poisoned").insert(key.clone(), Trace::default());
             Writers { key, active, traces, values, written: 0, seen: None }
                 .limit_unrefused(ops_per_key)

@@ -118,7 +118,7 @@ fn level_with_replicas(declared: Consistency) -> Consistency {
         return declared;
     }
     let mut levels = ["snapshot-isolation", "read-committed"].into_iter().map(level);
-    levels.find(|&it| declared.implies(it)).unwrap_or_else(|| level("read-uncommitted"))
+    levels.find(|&level| declared.implies(level)).unwrap_or_else(|| level("read-uncommitted"))
 }
 
 /// The kinds of transaction that a workload consists of.
@@ -136,7 +136,8 @@ struct Mix {
 
 impl Mix {
     fn new(options: &WorkloadOptions) -> Self {
-        let [length, keys, read_percent] = [LENGTH, KEYS_PER_TXN, READS].map(|it| options.get(it));
+        let [length, keys, read_percent] =
+            [LENGTH, KEYS_PER_TXN, READS].map(|option| options.get(option));
         Self { pool: options.get(KEYS), length, keys, read_percent, first_reader: Thread::MAX }
     }
 

@@ -53,7 +53,8 @@ impl Service {
         let new = calls.ids.insert(id.clone());
         let performed = new || self.config.external == External::Plain;
         calls.seq += 1;
-        let (seq, wall_ns) = (calls.seq, wall_ns());
+        let seq = calls.seq;
+        let wall_ns = wall_ns();
         calls.journal.append(&[CallRecord { seq, wall_ns, token, id, value, performed }]);
         Reply::Ok { value: Value::Null, node: self.config.name.clone(), token: 0 }
     }

@@ -131,7 +131,8 @@ mod tests {
     use super::*;
 
     fn acquire(owner: &str, expired: Option<u64>) -> Op {
-        let (lock, owner) = ("a".to_owned(), owner.to_owned());
+        let lock = "a".to_owned();
+        let owner = owner.to_owned();
         Op::Acquire { lock, owner, ttl_ms: 100, token: None, expired }
     }
 

@@ -120,7 +120,8 @@ impl Volume {
             register.last = Some(id.clone());
         }
         content.seq += 1;
-        let (seq, client) = (content.seq, client.to_owned());
+        let seq = content.seq;
+        let client = client.to_owned();
         let attempt =
             Attempt { seq, wall_ns: wall_ns(), grant, token, id, value, client, accepted };
         content.journal.append(&[attempt]);

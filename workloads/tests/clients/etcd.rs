@@ -153,7 +153,8 @@ async fn acquire(client: &mut dyn Client, attempts: u32) -> Option<i64> {
 async fn suspend_a_holder(etcd: &Etcd, session: &str, token: &str) -> Result<(), ClientError> {
     let settings =
         [("session", session), ("token", token), ("prefix", &format!("{session}{token}"))];
-    let (mut first, mut second) = (etcd.client(&settings).await, etcd.client(&settings).await);
+    let mut first = etcd.client(&settings).await;
+    let mut second = etcd.client(&settings).await;
     let with =
         |name, token: i64| op(name, json!(["lock", { "token": token, "id": "a", "value": 1 }]));
     let old = acquire(&mut *first, PATIENTLY).await.unwrap();

@@ -33,7 +33,8 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display();
         std::fs::write(dir.path().join("client.sh"), format!("cd {path}\n{script}")).unwrap();
-        let (argv, log) = (vec!["sh".into(), format!("{path}/client.sh")], format!("{path}/log"));
+        let argv = vec!["sh".into(), format!("{path}/client.sh")];
+        let log = format!("{path}/log");
         let mut spec = spec(ClientSource::Program { on_node: argv.clone(), argv, dir: None, log });
         spec.settings.insert("tls".into(), "no".into());
         Self { dir, spec }
@@ -145,7 +146,8 @@ async fn a_failed_handshake_shows_the_output() {
 async fn an_abandoned_operation_kills_the_process_tree() {
     for on_node in [false, true] {
         let fixture = Fixture::new(CLIENT);
-        let (mut client, slow) = (fixture.connect(on_node).await.unwrap(), write("sleep 60"));
+        let mut client = fixture.connect(on_node).await.unwrap();
+        let slow = write("sleep 60");
         tokio::time::timeout(Duration::from_millis(100), client.invoke(&slow)).await.unwrap_err();
         fixture.wait_for_state('Z').await;
     }

@@ -14,7 +14,8 @@ use crate::simulator::{Reply, Simulation, simulate};
 
 pub(crate) fn spec(source: ClientSource) -> ClientSpec {
     let node = Node::new("n1", [127, 0, 0, 1].into());
-    let (settings, supports) = (BTreeMap::new(), ["read".into(), "write".into()].into());
+    let settings = BTreeMap::new();
+    let supports = ["read".into(), "write".into()].into();
     let op_timeout = Duration::from_secs(10);
     ClientSpec { source, nodes: vec![node.clone()], node, settings, supports, op_timeout }
 }
@@ -90,7 +91,8 @@ pub(crate) fn run_on_nodes(
 
 /// Checks a history with a workload's checkers, and returns the first of the worst results.
 pub(crate) fn check(name: &str, ops: &[Op], overrides: &[&str]) -> Analysis {
-    let (workload, mut guarantees) = (workload(name).unwrap(), Guarantees::default());
+    let workload = workload(name).unwrap();
+    let mut guarantees = Guarantees::default();
     overrides.iter().for_each(|assignment| guarantees.apply(assignment).unwrap());
     let history = History::from_ops(Header { keyed: workload.keyed(), ..Header::default() }, ops);
     let waivers = deposed_core::Waivers::with_unknown_faults(&guarantees);

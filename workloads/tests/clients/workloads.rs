@@ -96,7 +96,8 @@ async fn the_conformance_check_covers_every_operation_and_explains_mismatches() 
 #[test]
 fn a_queue_keeps_a_backlog_and_is_held_to_order_only_if_that_is_declared() {
     for (is_fifo, expected) in [(true, Verdict::Valid), (false, Verdict::Invalid)] {
-        let (mut queue, mut longest) = (std::collections::VecDeque::new(), 0);
+        let mut queue = std::collections::VecDeque::new();
+        let mut longest = 0;
         let ops = run_on_nodes("queue", 1000, |op, _| {
             if &*op.name == "enqueue" {
                 queue.push_back(op.value.clone());
@@ -174,7 +175,11 @@ fn a_store_that_only_converges_may_lag_but_must_not_undo_a_delete() {
             Ok(op.value.clone())
         });
         let analysis = check("overwrite", &ops, &["linearizable_reads=false"]);
-        assert_eq!(analysis.anomalies.first().map(|it| it.kind.as_str()), expected, "{lag_s}");
+        assert_eq!(
+            analysis.anomalies.first().map(|anomaly| anomaly.kind.as_str()),
+            expected,
+            "{lag_s}"
+        );
         assert!(analysis.undecided.is_empty(), "{analysis:?}");
         assert_eq!(check("overwrite", &ops, &[]).verdict, Verdict::Invalid);
     }
@@ -184,7 +189,8 @@ fn a_store_that_only_converges_may_lag_but_must_not_undo_a_delete() {
 fn a_watch_from_an_old_revision_may_be_refused_but_must_have_no_gap() {
     // The store discards revisions in batches, and this many more than it admits.
     for (excess, verdict) in [(0, Verdict::Valid), (1, Verdict::Invalid)] {
-        let (mut log, mut refusals) = (Vec::new(), 0);
+        let mut log = Vec::new();
+        let mut refusals = 0;
         let ops = run("watch", 2000, |op| {
             let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
             let Some(asked) = argument.get("after").and_then(Value::as_int) else {
@@ -209,7 +215,8 @@ fn watchers_keep_their_subscriptions_while_other_watches_start_ahead() {
     for (defect, verdict) in
         [("", Verdict::Valid), ("starts early", Verdict::Invalid), ("dies", Verdict::Unknown)]
     {
-        let (mut log, mut dead) = (Vec::new(), None);
+        let mut log = Vec::new();
+        let mut dead = None;
         let ops = run_on_nodes("watch", 2000, |op, request| {
             let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
             let Some(after) = argument.get("after").and_then(Value::as_int) else {
@@ -249,13 +256,22 @@ fn replicas_may_be_stale_but_must_not_fork() {
             };
             let read = |&(key, _): &(i64, Value)| {
                 let visible = log.iter().enumerate().filter(is_visible).flat_map(|(_, txn)| txn);
-                json!(["r", key, Vec::from_iter(visible.filter(|it| it.0 == key).map(|it| &it.1))])
+                json!([
+                    "r",
+                    key,
+                    Vec::from_iter(
+                        visible.filter(|append| append.0 == key).map(|append| &append.1)
+                    )
+                ])
             };
             Ok(json!(Vec::from_iter(steps.iter().map(read))).into())
         });
         let analysis = check("replica-reads", &ops, &[]);
         assert_eq!(analysis.verdict, verdict, "{analysis:?}");
-        assert_eq!(analysis.anomalies.iter().any(|it| it.kind == "G-nonadjacent-item"), forks);
+        assert_eq!(
+            analysis.anomalies.iter().any(|anomaly| anomaly.kind == "G-nonadjacent-item"),
+            forks
+        );
     }
 }
 
@@ -263,7 +279,8 @@ fn replicas_may_be_stale_but_must_not_fork() {
 fn a_replica_must_not_go_back_in_time_at_a_session_level() {
     // The replicas lack the last five transactions, or else any number up to twenty.
     for (goes_back, verdict) in [(false, Verdict::Valid), (true, Verdict::Invalid)] {
-        let (mut log, mut reads) = (Vec::<Vec<Value>>::new(), 0);
+        let mut log = Vec::<Vec<Value>>::new();
+        let mut reads = 0;
         let ops = run("replica-reads", 600, |op| {
             let steps = op.value.as_list().unwrap();
             let part = |step: &Value, index: usize| step.as_list().unwrap()[index].clone();
@@ -370,7 +387,8 @@ fn answers_that_alternate_between_replicas_do_not_prolong_the_final_reads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() {
     for workload in workloads().iter().filter(|workload| workload.name() != "watch") {
-        let (name, mut client) = (workload.name(), python(REFERENCE).await);
+        let name = workload.name();
+        let mut client = python(REFERENCE).await;
         // In the second run only n1 serves, like the primary of an active/standby pair.
         for serving in [3, 1] {
             let ops = run_on_nodes(name, 100, |op, request| match request.node < serving {
@@ -478,7 +496,8 @@ fn waivers_permit_only_the_matching_counter_errors() {
         (0, 1000, [Invalid, Invalid, Valid]),
         (2, 1000, [Invalid; 3]),
     ] {
-        let (mut sum, mut reads) = (0, 0);
+        let mut sum = 0;
+        let mut reads = 0;
         let ops = run("counter", 20, |op| {
             sum += op.value.as_int().unwrap_or(0);
             reads += usize::from(op.value.is_nil());
@@ -493,7 +512,10 @@ fn waivers_permit_only_the_matching_counter_errors() {
 #[test]
 fn a_suspended_holder_outlasts_a_lock_that_is_freed_long_after_its_lease() {
     // A lock is freed only after 50 requests for it, which takes longer than any timed suspension.
-    let (mut locks, mut written, mut token, mut stale) = (BTreeMap::new(), BTreeMap::new(), 0, 0);
+    let mut locks = BTreeMap::new();
+    let mut written = BTreeMap::new();
+    let mut token = 0;
+    let mut stale = 0;
     run("lock", 3000, |op| {
         let [lock, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
         let (holder, requests) = locks.entry(lock.clone()).or_insert((None, 0));
@@ -578,7 +600,7 @@ fn whichever_node_is_paused_a_lock_is_kept_and_contended_throughout() {
             let is_match =
                 |op: &&Op| (op.time / 1_000_000_000, &*op.f, op.kind) == (second, f, kind);
             let pairs = ops.iter().filter(is_match).map(|op| op.value.as_list().unwrap());
-            BTreeSet::from_iter(pairs.map(|it| (it[0].clone(), it[1].get("token").cloned())))
+            BTreeSet::from_iter(pairs.map(|pair| (pair[0].clone(), pair[1].get("token").cloned())))
         };
         let is_kept = |held: &(Value, Option<Value>)| {
             (13..22).all(|second| {

@@ -79,7 +79,12 @@ fn detect(bytes: &[u8]) -> Result<Format, (&'static str, &'static str)> {
             "this is Jepsen's binary store format",
             "use the history.edn in the same directory",
         )),
-        _ if super::log::LOGGERS.iter().any(|name| memchr::memmem::find(bytes, name.as_bytes()).is_some()) => Ok(Format::Log),
+        _ if super::log::LOGGERS
+            .iter()
+            .any(|name| memchr::memmem::find(bytes, name.as_bytes()).is_some()) =>
+        {
+            Ok(Format::Log)
+        }
         Some(b'0'..=b'9') if memchr::memmem::find(bytes, b":invoke").is_some() => {
             Err(("this is Jepsen's history.txt", "use the history.edn in the same directory"))
         }

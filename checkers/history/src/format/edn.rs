@@ -221,7 +221,8 @@ impl<'t> EdnParser<'t> {
 
     /// Parses the elements and the closing bracket of a collection.
     fn collection(&mut self, tag: u64, close: u8, arena: &mut Arena, depth: usize) -> Result<Word> {
-        let (base, depth) = (self.stack.len(), self.nested(depth)?);
+        let base = self.stack.len();
+        let depth = self.nested(depth)?;
         loop {
             self.skip_space(depth)?;
             let needs_value = tag == tag::MAP && (self.stack.len() - base) % 2 == 1;

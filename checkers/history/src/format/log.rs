@@ -85,7 +85,8 @@ fn split_token(text: &str) -> (&str, &str) {
 /// results, in which types appear as `{:type :info, …}` or `:ok-count`.
 fn has_operation_fragment(text: &str) -> bool {
     TYPES.iter().flat_map(|kind| text.match_indices(kind)).any(|(at, kind)| {
-        let (before, after) = (&text[..at], &text[at + kind.len()..]);
+        let before = &text[..at];
+        let after = &text[at + kind.len()..];
         let function_follows = after.starts_with(' ') && after.trim_start().starts_with(':');
         before.ends_with('\t')
             || after.starts_with('\t')
@@ -98,9 +99,9 @@ fn operation(rest: &mut &str, fields: &mut Fields, arena: &mut Arena) -> Result<
     let f = next_value(rest, arena)?.symbol().ok_or("the function is not a keyword")?;
     let mut value = next_value(rest, arena)?;
     let has_error = matches!(fields.kind, Some(OpType::Fail | OpType::Info));
-    let is_logger = |logger: &&str| rest.split(logger).skip(1).any(|after| after.starts_with(" - "));
-    if LOGGERS.iter().any(is_logger) || !has_error && TYPES.iter().any(|kind| rest.contains(kind))
-    {
+    let is_logger =
+        |logger: &&str| rest.split(logger).skip(1).any(|after| after.starts_with(" - "));
+    if LOGGERS.iter().any(is_logger) || !has_error && TYPES.iter().any(|kind| rest.contains(kind)) {
         return Err("another operation begins on the same line");
     }
     let text = rest.trim_end();

@@ -44,7 +44,9 @@ pub(super) fn parse(
     assembly: &mut Assembly,
 ) -> Result<Option<usize>, Diagnostic> {
     let bytes = text.as_bytes();
-    let (mut next, mut start, mut location) = (0, 0, block.start);
+    let mut next = 0;
+    let mut start = 0;
+    let mut location = block.start;
     loop {
         let skipped = parser.skip_separators(next);
         let previous = std::mem::replace(&mut start, *skipped.as_ref().unwrap_or(&next));

@@ -332,7 +332,8 @@ pub fn coverage(history: &History) -> BTreeMap<String, InjectionCounts> {
     for (_, event) in fault_events(history).filter(|(_, event)| event.action == FaultAction::Plan) {
         faults.entry(event.fault).or_default();
     }
-    for injection in injections(history).iter().filter(|it| it.caused_by().is_none()) {
+    for injection in injections(history).iter().filter(|injection| injection.caused_by().is_none())
+    {
         let coverage = faults.entry(injection.fault.clone()).or_default();
         coverage.injected += 1;
         match injection.effect() {

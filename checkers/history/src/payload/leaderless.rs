@@ -21,7 +21,8 @@ pub struct Leaderless {
 /// Every election that the polls show has one too. A node that returns with a higher term can depose
 /// the leader seconds after its fault was healed.
 pub fn leaderless(history: &History, write: &str) -> Vec<Leaderless> {
-    let (polls, mut faults) = (leadership(history), injections(history));
+    let polls = leadership(history);
+    let mut faults = injections(history);
     faults.retain(|fault| fault.effect() != Effect::Skipped && fault.fault != "clock");
     let mut writes = Vec::new();
     for call in history.calls().iter().filter(|call| history.op(call.invocation()).f() == write) {
@@ -53,7 +54,8 @@ pub fn leaderless(history: &History, write: &str) -> Vec<Leaderless> {
         if poll.leaders != polls[at - 1].leaders {
             let elected = polls[at..].iter().find(|later| !later.leaders.is_empty());
             let from = poll.time.saturating_sub(poll.within_ns);
-            periods.push(Leaderless { from, to: elected.map_or(u64::MAX, |it| it.time) });
+            periods
+                .push(Leaderless { from, to: elected.map_or(u64::MAX, |election| election.time) });
         }
     }
     periods.sort_by_key(|period| period.from);

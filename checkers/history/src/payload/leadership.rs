@@ -108,7 +108,8 @@ pub struct Failover {
 /// primary count that still claims to lead, or claims again when its fault ends. Its claim is a new
 /// takeover only with a later epoch, or once it has been seen to step down.
 pub fn failovers(history: &History) -> Vec<Failover> {
-    let (polls, mut faults) = (leadership(history), injections(history));
+    let polls = leadership(history);
+    let mut faults = injections(history);
     faults.retain(|fault| fault.effect() != Effect::Skipped);
     let of_group = |group| failovers_of(group, &polls, &faults);
     let mut failovers: Vec<Failover> = groups(&polls).into_iter().flat_map(of_group).collect();
@@ -250,9 +251,11 @@ mod tests {
                     figures: Value::Nil,
                 };
                 ops.extend([None, Some(proven)].map(|evidence| {
-                    let (fault, spec) = ("pause".into(), "pause".into());
+                    let fault = "pause".into();
+                    let spec = "pause".into();
                     let action = if begins { FaultAction::Inject } else { FaultAction::Heal };
-                    let (choice, nodes) = (Value::Nil, vec![node.into()]);
+                    let choice = Value::Nil;
+                    let nodes = vec![node.into()];
                     FaultEvent {
                         disturbances: Default::default(),
                         fault,

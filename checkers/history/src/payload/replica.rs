@@ -75,7 +75,8 @@ pub struct StateSample {
 
 /// Returns all samples in the order of their answers, or `None` if no node was ever asked.
 pub fn state_samples(history: &History) -> Option<Vec<StateSample>> {
-    let (mut queries, mut samples) = (BTreeMap::new(), Vec::new());
+    let mut queries = BTreeMap::new();
+    let mut samples = Vec::new();
     for op in history.ops() {
         if let Some(query) = payload::<StateQuery>(op, QUERY) {
             queries.insert(query.id, (op.position(), query.linearizable));

@@ -60,7 +60,9 @@ pub fn stalls(history: &History) -> Vec<HarnessStall> {
     if all.iter().any(|stall| stall.cause == StallCause::Unreachable) {
         // A machine that a fault has powered off is meant not to answer.
         let mut outages = injections(history);
-        outages.retain(|fault| fault.has(|it| it.processes == Processes::PoweredOff));
+        outages.retain(|fault| {
+            fault.has(|disturbance| disturbance.processes == Processes::PoweredOff)
+        });
         all.retain(|stall| {
             let is_meant = outages.iter().any(|fault| {
                 fault.begin.time <= stall.to && fault.healed.is_none_or(|at| stall.from <= at.time)

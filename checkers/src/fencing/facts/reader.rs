@@ -59,7 +59,8 @@ impl<'h> Reader<'h> {
     /// Records one operation. Returns `None` if it is malformed.
     fn read_call(&mut self, call: Call) -> Option<()> {
         let history = self.facts.history;
-        let (invocation, outcome) = (call.invocation(), call.outcome());
+        let invocation = call.invocation();
+        let outcome = call.outcome();
         let op = history.op(invocation);
         let client = op.process().client_id()?;
         let new_client = Client { first_invocation: invocation, disconnections: SmallVec::new() };
@@ -208,7 +209,8 @@ impl<'h> Reader<'h> {
 
 impl Resource<'_> {
     fn add_attempt(&mut self, attempt: Attempt) {
-        let (write, span) = (&mut self.writes[attempt.write], attempt.span);
+        let write = &mut self.writes[attempt.write];
+        let span = attempt.span;
         let is_first = write.first_attempt.is_none();
         write.token = attempt.token.filter(|_| is_first || write.token == attempt.token);
         write.first_attempt.get_or_insert(span.invocation);

@@ -555,7 +555,8 @@ fn a_dual_leader_window_spans_keys() {
     }
     let figures = check(script).figures;
     assert_eq!(figures.violations["dual-leader"].count, 1);
-    let (old, new) = (("n1".into(), 1), ("n2".into(), 2));
+    let old = ("n1".into(), 1);
+    let new = ("n2".into(), 2);
     let window = crate::DualLeaderWindow { from_ns: MS, to_ns: 25 * MS, old, new };
     assert_eq!(figures.dual_leader_windows, [window]);
 }

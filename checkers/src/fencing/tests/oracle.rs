@@ -207,7 +207,8 @@ pub(crate) fn oracle(history: &History, guarantees: &Guarantees) -> Option<Count
             *counts.entry(kind).or_default() += 1;
         }
     }
-    let (mut same_epoch, mut overlapping) = (0, 0);
+    let mut same_epoch = 0;
+    let mut overlapping = 0;
     let mut order: Vec<usize> = (0..led.len()).collect();
     order.sort_by_key(|&i| led[i].2);
     for (n, &i) in order.iter().enumerate() {
@@ -406,7 +407,8 @@ impl<'h> Resource<'h> {
             own().count() > 0 && own().all(|acquire| acquire.token() != token)
         };
         let in_force = |hold: &Call<'_>, at: &Call<'_>| {
-            let (from, to) = (hold.complete.unwrap(), at.complete.unwrap());
+            let from = hold.complete.unwrap();
+            let to = at.complete.unwrap();
             let lease = hold.grant().unwrap().lease_ms;
             let is_leased = |other: &&Call<'_>| {
                 other.token() == hold.token() && other.grant().unwrap().lease_ms.is_some()
@@ -450,7 +452,8 @@ impl<'h> Resource<'h> {
                         lost.get(who).is_some_and(|(lost, _)| since < lost && *lost < to)
                     }))
         };
-        let (mut mutex, mut lease) = (0, 0);
+        let mut mutex = 0;
+        let mut lease = 0;
         for second in holds.iter().filter(|second| in_force(second, second)) {
             let others = holds.iter().filter(|first| {
                 let is_renewed = second.f == "renew" && first.token() == second.token();
@@ -580,7 +583,8 @@ impl<'h> Resource<'h> {
             let of = |id: &str| -> Vec<&Call<'_>> {
                 self.writes().filter(|(_, w)| w.id == id).map(|(c, _)| c).collect()
             };
-            let (newer, older) = (of(id), of(than));
+            let newer = of(id);
+            let older = of(than);
             return !newer.is_empty()
                 && !older.is_empty()
                 && older.iter().all(|o| newer.iter().all(|n| o.before(n)));
@@ -589,7 +593,8 @@ impl<'h> Resource<'h> {
             let lines = self.lines.iter().enumerate();
             lines.filter(|(_, l)| l.accepted && l.id == Some(id)).map(|(i, _)| i).collect()
         };
-        let (newer, older) = (of(id), of(than));
+        let newer = of(id);
+        let older = of(than);
         !newer.is_empty() && !older.is_empty() && older.iter().all(|o| newer.iter().all(|n| o < n))
     }
 
@@ -685,8 +690,10 @@ fn count_leaders(
     resources: &BTreeMap<&str, Resource<'_>>,
     guarantees: &Guarantees,
 ) -> Vec<((&'static str, bool), usize)> {
-    let (mut contested, mut deposed) = (BTreeSet::new(), Vec::new());
-    let (mut unfenced, mut logged_reads) = (0, 0);
+    let mut contested = BTreeSet::new();
+    let mut deposed = Vec::new();
+    let mut unfenced = 0;
+    let mut logged_reads = 0;
     for resource in resources.values() {
         let served = || resource.calls.iter().filter_map(|c| Some((c, c.leader()?)));
         for (call, by) in served() {
@@ -765,7 +772,8 @@ fn compare(seed: u64, history: History) -> Result<Option<Counts>, String> {
     }
     let expected = oracle(&history, &guarantees);
     if expected.as_ref().is_some_and(|expected| *expected != counted(&analysis)) {
-        let (counted, text) = (counted(&analysis), text(&history));
+        let counted = counted(&analysis);
+        let text = text(&history);
         return Err(format!(
             "seed {seed}, {guarantees:?}: {counted:?}, and not {expected:?}:\n{text}"
         ));

@@ -93,7 +93,8 @@ impl Generator {
     }
 
     fn served(&mut self, id: Option<&'static str>) -> Served<'static> {
-        let (node, epoch) = (self.pick(&NODES), 1 + self.below(3) as i64);
+        let node = self.pick(&NODES);
+        let epoch = 1 + self.below(3) as i64;
         Served { id, node, epoch, leader: !self.chance(4) }
     }
 
@@ -104,7 +105,8 @@ impl Generator {
     }
 
     fn stamp(&mut self, end: u64) -> Option<Stamp> {
-        let (at_ns, error_ns) = (self.below(end + 2) * MS, self.below(3) * MS);
+        let at_ns = self.below(end + 2) * MS;
+        let error_ns = self.below(3) * MS;
         (!self.chance(4)).then_some(Stamp { at_ns, error_ns })
     }
 
@@ -125,7 +127,8 @@ impl Generator {
                 let fresh = (token, self.pick(&IDS));
                 let (token, id) = self.written.filter(|_| again).unwrap_or(fresh);
                 self.written = Some((token, id));
-                let (token, believed_valid) = ((!self.chance(8)).then_some(token), self.chance(3));
+                let token = (!self.chance(8)).then_some(token);
+                let believed_valid = self.chance(3);
                 let write = FencedWrite { token, id, value: Value::Int(1), believed_valid };
                 let answer = if self.chance(2) {
                     write.to_value()
@@ -151,7 +154,9 @@ impl Generator {
     }
 
     fn log(&mut self, seq: u64, end: u64) -> LogEvent<'static> {
-        let (resource, token, at) = (self.resource(), self.token(), self.stamp(end));
+        let resource = self.resource();
+        let token = self.token();
+        let at = self.stamp(end);
         match self.weighted(&self.bias.lines) {
             0 => LogEvent::Write {
                 resource,
@@ -190,11 +195,14 @@ pub(crate) fn history(seed: u64) -> History {
     let bias = &BIASES[seed as usize % BIASES.len()];
     let mut generator =
         Generator { random: Random::new(seed), bias, given: [None; PROCESSES], written: None };
-    let (calls, logs) = (2 + generator.below(9), generator.below(9));
+    let calls = 2 + generator.below(9);
+    let logs = generator.below(9);
     let mut ids: Vec<u32> = (0..PROCESSES as u32).collect();
     type Open = (&'static str, &'static str, Value, Value);
     let mut open: Vec<Option<Open>> = vec![None; PROCESSES];
-    let (mut ops, mut begun, mut now) = (Vec::<Op>::new(), 0, 0);
+    let mut ops = Vec::<Op>::new();
+    let mut begun = 0;
+    let mut now = 0;
     while begun < calls || open.iter().any(Option::is_some) {
         let who = generator.below(PROCESSES as u64) as usize;
         now += generator.below(3);

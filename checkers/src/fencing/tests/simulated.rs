@@ -248,7 +248,8 @@ impl System {
     }
 
     fn begin(&mut self, who: usize) {
-        let (now, roll) = (self.now, self.random.below(12));
+        let now = self.now;
+        let roll = self.random.below(12);
         let client = &mut self.clients[who];
         client.serial += 1;
         let id = format!("{}-{}", client.process, client.serial);
@@ -338,7 +339,8 @@ impl System {
 
     fn end(&mut self, who: usize, call: Call) {
         let answer = call.done.clone().flatten();
-        let (now, from_reply) = (self.now, self.mistake == Mistake::CountsFromReply);
+        let now = self.now;
+        let from_reply = self.mistake == Mistake::CountsFromReply;
         let from = if from_reply { now } else { call.begin };
         let valid_until = from + LEASE_NS;
         let is_grant = matches!(call.f, "acquire" | "renew");
@@ -405,7 +407,8 @@ impl System {
         let early = self.errs(Mistake::GrantsTooEarly, 20);
         let restarts = self.errs(Mistake::TokensRestart, 20);
         let repeats = self.errs(Mistake::SameTokenTwice, 20);
-        let (now, at) = (self.now, self.stamp());
+        let now = self.now;
+        let at = self.stamp();
         let lock = &mut self.locks[number];
         if lock.holder.is_some_and(|(_, expires)| expires > now) && !early {
             return None;
@@ -424,7 +427,9 @@ impl System {
     }
 
     fn renew(&mut self, number: usize, token: i64) -> Option<Value> {
-        let (now, at, resource) = (self.now, self.stamp(), LOCKS[number]);
+        let now = self.now;
+        let at = self.stamp();
+        let resource = LOCKS[number];
         let lock = &mut self.locks[number];
         if lock.holder.is_some_and(|(holder, expires)| holder == token && expires > now) {
             lock.holder = Some((token, now + LEASE_NS));

@@ -66,7 +66,8 @@ fn witnesses(events: &[Position], name: &str) -> Vec<Anomaly> {
 
 /// Returns an anomaly that the verifier confirms although the oracle rules it out.
 fn wrong(seed: u64) -> Option<(Guarantees, Anomaly)> {
-    let (history, guarantees) = (random::history(seed), guarantees(seed));
+    let history = random::history(seed);
+    let guarantees = guarantees(seed);
     let counts = oracle(&history, &guarantees)?;
     let there = |name: &str| counts.keys().any(|(of, _)| *of == name);
     let mut absent = FENCING_ANOMALIES.iter().map(AnomalyKind::as_str).filter(|&name| {

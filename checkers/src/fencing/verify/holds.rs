@@ -163,7 +163,8 @@ impl Verifier<'_> {
             .peekable();
         require(grants.peek().is_some(), Rejection::NoLease)?;
         let is_over = |grant: &Event<'_>| {
-            let (from, to) = (grant.begin_ns(), grant.end_ns());
+            let from = grant.begin_ns();
+            let to = grant.end_ns();
             let stamps = events_of_token.iter().filter_map(|event| match event.log {
                 Some(LogEvent::Granted { at, .. }) => at,
                 _ => None,

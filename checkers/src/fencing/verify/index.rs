@@ -72,7 +72,8 @@ impl<'h> Verifier<'h> {
         if matches!(event.f, "acquire" | "granted") && event.outcome() != Some(Outcome::Fail) {
             self.locks.insert(name);
         }
-        let (resource, at) = (self.resources.entry(name).or_default(), event.position);
+        let resource = self.resources.entry(name).or_default();
+        let at = event.position;
         resource.all.push(at);
         if let Some(id) = event.id() {
             resource.writes.entry(id).or_default().push(at);

@@ -82,7 +82,8 @@ fn latest_ns(event: &Event<'_>) -> u64 {
 impl<'h> Verifier<'h> {
     /// Verifies one edge in isolation.
     fn verify_edge(&self, edge: &Edge) -> Result<(), Rejection> {
-        let (from, to) = (self.event(edge.from), self.event(edge.to));
+        let from = self.event(edge.from);
+        let to = self.event(edge.to);
         let (Some(from), Some(to)) = (from, to) else {
             return Err(Rejection::NoWitness);
         };
@@ -293,7 +294,8 @@ impl<'h> Verifier<'h> {
         require(first.resource == second.resource, Rejection::DifferentResources)?;
         let term = |event: &Event<'h>| match event.log {
             Some(LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns }) => {
-                let (from, to) = (from_ns.saturating_add(error_ns), to_ns.saturating_sub(error_ns));
+                let from = from_ns.saturating_add(error_ns);
+                let to = to_ns.saturating_sub(error_ns);
                 Some((node, epoch, from, to))
             }
             _ => None,

@@ -63,9 +63,13 @@ impl Checker for Bank {
 
 impl Bank {
     fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
-        let (is_read, mut named_accounts) = (is_f(history, "read"), named_accounts(history));
-        let (mut baseline, mut first_inexact) = (None, None);
-        let (mut reads, mut wrong, mut malformed) = (0u64, 0u64, 0u64);
+        let is_read = is_f(history, "read");
+        let mut named_accounts = named_accounts(history);
+        let mut baseline = None;
+        let mut first_inexact = None;
+        let mut reads = 0u64;
+        let mut wrong = 0u64;
+        let mut malformed = 0u64;
         let mut anomalies: Vec<Anomaly> = Vec::new();
         for call in history.calls() {
             let invocation = call.invocation();

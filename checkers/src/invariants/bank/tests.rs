@@ -106,7 +106,8 @@ fn random(random: &mut Random) -> (Bank, Vec<Call>) {
             // Unsuccessful reads carry values too, which the checker must ignore.
             return ("read", kind, shown(random, &state));
         }
-        let (from, to) = (random.below(state.len() as u64) as usize, 0);
+        let from = random.below(state.len() as u64) as usize;
+        let to = 0;
         let amount = random.below(1 + state[from].max(0) as u64) as i64;
         if kind == OpType::Ok || kind == OpType::Info && random.chance(50) {
             state[from] -= amount;
@@ -131,7 +132,9 @@ fn forged(bank: &Bank, history: &History, wrong: &[Position]) -> Option<Anomaly>
     let witnesses = calls().map(|call| vec![call]).chain(pairs);
     let all = witnesses.flat_map(|witness| NAMES.map(|name| (name, witness.clone())));
     let mut anomalies = all.map(|(name, witness)| {
-        let (summary, sentences, edges) = (String::new(), Vec::new(), Vec::new());
+        let summary = String::new();
+        let sentences = Vec::new();
+        let edges = Vec::new();
         Anomaly { kind: name.into(), key: None, summary, sentences, witness, edges }
     });
     anomalies.find(|anomaly| {

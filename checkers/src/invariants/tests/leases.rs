@@ -228,7 +228,8 @@ struct Fault {
 /// and the number of keys read after expiry.
 fn definition(calls: &[Call], faults: &[Fault]) -> (BTreeSet<(String, &'static str)>, u64) {
     let late_max = LATE_MAX.late_max_ns / MS;
-    let (mut wrong, mut looked_at) = (BTreeSet::new(), 0);
+    let mut wrong = BTreeSet::new();
+    let mut looked_at = 0;
     for key in KEYS {
         let of_key = || calls.iter().filter(|call| call.key == key);
         let puts: Vec<&Call> =
@@ -300,20 +301,24 @@ fn false_witness(history: &History, wrong: &BTreeSet<(String, &'static str)>) ->
 
 /// Compares the checker with the oracle on a random history, and returns the number of anomalies.
 fn differs(random: &mut Random) -> Result<usize, String> {
-    let (mut calls, mut faults, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+    let mut calls = Vec::new();
+    let mut faults = Vec::new();
+    let mut ops = Vec::new();
     for key in KEYS {
         let from = random.below(50) * 10;
         for number in 0..1 + random.below(4) / 3 {
             let kind = [OpType::Ok, OpType::Ok, OpType::Ok, OpType::Fail, OpType::Info]
                 [random.below(if number == 0 { 4 } else { 5 }) as usize];
-            let (from, asked) = (from + number * 200, (1 + random.below(3)) * 100);
+            let from = from + number * 200;
+            let asked = (1 + random.below(3)) * 100;
             let to = from + 10 + random.below(5) * 10;
             let given = if random.below(3) == 0 { (1 + random.below(3)) * 100 } else { asked };
             calls.push(Call { key, from, to, kind, lease: Some((asked, given)), present: false });
         }
         for _ in 0..random.below(5) {
             let begin = from + random.below(30) * 5 + random.below(2) * random.below(150) * 10;
-            let (end, present) = (begin + 1 + random.below(30), random.below(2) == 0);
+            let end = begin + 1 + random.below(30);
+            let present = random.below(2) == 0;
             let kind = [OpType::Ok, OpType::Ok, OpType::Ok, OpType::Info][random.below(4) as usize];
             calls.push(Call { key, from: begin, to: end, kind, lease: None, present });
         }
@@ -372,7 +377,8 @@ fn differs(random: &mut Random) -> Result<usize, String> {
 #[test]
 fn leases_agree_with_their_definition() {
     let mut random = Random::new(0x5eed_1234_5678_9abc);
-    let (mut violated, mut valid) = (0, 0);
+    let mut violated = 0;
+    let mut valid = 0;
     for round in 0..fuzz() {
         match differs(&mut random) {
             Ok(0) => valid += 1,

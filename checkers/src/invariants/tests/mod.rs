@@ -282,7 +282,8 @@ fn unknown_functions_leave_open_what_they_may_explain() {
     assert_eq!(verdict(&CounterBounds, &[increment.clone(), read(5.into())]), Verdict::Unknown);
     assert_eq!(verdict(&CounterBounds, &[increment.clone(), read(0.into())]), Verdict::Valid);
     assert_eq!(verdict(&CounterBounds, &[read(5.into()), increment]), Verdict::Invalid);
-    let (add, remove) = (call("add", 1.into(), 1.into()), call("remove", 1.into(), 1.into()));
+    let add = call("add", 1.into(), 1.into());
+    let remove = call("remove", 1.into(), 1.into());
     let removed = [add, remove, read(ints(&[]))];
     assert_eq!(verdict(&SetFull::default(), &removed), Verdict::Unknown);
     let purged = [call("enqueue", 1.into(), 1.into()), call("purge", Value::Nil, Value::Nil)];
@@ -339,10 +340,13 @@ fn malformed_operations_leave_later_anomalies_undecided() {
         let reasons: Vec<String> = analysis.undecided.iter().map(|o| o.reason.clone()).collect();
         (analysis.verdict, reasons.join("; "))
     };
-    let (one, malformed) = (call("add", 1.into(), 1.into()), call("add", "x".into(), "x".into()));
+    let one = call("add", 1.into(), 1.into());
+    let malformed = call("add", "x".into(), "x".into());
     let open = |reason: &str| (Verdict::Unknown, reason.to_owned());
-    let (bounds, set) = (&CounterBounds, &SetFull::default());
-    let (seven, malformed_read) = (read(7.into()), read("x".into()));
+    let bounds = &CounterBounds;
+    let set = &SetFull::default();
+    let seven = read(7.into());
+    let malformed_read = read("x".into());
     let added = open("op 2: expected an integer amount, found \"x\"");
     assert_eq!(analyze(bounds, &[one.clone(), malformed.clone(), seven.clone()]), added);
     assert_eq!(analyze(bounds, &[seven, malformed.clone()]).0, Verdict::Invalid);
@@ -356,7 +360,8 @@ fn malformed_operations_leave_later_anomalies_undecided() {
         let undecided = check(checker, &calls.concat()).undecided.remove(0);
         ((undecided.window.0.index(), undecided.window.1.index()), undecided.known)
     };
-    let (sum, seen) = (read(1.into()), read(ints(&[1])));
+    let sum = read(1.into());
+    let seen = read(ints(&[1]));
     assert_eq!(known(bounds, &[one.clone(), sum.clone(), malformed.clone(), sum]), ((4, 7), None));
     assert_eq!(known(set, &[one.clone(), seen, malformed_read.clone()]), ((4, 5), None));
     // An element missing from a prefix may be seen later.
@@ -364,8 +369,8 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     assert_eq!(known(set, &missed), ((4, 5), None));
     assert_eq!(analyze(set, &[one, malformed_read, read(ints(&[]))]).0, Verdict::Invalid);
     let put = |n: i64| call("enqueue", n.into(), n.into());
-    let (take, drain) =
-        (call("dequeue", Value::Nil, 1.into()), call("drain", Value::Nil, 5.into()));
+    let take = call("dequeue", Value::Nil, 1.into());
+    let drain = call("drain", Value::Nil, 5.into());
     assert_eq!(analyze(&TotalQueue::default(), &[put(1), drain.clone()]).0, Verdict::Unknown);
     let kept = "the other 1 acknowledged elements were dequeued, and nothing that was not enqueued";
     assert_eq!(
@@ -414,7 +419,9 @@ fn unverified_anomalies_are_not_reported() {
         let budget = Budget::new(clock, Duration::from_secs(seconds), u64::MAX, 1);
         UniqueIds.check(&history, &budget)
     };
-    let (none, some, all) = (analyze(2), analyze(3), analyze(9));
+    let none = analyze(2);
+    let some = analyze(3);
+    let all = analyze(9);
     let reason = "the time budget of 2s ran out before any of the anomalies that were found was \
                   verified";
     assert_eq!((none.verdict, none.undecided[0].reason.as_str()), (Verdict::Unknown, reason));
@@ -427,7 +434,8 @@ fn unverified_anomalies_are_not_reported() {
 #[test]
 fn maps_have_no_order() {
     let map = |keys: [&str; 2]| Value::Map(keys.map(|key| (key.into(), 1.into())).into());
-    let (one, other) = (map(["a", "b"]), map(["b", "a"]));
+    let one = map(["a", "b"]);
+    let other = map(["b", "a"]);
     let set = [
         call(0, "add", OK, one.clone(), one.clone()),
         call(0, "read", OK, Value::Nil, Value::List(vec![other.clone()])),
@@ -503,7 +511,9 @@ fn a_second_delivery_is_a_violation_only_if_writes_once_is_declared() {
 fn a_queue_may_both_repeat_and_lose_elements_if_that_is_waived() {
     let mut calls = Vec::from_iter((1..=4).map(|n| call(0, "enqueue", OK, n.into(), n.into())));
     calls.push(call(2, "dequeue", INFO, Value::Nil, Value::Nil));
-    calls.extend([1.into(), 1.into(), Value::Nil].map(|it| call(1, "dequeue", OK, Value::Nil, it)));
+    calls.extend(
+        [1.into(), 1.into(), Value::Nil].map(|element| call(1, "dequeue", OK, Value::Nil, element)),
+    );
     assert_eq!(
         check_without_durability(&TotalQueue::default(), &calls.concat()).verdict,
         Verdict::Valid

@@ -24,7 +24,9 @@ fn accepts_any_witness(
     let calls = || history.calls().iter().map(|call| call.invocation());
     let pairs = calls().flat_map(|one| calls().map(move |other| vec![one, other]));
     calls().map(|call| vec![call]).chain(pairs).any(|witness| {
-        let (summary, sentences, edges) = (String::new(), Vec::new(), Vec::new());
+        let summary = String::new();
+        let sentences = Vec::new();
+        let edges = Vec::new();
         let key = None;
         verify(history, &Anomaly { kind: name.into(), key, summary, sentences, witness, edges })
     })
@@ -75,7 +77,10 @@ fn set_oracle(history: &History) -> (u64, u64, u64, u64) {
             (c.invocation(), c.completion().expect("it ended"), seen)
         })
         .collect();
-    let (mut lost, mut rolled_back, mut stale, mut unexpected) = (0, 0, 0, 0);
+    let mut lost = 0;
+    let mut rolled_back = 0;
+    let mut stale = 0;
+    let mut unexpected = 0;
     for element in (0..4).map(Value::Int) {
         let adds = calls.iter().filter(|c| {
             is(c.invocation(), "add")
@@ -160,7 +165,8 @@ fn counter_oracle(history: &History) -> bool {
         .iter()
         .filter(|c| history.op(c.invocation()).f() == "read" && c.outcome() == Outcome::Ok)
         .all(|read| {
-            let (mut certain, mut optional) = (0i64, Vec::new());
+            let mut certain = 0i64;
+            let mut optional = Vec::new();
             for add in calls.iter().filter(|c| history.op(c.invocation()).f() == "add") {
                 let amount = history.op(add.invocation()).value().as_int().expect("a number");
                 let complete = read.completion().expect("it ended");
@@ -278,7 +284,8 @@ fn queue_oracle(events: &[Event]) -> Verdict {
         }
         elements
     };
-    let (missing, lost) = (without_those_that_came(put), without_those_that_came(due));
+    let missing = without_those_that_came(put);
+    let lost = without_those_that_came(due);
     let out_too_early = events.iter().enumerate().any(|(at, (_, kind, f, value))| {
         let reports =
             (*f == "dequeue" && *kind == OK) || (*f == "drain" && [OK, INFO].contains(kind));

@@ -28,13 +28,20 @@ pub(in crate::invariants) fn bank(
     let Some(found) = accounts(read.result) else { return anomaly.kind == NotBalances && is_bank };
     let mut balances = found.iter().map(|account| account.balance);
     match anomaly.kind {
-        NotBalances => is_bank && balances.any(|balance| balance.as_int().is_none() && !balance.is_nil()),
+        NotBalances => {
+            is_bank && balances.any(|balance| balance.as_int().is_none() && !balance.is_nil())
+        }
         NilBalance => balances.any(|balance| balance.is_nil()),
-        NegativeValue => !permits_overdrafts && balances.filter_map(ValueRef::as_int).any(i64::is_negative),
+        NegativeValue => {
+            !permits_overdrafts && balances.filter_map(ValueRef::as_int).any(i64::is_negative)
+        }
         UnexpectedKey => {
             let Some(known) = baseline.and_then(accounts) else { return false };
-            let is_known = |account: &Account<'_>| known.iter().any(|other| other.name == account.name);
-            found.iter().any(|account| !is_known(account) && !is_in_transfer(history, &account.name))
+            let is_known =
+                |account: &Account<'_>| known.iter().any(|other| other.name == account.name);
+            found
+                .iter()
+                .any(|account| !is_known(account) && !is_in_transfer(history, &account.name))
         }
         WrongTotal => {
             let expected = given_total.map(i128::from).or_else(|| total(baseline?));
@@ -58,7 +65,9 @@ fn name_of(account: ValueRef<'_>) -> String {
 /// Returns the accounts in a map, or in a list whose indices are their names.
 fn accounts(read: ValueRef<'_>) -> Option<Vec<Account<'_>>> {
     if let Some(map) = read.as_map() {
-        return Some(map.iter().map(|(key, balance)| Account { name: name_of(key), balance }).collect());
+        return Some(
+            map.iter().map(|(key, balance)| Account { name: name_of(key), balance }).collect(),
+        );
     }
     let numbered = read.as_list()?.iter().enumerate();
     Some(numbered.map(|(index, balance)| Account { name: index.to_string(), balance }).collect())
@@ -73,6 +82,7 @@ fn total(read: ValueRef<'_>) -> Option<i128> {
 fn is_in_transfer(history: &History, account: &str) -> bool {
     let requests = history.calls().iter().map(|call| history.op(call.invocation()));
     let transfers = requests.filter(|op| op.f() == "transfer").filter_map(|op| op.value().as_map());
-    let mut ends = transfers.flat_map(|transfer| [transfer.get("from"), transfer.get("to")]).flatten();
+    let mut ends =
+        transfers.flat_map(|transfer| [transfer.get("from"), transfer.get("to")]).flatten();
     ends.any(|end| name_of(end) == account)
 }

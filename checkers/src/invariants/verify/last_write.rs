@@ -17,7 +17,8 @@ pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anom
     else {
         return false;
     };
-    let of_key = |pair: ValueRef<'h>| pair.as_pair().filter(|it| it.0 == key).map(|it| it.1);
+    let of_key =
+        |pair: ValueRef<'h>| pair.as_pair().filter(|entry| entry.0 == key).map(|entry| entry.1);
     let writes = operations(history, "write").filter_map(|op| Some((op, of_key(op.argument)?)));
     let deletes = operations(history, "delete").filter(|op| of_key(op.argument).is_some());
     let swaps = operations(history, "cas");

@@ -15,8 +15,8 @@ pub(in crate::invariants) fn lease_expiry(
 ) -> bool {
     let verify = || {
         let [put, read] = anomaly.witness[..] else { return None };
-        let (put, read) =
-            (success_at(history, "put-leased", put)?, success_at(history, "read", read)?);
+        let put = success_at(history, "put-leased", put)?;
+        let read = success_at(history, "read", read)?;
         let key = put.argument.as_pair()?.0;
         let has_key = |op: &Operation<'_>| op.argument.as_pair().is_some_and(|pair| pair.0 == key);
         if !has_key(&read) || operations(history, "put-leased").filter(has_key).count() != 1 {

@@ -38,7 +38,8 @@ pub(in crate::invariants) fn log_contents<'h>(history: &'h History, anomaly: &An
             })
         }
         (ReorderedLog, &[one, other]) => {
-            let (one, other) = (listed_by(one), listed_by(other));
+            let one = listed_by(one);
+            let other = listed_by(other);
             let mut shared = one.clone();
             shared.retain(|id| other.contains(id));
             shared

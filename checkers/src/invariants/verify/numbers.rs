@@ -18,7 +18,8 @@ pub(in crate::invariants) fn counter(history: &History, anomaly: &Anomaly) -> bo
     let [read] = anomaly.witness[..] else { return false };
     let Some(read) = success_at(history, "read", read) else { return false };
     let integer = |value: ValueRef<'_>| value.as_int().map(i128::from);
-    let (mut lower, mut upper) = (0, 0);
+    let mut lower = 0;
+    let mut upper = 0;
     for add in operations(history, "add").filter(|add| add.invocation < read.completion) {
         let amount: Option<i128> = match add.argument {
             ValueRef::List(amounts) => amounts.iter().map(integer).sum(),

@@ -28,8 +28,9 @@ pub(in crate::invariants) fn queue_order(history: &History, anomaly: &Anomaly) -
         events.extend([(dequeue.invocation, false, enqueue), (dequeue.completion, true, enqueue)]);
     }
     events.sort_unstable_by_key(|&(at, ..)| at);
-    let (mut newest_delivered, mut requested, mut overtaken) =
-        (None, FxHashSet::default(), Vec::new());
+    let mut newest_delivered = None;
+    let mut requested = FxHashSet::default();
+    let mut overtaken = Vec::new();
     for (at, is_completion, enqueue) in events {
         if is_completion && at <= early.completion {
             newest_delivered = newest_delivered.max(Some(enqueue.invocation));

@@ -17,7 +17,9 @@ pub(in crate::invariants) fn watch(history: &History, anomaly: &Anomaly) -> bool
     let key = Key::read(history, anomaly);
     match anomaly.kind {
         UnexpectedEvent => key.watches.iter().any(|watch| key.has_event_without_cause(watch)),
-        DuplicateEvent => key.watches.iter().any(Watch::repeats_event) || key.has_value_at_two_revisions(),
+        DuplicateEvent => {
+            key.watches.iter().any(Watch::repeats_event) || key.has_value_at_two_revisions()
+        }
         ReorderedEvent => key.watches.iter().any(Watch::goes_back) || key.has_writes_out_of_order(),
         MissingEvent => key.watches_disagree() || key.has_missed_write() || key.has_missed_delete(),
         _ => false,
@@ -82,7 +84,9 @@ impl<'h> Watch<'h> {
     /// Returns whether it has an event twice, or one from before the revision at which it resumed.
     fn repeats_event(&self) -> bool {
         let mut numbered = self.events.iter().enumerate();
-        numbered.any(|(index, event)| event.revision <= self.after || self.events[..index].contains(event))
+        numbered.any(|(index, event)| {
+            event.revision <= self.after || self.events[..index].contains(event)
+        })
     }
 
     fn goes_back(&self) -> bool {
@@ -97,7 +101,12 @@ impl<'h> Key<'h> {
             let (key, payload) = if op.is_ok { op.result } else { op.argument }.as_pair()?;
             (Some(key.to_value().to_string()) == anomaly.key).then_some(payload)
         };
-        let mut key = Self { watches: Vec::new(), writes: Vec::new(), deletes: Vec::new(), delivered: Vec::new() };
+        let mut key = Self {
+            watches: Vec::new(),
+            writes: Vec::new(),
+            deletes: Vec::new(),
+            delivered: Vec::new(),
+        };
         for op in successes(history, "watch").filter(is_cited) {
             key.watches.extend(payload_on_key(&op).and_then(|payload| Watch::parse(op, payload)));
         }
@@ -108,8 +117,11 @@ impl<'h> Key<'h> {
             let Some(value) = payload_on_key(&op).and_then(ValueRef::as_int) else { continue };
             key.writes.push(Change { op, value: Some(value), is_cited: is_cited(&op) });
             if is_cited(&op) {
-                let events = Vec::from_iter(key.events().filter(|event| event.value == Some(value)));
-                key.delivered.extend(events.iter().map(|event| Delivered { write: op, revision: event.revision }));
+                let events =
+                    Vec::from_iter(key.events().filter(|event| event.value == Some(value)));
+                key.delivered.extend(
+                    events.iter().map(|event| Delivered { write: op, revision: event.revision }),
+                );
             }
         }
         key
@@ -122,28 +134,40 @@ impl<'h> Key<'h> {
     /// Returns whether a watch has an event that no change can have caused by the time that the watch returned.
     fn has_event_without_cause(&self, watch: &Watch<'_>) -> bool {
         let was_invoked = |change: &&Change<'_>| change.op.invocation < watch.op.completion;
-        let written = FxHashSet::from_iter(self.writes.iter().filter(was_invoked).map(|write| write.value));
+        let written =
+            FxHashSet::from_iter(self.writes.iter().filter(was_invoked).map(|write| write.value));
         watch.events.iter().any(|event| match event.value {
             Some(_) => !written.contains(&event.value),
-            None => self.deletes.iter().filter(was_invoked).all(|delete| self.is_below(delete, event.revision)),
+            None => self
+                .deletes
+                .iter()
+                .filter(was_invoked)
+                .all(|delete| self.is_below(delete, event.revision)),
         })
     }
 
     /// Returns whether a change is known to have a lower revision, since it preceded a write that has.
     fn is_below(&self, change: &Change<'_>, revision: i64) -> bool {
-        self.delivered.iter().any(|later| change.op.precedes(later.write.invocation) && later.revision < revision)
+        self.delivered
+            .iter()
+            .any(|later| change.op.precedes(later.write.invocation) && later.revision < revision)
     }
 
     fn has_value_at_two_revisions(&self) -> bool {
-        let has_twin =
-            |event: Event| self.events().any(|other| other.value == event.value && other.revision != event.revision);
+        let has_twin = |event: Event| {
+            self.events()
+                .any(|other| other.value == event.value && other.revision != event.revision)
+        };
         self.events().filter(|event| event.value.is_some()).any(has_twin)
     }
 
     /// Returns whether a write has a higher revision than one that began after it had returned.
     fn has_writes_out_of_order(&self) -> bool {
         let is_overtaken = |earlier: &Delivered<'_>| {
-            let mut later = self.delivered.iter().filter(|other| earlier.write.precedes(other.write.invocation));
+            let mut later = self
+                .delivered
+                .iter()
+                .filter(|other| earlier.write.precedes(other.write.invocation));
             later.any(|other| other.revision < earlier.revision)
         };
         self.delivered.iter().any(is_overtaken)
@@ -152,14 +176,16 @@ impl<'h> Key<'h> {
     /// Returns whether one watch has an event that another lacks, although that covers its revision.
     fn watches_disagree(&self) -> bool {
         let lacks = |watch: &Watch<'_>| {
-            self.events().any(|event| watch.covers(event.revision) && !watch.events.contains(&event))
+            self.events()
+                .any(|event| watch.covers(event.revision) && !watch.events.contains(&event))
         };
         self.watches.iter().any(lacks)
     }
 
     fn has_missed_write(&self) -> bool {
         let is_missed = |write: &Change<'_>| {
-            self.watched_revisions(write).is_some() && self.events().all(|event| event.value != write.value)
+            self.watched_revisions(write).is_some()
+                && self.events().all(|event| event.value != write.value)
         };
         self.writes.iter().filter(|write| write.is_cited).any(is_missed)
     }
@@ -169,7 +195,10 @@ impl<'h> Key<'h> {
             let Some(revisions) = self.watched_revisions(delete) else { return false };
             // A delete of a key that has never been written has no event.
             let follows_write = revisions.start > 0;
-            follows_write && !self.events().any(|event| event.value.is_none() && revisions.contains(&event.revision))
+            follows_write
+                && !self
+                    .events()
+                    .any(|event| event.value.is_none() && revisions.contains(&event.revision))
         };
         self.deletes.iter().filter(|delete| delete.is_cited).any(is_missed)
     }
@@ -177,8 +206,10 @@ impl<'h> Key<'h> {
     /// Returns the revisions from the last write before a change to the first write after it, if the watches cover
     /// them without a gap.
     fn watched_revisions(&self, change: &Change<'_>) -> Option<Range<i64>> {
-        let earlier = self.delivered.iter().filter(|other| other.write.precedes(change.op.invocation));
-        let later = self.delivered.iter().filter(|other| change.op.precedes(other.write.invocation));
+        let earlier =
+            self.delivered.iter().filter(|other| other.write.precedes(change.op.invocation));
+        let later =
+            self.delivered.iter().filter(|other| change.op.precedes(other.write.invocation));
         let low = earlier.map(|other| other.revision).max().unwrap_or(0);
         let high = later.map(|other| other.revision).min()?;
 

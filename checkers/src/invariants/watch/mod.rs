@@ -43,7 +43,8 @@ impl Checker for Watch {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let (mut anomalies, mut undecided) = (Vec::new(), Vec::new());
+        let mut anomalies = Vec::new();
+        let mut undecided = Vec::new();
         let keys = decode(history).unwrap_or_else(|reason| {
             undecided.push(Undecided::whole(history, reason));
             BTreeMap::new()
@@ -164,7 +165,8 @@ fn check_caught_up(history: &History, ops: &KeyHistory, revision: i64) -> Result
 
 /// Adds a batch to the log, checking that it is ordered and that its values were written once.
 fn merge<'a>(log: &mut Log<'a>, batch: &'a Batch, ops: &KeyHistory) -> Result<(), Stop> {
-    let (mut previous, watch) = (batch.after, batch.invocation);
+    let mut previous = batch.after;
+    let watch = batch.invocation;
     for (index, &(revision, value)) in batch.events.iter().enumerate() {
         if revision <= previous {
             let again =
@@ -247,7 +249,7 @@ fn check_deletes_were_sent(log: &Log<'_>, ops: &KeyHistory) -> Result<(), Stop> 
     let mut latest: Option<&Delivered> = None;
     for (revision, &(_, batch)) in &log.events {
         if let Some(event) = log.by_revision.get(revision) {
-            latest = latest.into_iter().chain([event]).max_by_key(|it| it.write.invocation);
+            latest = latest.into_iter().chain([event]).max_by_key(|event| event.write.invocation);
             continue;
         }
         let begun = ops.deletes.partition_point(|delete| delete.invocation < batch.completion);
@@ -272,7 +274,8 @@ struct Neighbours {
 
 impl Neighbours {
     fn new(log: &Log<'_>) -> Self {
-        let (mut earlier, mut later) = (BTreeMap::new(), BTreeMap::new());
+        let mut earlier = BTreeMap::new();
+        let mut later = BTreeMap::new();
         for &event in log.by_revision.values().rev() {
             if let Some(at) = event.write.acknowledged
                 && earlier.first_key_value().is_none_or(|(first, _)| at < *first)
@@ -307,7 +310,8 @@ fn check_undelivered(
     is_prefix: bool,
     budget: &Budget,
 ) -> Result<(), Stop> {
-    let (neighbours, mut outcome) = (Neighbours::new(log), Ok(()));
+    let neighbours = Neighbours::new(log);
+    let mut outcome = Ok(());
     for (value, &write) in &ops.writes {
         if write.acknowledged.is_none() || log.by_value.contains_key(value) {
             continue;
@@ -332,7 +336,10 @@ fn check_undelivered(
         let delete = *delete?;
         // The key existed after `previous`, so this delete or another must have removed it.
         if let (Some(previous), Some(next)) = (neighbours.previous(delete), neighbours.next(delete))
-            && log.events.range(previous.revision..next.revision).all(|(_, it)| it.0.is_some())
+            && log
+                .events
+                .range(previous.revision..next.revision)
+                .all(|(_, sighting)| sighting.0.is_some())
             && let Some(witness) = coverage(ops, Some(previous), delete, next, budget)?
         {
             let summary = format!(
@@ -355,7 +362,8 @@ fn coverage(
     budget: &Budget,
 ) -> Result<Option<Vec<Position>>, Exhausted> {
     let events = previous.into_iter().chain([next]);
-    let mut witness = Vec::from_iter(events.flat_map(|it| [it.write.invocation, it.watch]));
+    let mut witness =
+        Vec::from_iter(events.flat_map(|event| [event.write.invocation, event.watch]));
     witness.push(change.invocation);
     let mut covered = previous.map_or(0, |event| event.revision);
     while covered < next.revision {

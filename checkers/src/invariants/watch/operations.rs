@@ -57,7 +57,8 @@ pub(super) fn decode(history: &History) -> Result<BTreeMap<String, KeyHistory>, 
 }
 
 fn add(keys: &mut BTreeMap<String, KeyHistory>, history: &History, call: Call) -> Option<()> {
-    let (invocation, acknowledged) = (call.invocation(), call.acknowledgement());
+    let invocation = call.invocation();
+    let acknowledged = call.acknowledgement();
     let op = history.op(acknowledged.unwrap_or(invocation));
     let value = op.value().to_value();
     let [key, payload] = value.as_list()? else { return None };

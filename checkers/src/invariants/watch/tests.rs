@@ -65,12 +65,14 @@ fn oracle(writes: &[Timed<OpType>], delete: Option<i64>, watches: &[Timed<Events
 
 #[test]
 fn verdicts_agree_with_the_oracle() {
-    let (mut names, mut verdicts) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut verdicts = BTreeSet::new();
     for seed in 0..rounds(3000) {
         let mut random = Random::new(seed);
         let mut below = |bound: u64| random.next() % bound;
         let writes = [0, 3, 6].map(|base| {
-            let (start, kinds) = (base + below(6), [OpType::Fail, OpType::Info, OpType::Info]);
+            let start = base + below(6);
+            let kinds = [OpType::Fail, OpType::Info, OpType::Info];
             Timed(
                 start,
                 start + 1 + below(3),
@@ -121,7 +123,9 @@ fn a_delete_is_missing_unless_its_revision_was_refused() {
         assert_eq!(analysis.anomalies.is_empty(), oracle(&writes, Some(1), &watches));
         Vec::from_iter(analysis.anomalies.into_iter().map(|anomaly| anomaly.kind))
     };
-    let (first, delete, last) = ((4, 0), (8, 1), (12, 2));
+    let first = (4, 0);
+    let delete = (8, 1);
+    let last = (12, 2);
     let all = || (0, vec![first, delete, last]);
     assert!(kinds(OpType::Ok, &[all(), (7, vec![delete, last]), (8, vec![last])]).is_empty());
     assert!(kinds(OpType::Ok, &[(0, vec![first]), (8, vec![last])]).is_empty());
@@ -137,8 +141,8 @@ fn watchers_that_never_catch_up_prevent_valid() {
     let writes = [Timed(0, 1, OpType::Ok), Timed(2, 3, OpType::Ok)];
     let verdict =
         |watches: &[_]| Watch.check(&history(&writes, None, watches), &Budget::unlimited()).verdict;
-    let (complete, behind) =
-        (|| Timed(4, 5, (0, vec![(1, 0), (2, 1)])), || Timed(6, 7, (0, vec![(1, 0)])));
+    let complete = || Timed(4, 5, (0, vec![(1, 0), (2, 1)]));
+    let behind = || Timed(6, 7, (0, vec![(1, 0)]));
     assert_eq!(verdict(&[complete()]), Verdict::Valid);
     assert_eq!(verdict(&[behind()]), Verdict::Unknown);
     assert_eq!(verdict(&[complete(), behind()]), Verdict::Unknown);

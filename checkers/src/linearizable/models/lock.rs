@@ -85,9 +85,11 @@ impl Lock {
         let all = |f| calls().filter(move |call| call.f() == f && call.outcome() != Outcome::Fail);
         let referenced: FxHashSet<Owner> = all("release").map(|call| lock.owner(&call)).collect();
         let mut returned: FxHashMap<ClientId, Vec<Owner>> = FxHashMap::default();
-        let (mut known, mut unmatched) = (FxHashSet::default(), FxHashSet::default());
+        let mut known = FxHashSet::default();
+        let mut unmatched = FxHashSet::default();
         for call in calls().filter(|call| call.outcome() != Outcome::Fail) {
-            let (owner, name) = (lock.owner(&call), lock.result_name(&call));
+            let owner = lock.owner(&call);
+            let name = lock.result_name(&call);
             if call.f() == "acquire" {
                 known.extend([Some(owner), name.clone()].into_iter().flatten());
                 let name = name.filter(|name| referenced.contains(name));

@@ -67,7 +67,9 @@ impl MultiRegisterOp {
 
 fn parse_access(item: ValueRef<'_>) -> Option<Access> {
     let items = item.as_list().filter(|items| items.len() == 3)?;
-    let (f, register, value) = (items.get(0)?, items.get(1)?.to_value(), items.get(2)?.to_value());
+    let f = items.get(0)?;
+    let register = items.get(1)?.to_value();
+    let value = items.get(2)?.to_value();
     match f.as_str()? {
         "r" | "read" => Some(Access::Read(register, value)),
         "w" | "write" => Some(Access::Write(register, value)),
@@ -102,7 +104,8 @@ impl Model for MultiRegister {
     }
 
     fn step(&self, state: &MultiRegisterState, op: &MultiRegisterOp) -> Option<MultiRegisterState> {
-        let (mut state, initial) = (state.clone(), self.initial_value());
+        let mut state = state.clone();
+        let initial = self.initial_value();
         for access in &*op.0 {
             match access {
                 Access::Write(register, value) => {

@@ -294,7 +294,8 @@ impl<'s, 'h> Register<'s, 'h> {
 
     /// Returns the reversal that proves the most: a lost write, or else a rolled-back one.
     fn diagnose(&self, context: &Context<'_>) -> Option<Reversal<'h>> {
-        let (history, start) = (context.history, context.final_phase);
+        let history = context.history;
+        let start = context.final_phase;
         let finals = self
             .accesses
             .iter()
@@ -310,7 +311,8 @@ impl<'s, 'h> Register<'s, 'h> {
             let by_cas = || found.iter().find(|reversal| reversal.observer.wrote.is_some());
             on_every_node.and_then(|all| all.last().copied()).or_else(by_cas).copied()
         };
-        let (missed, undone) = (self.reversals(true), self.reversals(false));
+        let missed = self.reversals(true);
+        let undone = self.reversals(false);
         // A replica that misses acknowledged writes also misses others that are not undone.
         let never_seen_again = || {
             let reversal = *undone.first().filter(|_| missed.is_empty())?;
@@ -387,7 +389,8 @@ impl<'h> Reversal<'h> {
             ),
         };
         actions.push((observer.invocation, saw));
-        let (shown, last) = (actions.len() - 1, actions.len());
+        let shown = actions.len() - 1;
+        let last = actions.len();
         let edge = |from: Access<'_>, to: Access<'_>, kind, because| Edge {
             from: from.invocation,
             to: to.invocation,

@@ -48,19 +48,22 @@ impl Names {
 
     /// The reason for a step of a proof that ends with `conclusion`.
     fn reason(&self, step: &Step, conclusion: Conclusion) -> String {
-        let (from, to) = (self.label(step.from), self.label(step.to));
+        let from = self.label(step.from);
+        let to = self.label(step.to);
         match (step.kind, conclusion) {
             (EdgeKind::RealTime, _) => format!("{from} had returned before {to} was invoked"),
             (EdgeKind::WriteRead, _) => format!("{to} read a value that only {from} wrote"),
             (_, Conclusion::Reappeared { value: ValueId::INITIAL, newer, .. }) => {
-                let (old, new) = (self.value(ValueId::INITIAL), self.value(newer));
+                let old = self.value(ValueId::INITIAL);
+                let new = self.value(newer);
                 format!(
                     "the value was {old} only before it was {new}, as nobody wrote {old}, so \
                      {from}, which saw {old}, precedes what replaced it"
                 )
             }
             (_, Conclusion::Reappeared { value, newer, .. }) => {
-                let (old, new) = (self.value(value), self.value(newer));
+                let old = self.value(value);
+                let new = self.value(newer);
                 format!(
                     "{old} was written only once, before {new}, so {from}, which read {old}, must \
                      precede the write that replaced it"
@@ -111,7 +114,8 @@ pub(super) fn explain_proof(
     let cycle = || "Each comes before the other".to_owned();
     let (summary, contradiction) = match proof.conclusion {
         Conclusion::Unwritten { observer, value } => {
-            let (value, op) = (names.value(value), &kept(observer).op);
+            let value = names.value(value);
+            let op = &kept(observer).op;
             let failed = op.observed().and_then(|seen| failed_writer(model, scope, seen));
             let failed = failed.unwrap_or_default();
             let summary = match op {
@@ -122,7 +126,8 @@ pub(super) fn explain_proof(
             (summary, format!("{none} wrote {value}{failed}, and {initially}"))
         }
         Conclusion::NotYetWritten { observer, value } => {
-            let (value, label) = (names.value(value), names.label(observer));
+            let value = names.value(value);
+            let label = names.label(observer);
             (
                 format!("{} before anybody wrote {value}", describe(observer)),
                 format!("Nobody had begun to write {value} when {label} returned, and {initially}"),
@@ -185,7 +190,9 @@ fn failed_writer(
     calls.filter(|call| call.outcome() == Outcome::Fail).find_map(|call| {
         // Parse it as indeterminate to learn the value it would have written.
         let view = CallView::new(history, Call::open(call.invocation()), keyed);
-        let (f, process, index) = (view.f(), view.process(), history.op(call.invocation()).index());
+        let f = view.f();
+        let process = view.process();
+        let index = history.op(call.invocation()).index();
         (model.parse(&view).ok()??.written() == Some(seen)).then(|| {
             format!(" (the {f} of process {process} at op {index} failed, so it did not happen)")
         })

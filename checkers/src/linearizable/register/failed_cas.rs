@@ -51,7 +51,8 @@ pub(super) fn with_failed_cas(
     order: impl Iterator<Item = OpId>,
 ) -> Option<Vec<OpId>> {
     // Each operation takes effect as early as it can. Its rank orders those of one moment.
-    let (mut placed, mut moment) = (Vec::new(), Time::START);
+    let mut placed = Vec::new();
+    let mut moment = Time::START;
     let mut changes = vec![((moment, 0), ValueId::INITIAL)];
     for (rank, id) in (0u32..).zip(order) {
         moment = moment.max(register.ops[id].invoked);

@@ -213,21 +213,29 @@ impl Prover<'_> {
     /// `before` that precedes the member `entered` of the *inner* chain in real time, and a member
     /// `after` that follows the inner chain's `left`. The inner two are the same if possible.
     fn argue_overlap(&mut self, one: ValueId, other: ValueId) -> Option<(AnomalyKind, Conclusion)> {
-        let (mut outer, mut inner) = (self.members(one), self.members(other));
-        let (mut outer_head, mut inner_head) = (one, other);
+        let mut outer = self.members(one);
+        let mut inner = self.members(other);
+        let mut outer_head = one;
+        let mut inner_head = other;
         if enclosed(&outer, &inner).is_none() && enclosed(&inner, &outer).is_some() {
             (outer, inner, outer_head, inner_head) = (inner, outer, other, one);
         }
         let real = || inner.iter().copied().filter(|member| member.op.is_some());
         let (entered, left) = match enclosed(&outer, &inner) {
             Some(member) => (member, member),
-            None => (real().max_by_key(|it| it.invoked)?, real().min_by_key(|it| it.returned)?),
+            None => (
+                real().max_by_key(|operation| operation.invoked)?,
+                real().min_by_key(|operation| operation.returned)?,
+            ),
         };
         let (before, after) = surrounding(&outer, entered.invoked, left.returned)?;
         self.keep_stretch(outer_head, before, after);
         let replacer = self.keep_stretch(inner_head, entered, left);
 
-        let (before, entered, left, after) = (before.op, entered.op?, left.op?, after.op?);
+        let before = before.op;
+        let entered = entered.op?;
+        let left = left.op?;
+        let after = after.op?;
         if let Some(before) = before {
             self.step(before, entered, EdgeKind::RealTime);
         }
@@ -343,7 +351,10 @@ impl Prover<'_> {
 fn enclosed(outer: &[Member], inner: &[Member]) -> Option<Member> {
     let first_return = outer.iter().map(|member| member.returned).min()?;
     let last_invocation = outer.iter().map(|member| member.invoked).max()?;
-    inner.iter().copied().find(|it| first_return < it.invoked && it.returned < last_invocation)
+    inner
+        .iter()
+        .copied()
+        .find(|operation| first_return < operation.invoked && operation.returned < last_invocation)
 }
 
 /// Finds a member that returned before `start` and one that was invoked after `end`, as close

@@ -112,7 +112,9 @@ impl LagSearch {
             let Writers { count, last_returned_ns, .. } = self.writers[value];
             let later = match (value == ValueId::INITIAL, count) {
                 (true, 0) => 0,
-                (false, 1) => changes.partition_point(|it| it.invoked_ns <= last_returned_ns),
+                (false, 1) => {
+                    changes.partition_point(|change| change.invoked_ns <= last_returned_ns)
+                }
                 _ => return None,
             };
             read.invoked_ns.checked_sub(changes.get(later)?.returned_ns).filter(|lag| *lag > 0)
@@ -152,7 +154,8 @@ impl LagSearch {
     /// The history with read intervals adjusted for `lag_ns`. Events are put in order again, and
     /// operations that touch are concurrent.
     fn with_lag(&self, lag_ns: u64) -> RegisterHistory {
-        let (original, count) = (&self.register.ops, self.spans.len());
+        let original = &self.register.ops;
+        let count = self.spans.len();
         let mut events = Vec::with_capacity(2 * count);
         for (id, op) in original.iter_enumerated() {
             let (invoked_ns, returned_ns) = self.interval_ns(id, lag_ns);

@@ -82,7 +82,8 @@ impl<'m, M: Reductions> ModelAutomaton<'m, M> {
                 Effect::Sets(state) => (Some(self.intern_state(state)), false),
                 effect => (None, effect == Effect::Grows),
             };
-            let (read_only, exact) = (self.model.is_read_only(op), self.model.is_exact(op));
+            let read_only = self.model.is_read_only(op);
+            let exact = self.model.is_exact(op);
             self.properties.push(Properties { read_only, requires, produces, grows, exact });
             self.named_state_count = self.states.len();
         }

@@ -87,7 +87,8 @@ impl Timeline {
         budget: &Budget,
     ) -> Result<(), Exhausted> {
         let mut invocations = entries.iter_enumerated().peekable();
-        let (mut pending, mut free_slots) = (Vec::new(), Vec::new());
+        let mut pending = Vec::new();
+        let mut free_slots = Vec::new();
         let mut optional_count = 0;
         let mut steps = budget.steps();
         for &(time, returning) in returns {
@@ -138,7 +139,8 @@ impl Timeline {
 /// The number of pending definite operations, summed over all returns.
 fn total_pending(entries: &Entries, returns: &[(Time, EntryId)]) -> usize {
     let mut definite = entries.iter().filter(|entry| !entry.is_optional()).peekable();
-    let (mut pending, mut total) = (0, 0);
+    let mut pending = 0;
+    let mut total = 0;
     for &(time, _) in returns {
         while definite.next_if(|entry| entry.invoked < time).is_some() {
             pending += 1;

@@ -55,7 +55,8 @@ impl<S: Spec> Exhaustive<'_, S> {
             let at = self.calls.len();
             // The position of an info completion is irrelevant, so only one is tried.
             let lost = end == End::Info;
-            let (invoked, returned) = (self.time, if lost { self.time + 1 } else { usize::MAX });
+            let invoked = self.time;
+            let returned = if lost { self.time + 1 } else { usize::MAX };
             self.calls.push(TestCall { process, op, invoked, returned, end });
             let next = process + CLIENTS as u32;
             self.clients[client] = if lost { (next, None) } else { (process, Some(at)) };

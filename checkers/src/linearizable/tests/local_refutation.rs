@@ -82,7 +82,8 @@ fn witness_size<S: Spec>(kind: ModelKind, spec: &S, calls: &[TestCall<S::Op>]) -
 fn late_register_violations_have_small_witnesses() {
     use TestOp::{Cas, Read, Write};
     let spec = RegisterSpec { cas: true, values: Some(5), observes: true };
-    let (one, seven) = (Some(1), Some(7));
+    let one = Some(1);
+    let seven = Some(7);
     let witness = |ops: &[TestOp]| late_witness(ModelKind::CasRegister, &spec, ops);
     assert_eq!(witness(&[Write(seven), Write(one), Read(seven)]), 2);
     assert_eq!(witness(&[Write(seven), Cas(seven, one), Cas(seven, one)]), 2);

@@ -127,7 +127,8 @@ fn verify_changed(
 ) -> Result<(), VerifyError> {
     let model = Register::new(true);
     with_scope(&stale(), false, |scope| {
-        let (mut start, mut ops) = (Start::Initial, parsed(&model, scope));
+        let mut start = Start::Initial;
+        let mut ops = parsed(&model, scope);
         change(&mut start, &mut ops);
         verify(&model, scope, &Witness { start, until: Time::NEVER, ops: ops.into() }).map(drop)
     })

@@ -225,7 +225,8 @@ pub(crate) fn fuzz<S: Spec>(
     checkers: &[(&str, Box<dyn Checker>)],
     size_max: u64,
 ) {
-    let (mut legal, mut illegal) = (0u64, 0u64);
+    let mut legal = 0u64;
+    let mut illegal = 0u64;
     for round in 0..rounds() {
         let mut random = Random::new(round);
         let size = 1 + random.below(size_max) as usize;

@@ -94,7 +94,8 @@ fn wrong(spec: &RegisterSpec, timed: &Timed) -> Option<String> {
         let has_ok = timed.calls.iter().any(|call| call.end == End::Ok);
         return has_ok.then(|| format!("not vacuous\n{}", show(&history)));
     }
-    let (summary, expected) = (&analysis.summary, timed.least(spec));
+    let summary = &analysis.summary;
+    let expected = timed.least(spec);
     let is_explained = analysis.figures.counts["registers_no_lag_explains"] == 0;
     let agrees = is_explained == expected.is_some()
         && summary.starts_with("none of") == (expected == Some(0));
@@ -108,7 +109,9 @@ fn wrong(spec: &RegisterSpec, timed: &Timed) -> Option<String> {
 
 #[test]
 fn the_need_for_lag_agrees_with_brute_force() {
-    let (mut none, mut some, mut never) = (0, 0, 0);
+    let mut none = 0;
+    let mut some = 0;
+    let mut never = 0;
     for round in 0..rounds() {
         for spec in &SPECS {
             let timed = Timed::random(spec, round);

@@ -38,7 +38,8 @@ pub(crate) fn replay<M: Reductions>(
         model.parse(&view).map_err(|_| ReplayError::Illegal(call))
     };
     let mut is_placed = vec![false; scope.calls.len()];
-    let (mut state, mut latest_invocation) = (model.init(), Time::START);
+    let mut state = model.init();
+    let mut latest_invocation = Time::START;
     for invoked in scope.budget.pace(order) {
         let invoked = *invoked?;
         let found = scope.calls.binary_search_by_key(&invoked, |&call| interval(call).0);

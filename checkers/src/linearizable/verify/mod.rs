@@ -110,7 +110,8 @@ fn check_weakening<M: Reductions>(
             || model.dispensable(op, &all)
             || *start == Start::Initial && model.dispensable_given(op, &all, &definite)
     };
-    let (from, until) = (start.time(), *until);
+    let from = start.time();
+    let until = *until;
     for &call in scope.calls {
         let (invoked, returned) = Time::interval(call.call(scope.history));
         // Operations outside the window may always be omitted (W1, W2).
@@ -262,7 +263,8 @@ fn refute<M: Reductions>(
     witness: &Witness<M::Op>,
     budget: &Budget,
 ) -> Result<Refutation<M::State>, VerifyError> {
-    let (orders, op_count) = (Orders::new(model, witness), witness.ops.len());
+    let orders = Orders::new(model, witness);
+    let op_count = witness.ops.len();
     // Maps (definite operations, state) to the sets of optional operations used to get there.
     let mut seen: FxHashMap<(OpSet, M::State), Vec<OpSet>> = FxHashMap::default();
     let mut nodes: IndexVec<NodeId, Node<M::State>> = IndexVec::default();

@@ -40,7 +40,8 @@ fn among_overwrites(
     fork: Option<AnomalyKind>,
 ) -> Option<AnomalyKind> {
     let properties = |entry: &Entry| automaton.properties(entry.kind);
-    let (needed, is_read) = (properties(stuck).requires?, properties(stuck).read_only);
+    let needed = properties(stuck).requires?;
+    let is_read = properties(stuck).read_only;
     let is_initial = needed == StateId::INITIAL;
     let written =
         |entry: &Entry| properties(entry).produces.filter(|_| !properties(entry).read_only);

@@ -60,7 +60,9 @@ impl<'a, M: Reductions> Explanation<'a, M> {
     }
 
     fn introduction(&self, op: Label) -> String {
-        let (call, kept, action) = (self.call(op), &self.witness.ops[op], self.describe(op));
+        let call = self.call(op);
+        let kept = &self.witness.ops[op];
+        let action = self.describe(op);
         let completion = call.completion().filter(|_| call.outcome() != Outcome::Info);
         let is_relaxed = self.recorded(op) != kept.op;
         let weakened = match (is_relaxed, completion.is_some() && kept.is_optional()) {
@@ -84,14 +86,16 @@ impl<'a, M: Reductions> Explanation<'a, M> {
             return (0..count).map(introduce).collect();
         }
         let skipped = INTRODUCED_MAX / 2..count - INTRODUCED_MAX / 2;
-        let (first, last) = (Label::new(skipped.start), Label::new(skipped.end - 1));
+        let first = Label::new(skipped.start);
+        let last = Label::new(skipped.end - 1);
         let between = format!(
             "Let {first} to {last} be the {} operations of the witness between them (ops {} to {}).",
             skipped.len(),
             self.index(self.call(first).invocation()),
             self.index(self.call(last).invocation())
         );
-        let (before, after) = (0..skipped.start, skipped.end..count);
+        let before = 0..skipped.start;
+        let after = skipped.end..count;
         before.map(introduce).chain([between]).chain(after.map(introduce)).collect()
     }
 

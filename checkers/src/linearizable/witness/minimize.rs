@@ -136,8 +136,10 @@ impl<'a> Minimizer<'a> {
         let mut ends: Vec<Time> = whole.ops.iter().map(|op| op.entry.returned).collect();
         ends.retain(|end| (reached..Time::NEVER).contains(end));
         ends.sort_unstable();
-        let (mut low, mut high) = (0, ends.len());
-        let (mut next, mut stride) = (0, 1);
+        let mut low = 0;
+        let mut high = ends.len();
+        let mut next = 0;
+        let mut stride = 1;
         let mut shortest = None;
         while low < high && !self.exhausted {
             let prefix = self.prefix(&whole, ends[next]);

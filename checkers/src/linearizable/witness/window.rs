@@ -75,7 +75,8 @@ struct Windows<'a> {
 impl<'a> Windows<'a> {
     fn new(automaton: &dyn Automaton, entries: &'a Entries, budget: &'a Budget) -> Self {
         let mut optional: BTreeMap<KindId, Vec<EntryId>> = BTreeMap::new();
-        let (mut latest, mut latest_return) = (Time::START, Vec::with_capacity(entries.len()));
+        let mut latest = Time::START;
+        let mut latest_return = Vec::with_capacity(entries.len());
         for (id, entry) in entries.iter_enumerated() {
             if entry.is_optional() {
                 let kind = automaton.relaxed(entry.kind).unwrap_or(entry.kind);
@@ -93,7 +94,8 @@ impl<'a> Windows<'a> {
     /// require or produce the state that its latest operation requires.
     fn around(&self, automaton: &dyn Automaton, chain: &[EntryId], copies: usize) -> Draft {
         let entries = self.entries;
-        let (from, until) = (entries[chain[chain.len() - 1]].invoked, entries[chain[0]].returned);
+        let from = entries[chain[chain.len() - 1]].invoked;
+        let until = entries[chain[0]].returned;
         let focus = automaton.properties(entries[chain[0]].kind).requires;
         let weaken = |original: EntryId| {
             let entry = entries[original];

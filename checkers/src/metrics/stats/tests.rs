@@ -142,7 +142,8 @@ fn open(run: &Run) -> BTreeSet<String> {
         let ended = |kinds: &[Option<OpType>]| {
             run.calls.iter().filter(|call| call.0 == f && kinds.contains(&call.1)).count()
         };
-        let (fail, info) = (ended(&[Some(OpType::Fail)]), ended(&[Some(OpType::Info), None]));
+        let fail = ended(&[Some(OpType::Fail)]);
+        let info = ended(&[Some(OpType::Info), None]);
         if ended(&[Some(OpType::Ok)]) == 0 && fail + info > 0 {
             let invoked = fail + info;
             open.insert(format!(
@@ -193,7 +194,9 @@ fn differs(random: &mut Random) -> Option<String> {
     let counts = |of: &[&str]| {
         let ends = run.calls.iter().filter(|call| of.contains(&call.0)).map(|call| call.1);
         let ended = |kind| ends.clone().filter(|end| *end == Some(kind)).count();
-        let (invoked, ok, fail) = (ends.clone().count(), ended(OpType::Ok), ended(OpType::Fail));
+        let invoked = ends.clone().count();
+        let ok = ended(OpType::Ok);
+        let fail = ended(OpType::Fail);
         json!({ "invoked": invoked, "ok": ok, "fail": fail, "info": invoked - ok - fail })
     };
     let by_f = FUNCTIONS.iter().map(|f| (*f, counts(&[*f])));

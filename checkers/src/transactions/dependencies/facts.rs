@@ -65,13 +65,15 @@ impl Facts {
         chain: impl IntoIterator<Item = TxnId>,
         unordered: impl IntoIterator<Item = TxnId>,
     ) -> KeyId {
-        let (chain, unordered) = (self.add_writers(chain), self.add_writers(unordered));
+        let chain = self.add_writers(chain);
+        let unordered = self.add_writers(unordered);
         self.offsets.push(WriterOffsets { chain, unordered, end: self.writers.len() })
     }
 
     /// Adds writers, merging consecutive writes by one transaction. Returns their offset.
     fn add_writers(&mut self, writers: impl IntoIterator<Item = TxnId>) -> usize {
-        let (offset, mut last) = (self.writers.len(), None);
+        let offset = self.writers.len();
+        let mut last = None;
         let writers = writers.into_iter().filter(|&writer| last.replace(writer) != Some(writer));
         self.writers.extend(writers);
         offset
@@ -174,7 +176,8 @@ impl Facts {
     /// A copy in which a read must see the latest version only if its transaction also writes the
     /// key. Every other read moves to a key of its own, which keeps just its wr edge (PROOFS.md, S8).
     pub(crate) fn for_cursor_stability(&self) -> Self {
-        let (mut copy, mut moved) = (Self::new(self.spans.clone()), Vec::new());
+        let mut copy = Self::new(self.spans.clone());
+        let mut moved = Vec::new();
         // The most recent key that each transaction was found to write.
         let mut written_key: IndexVec<TxnId, _> = index_vec![None; self.spans.len()];
         for KeyFacts { key, chain, unordered, reads } in self.by_key() {

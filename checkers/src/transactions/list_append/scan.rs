@@ -74,7 +74,8 @@ impl<'h> Lists<'h> {
     }
 
     fn first_invalid(&self, elements: &[ValueId]) -> FirstInvalid {
-        let (mut first, mut earlier) = (FirstInvalid::default(), FxHashSet::default());
+        let mut first = FirstInvalid::default();
+        let mut earlier = FxHashSet::default();
         for (index, &value) in (0..).zip(elements) {
             let origin = self.txns.origin(value);
             if !earlier.insert(value) && origin != Origin::Ambiguous {
@@ -115,7 +116,9 @@ impl<'h> Lists<'h> {
     fn check_own_accesses(&self, txn: TxnId, found: &mut FoundAnomalies<'h>) {
         let txns = &self.txns;
         let mut uses: FxHashMap<KeyId, KeyUse> = FxHashMap::default();
-        let (mut internal, mut missed, mut future) = (None, None, None);
+        let mut internal = None;
+        let mut missed = None;
+        let mut future = None;
         for (index, &mop) in txns.mops(txn).iter().enumerate() {
             match mop {
                 Mop::Write(Write { key, value }) => {

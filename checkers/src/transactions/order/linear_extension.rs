@@ -86,7 +86,8 @@ struct Index {
 impl Index {
     fn new(events: &EventGraph<'_>) -> Self {
         let facts = events.facts;
-        let (mut versions, mut all_reads) = (Vec::new(), Vec::new());
+        let mut versions = Vec::new();
+        let mut all_reads = Vec::new();
         for KeyFacts { key, unordered, reads, .. } in facts.by_key() {
             for &writer in unordered {
                 let reads = equal_range(reads, Some(writer), |read| read.writer);
@@ -257,7 +258,8 @@ impl<'a> Schedule<'a> {
 
     /// Schedules an event that [may go next](Self::may_go_next).
     fn push(&mut self, node: Node) {
-        let (events, index) = (self.events, self.index);
+        let events = self.events;
+        let index = self.index;
         self.scheduled.push(node);
         self.fingerprint = self.fingerprint.wrapping_add(fingerprint(node));
         self.ready.remove(&(events.likely_position(node), node));
@@ -283,7 +285,8 @@ impl<'a> Schedule<'a> {
 
     /// Undoes the last [`Self::push`].
     fn pop(&mut self) {
-        let (events, index) = (self.events, self.index);
+        let events = self.events;
+        let index = self.index;
         let Some(node) = self.scheduled.pop() else { return };
         match events.event(node) {
             Event::Auxiliary => {}

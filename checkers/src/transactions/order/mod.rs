@@ -154,7 +154,8 @@ impl<'f> EventGraph<'f> {
 
     /// The ways to repair a topological order of the graph. There are none if it is valid.
     fn violated_choices(&self, ranks: &Ranks) -> Vec<Choice> {
-        let (start, commit) = (|txn| self.start(txn), Node::from);
+        let start = |txn| self.start(txn);
+        let commit = Node::from;
         let mut choices = Vec::new();
         let mut writers = Vec::new();
         for KeyFacts { unordered, reads, .. } in self.facts.by_key() {
@@ -206,7 +207,8 @@ pub(crate) fn minimal_core(
     let mut kept: Vec<TxnId> = TxnId::range(length).collect();
     let mut chunk = length.div_ceil(2);
     while chunk > 0 {
-        let (mut at, count_before) = (0, kept.len());
+        let mut at = 0;
+        let count_before = kept.len();
         while at < kept.len() {
             let without = [&kept[..at], &kept[kept.len().min(at + chunk)..]].concat();
             if has_order(&window, &without)? { at += chunk } else { kept = without }

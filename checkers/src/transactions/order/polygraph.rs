@@ -62,7 +62,8 @@ pub(super) struct Polygraph<'g, Priority> {
 
 impl<'g, Priority: Fn(Node) -> Position> Polygraph<'g, Priority> {
     pub(super) fn new(graph: Graph, priority: Priority, budget: &'g Budget) -> Self {
-        let (visited_in, fixed_count) = (index_vec![0; graph.node_count()], graph.edge_count());
+        let visited_in = index_vec![0; graph.node_count()];
+        let fixed_count = graph.edge_count();
         let memory = Reservation::new(budget);
         Self { graph, priority, visited_in, search_count: 0, budget, memory, fixed_count }
     }
@@ -108,7 +109,8 @@ impl<'g, Priority: Fn(Node) -> Position> Polygraph<'g, Priority> {
     ) -> Result<Round, Exhausted> {
         self.budget.check()?;
         let Some(ranks) = self.sort() else { return Ok(Round::Conflict) };
-        let (choices, added_before) = (violated(&ranks), self.graph.edge_count());
+        let choices = violated(&ranks);
+        let added_before = self.graph.edge_count();
         for &Choice { likely, other } in &choices {
             self.budget.check()?;
             match (self.closes_cycle(likely, &ranks), self.closes_cycle(other, &ranks)) {

@@ -115,7 +115,8 @@ impl<'h> Registers<'h> {
     ) -> Result<Option<Undecided>, Exhausted> {
         let txns = &self.txns;
         self.scan(found);
-        let (order, facts) = (OrderKind::of(level), self.facts());
+        let order = OrderKind::of(level);
+        let facts = self.facts();
         let graph = facts.graph(order);
         let cycles = find_cycles(&graph, order, &txns.spans, budget)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);

@@ -26,7 +26,9 @@ impl<'h> Registers<'h> {
         let mut own = FxHashMap::default();
         let mut is_written_yet: IndexVec<ValueId, _> = index_vec![false; txns.value_count()];
         for reader in txns.acknowledged() {
-            let (txn, mut internal, mut missed) = (txns.invocation(reader), None, None);
+            let txn = txns.invocation(reader);
+            let mut internal = None;
+            let mut missed = None;
             expected.clear();
             own.clear();
             for (index, &mop) in txns.mops(reader).iter().enumerate() {

@@ -91,7 +91,8 @@ fn shown(small: &SmallHistory) -> BTreeSet<&'static str> {
         });
         note(over, "dirty-update");
         let disagrees = |other: &Mop| {
-            let (a, b) = (&mop.read, &other.read);
+            let a = &mop.read;
+            let b = &other.read;
             other.key == key && !a.starts_with(b) && !b.starts_with(a)
         };
         note(small.append && reads().any(|(_, other)| disagrees(other)), "incompatible-order");

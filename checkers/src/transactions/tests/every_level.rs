@@ -180,7 +180,8 @@ fn single_operations_match_the_oracles() {
     for append in [true, false] {
         let mut source = Random::new(if append { 23 } else { 24 });
         let checked = fuzz() / 4;
-        let (mut not_linearizable, mut not_sequential) = (0, 0);
+        let mut not_linearizable = 0;
+        let mut not_sequential = 0;
         for number in 0..checked {
             let small = oracle::random_operations(&mut source, append);
             let apart = source.chance(50);

@@ -66,14 +66,17 @@ impl Forger<'_> {
     }
 
     fn step(&mut self, from: Position, to: Position) -> Step<'static> {
-        let (key, value) = (self.key(), self.value());
+        let key = self.key();
+        let value = self.value();
         let because = match self.below(5) {
             0 => EdgeReason::RealTime,
             1 => EdgeReason::Process,
             2 => EdgeReason::ReadFrom { key, value },
             3 => EdgeReason::Missed { key, mop: self.below(3), after: value },
             _ => {
-                let (after, reader, seen) = (self.value(), self.txn(), self.below(2) == 0);
+                let after = self.value();
+                let reader = self.txn();
+                let seen = self.below(2) == 0;
                 EdgeReason::Overwrote { key, before: value, after, reader, seen }
             }
         };
@@ -87,8 +90,12 @@ impl Forger<'_> {
     }
 
     fn proof(&mut self) -> Proof<'static> {
-        let (reader, writer, key, value) = (self.txn(), self.txn(), self.key(), self.value());
-        let (other, mop) = (self.value(), self.below(3));
+        let reader = self.txn();
+        let writer = self.txn();
+        let key = self.key();
+        let value = self.value();
+        let other = self.value();
+        let mop = self.below(3);
         match self.below(20) {
             0 => Proof::Aborted { reader, writer, key, value },
             1 => Proof::Intermediate { reader, writer, key, value, next: other },
@@ -96,7 +103,8 @@ impl Forger<'_> {
             2 => Proof::Internal { txn: reader, mop },
             3 => Proof::Future { txn: reader, mop, key, value },
             4 => {
-                let (failed, txn) = (writer, self.txn());
+                let failed = writer;
+                let txn = self.txn();
                 Proof::DirtyUpdate { failed, txn, reader, key, value, after: other }
             }
             5 => Proof::LostUpdate { one: reader, other: writer, key },
@@ -187,7 +195,8 @@ fn no_forgery_rules_out_a_level_that_holds() {
     const FORGERIES: usize = 400;
     for append in [true, false] {
         let mut random = Random::new(if append { 31 } else { 32 });
-        let (mut refused, mut accepted) = (0, 0);
+        let mut refused = 0;
+        let mut accepted = 0;
         for _ in 0..fuzz() / 12 {
             let small = every_level::random(&mut random, append);
             let truth = OracleVerdicts::of(&small);
@@ -229,7 +238,8 @@ fn a_rejected_witness_is_reported_as_a_checker_bug() {
     for append in [true, false] {
         let small = SmallHistory::sequential(append, [w(0, 1), r(0, 1)].map(|mop| (0, vec![mop])));
         let history = small.history();
-        let (key, value) = (ValueRef::Int(0), ValueRef::Int(1));
+        let key = ValueRef::Int(0);
+        let value = ValueRef::Int(1);
         let proof = Proof::Garbage { reader: Position::new(2), key, value };
         let forged = Certificate { name: "garbage-read", proof, commit_evidence: Vec::new() };
         let analysis = analyze(&small, &history, "serializable", std::slice::from_ref(&forged));

@@ -64,7 +64,8 @@ fn delayed_readers_match_the_oracle() {
             txn.ret += 100;
         }
         let expected = expected(&small);
-        let (serializable, strict) = (expected[0], expected[2]);
+        let serializable = expected[0];
+        let strict = expected[2];
         only_stale += u64::from(serializable && !strict);
         if let Some((name, analysis)) = disagreement(&small, &expected) {
             panic!("{name}: {small:#?}\n{analysis:#?}");

@@ -147,7 +147,9 @@ fn difference(calls: &Calls) -> Option<String> {
     };
     // The full history is a witness exactly when some subset is.
     let history = history(calls);
-    let (summary, sentences, edges) = (String::new(), Vec::new(), Vec::new());
+    let summary = String::new();
+    let sentences = Vec::new();
+    let edges = Vec::new();
     let witness = history.calls().iter().map(|call| call.invocation()).collect();
     let all = Anomaly { kind: "long-fork".into(), key: None, summary, sentences, witness, edges };
     let agrees = analysis.verdict == expected && is_fork(&history, &all) != is_explained(calls);
@@ -211,8 +213,10 @@ fn forks_across_overlapping_groups_are_explained() {
 #[test]
 fn a_deletion_excuses_only_later_forks() {
     let read = |saw: &[(usize, i64)]| (Action::Read(saw.to_vec()), OpType::Ok);
-    let (malformed, removed) = ((Action::Malformed, OpType::Ok), (Action::Remove(0), OpType::Ok));
-    let (one, other) = (read(&[(0, 1), (1, 0)]), read(&[(0, 0), (1, 1)]));
+    let malformed = (Action::Malformed, OpType::Ok);
+    let removed = (Action::Remove(0), OpType::Ok);
+    let one = read(&[(0, 1), (1, 0)]);
+    let other = read(&[(0, 0), (1, 1)]);
     let analyze = |calls: Calls| {
         let in_turn = History::from_ops(Header::default(), &events(&calls).concat());
         LongFork.check(&in_turn, &Budget::unlimited()).verdict

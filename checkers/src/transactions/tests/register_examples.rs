@@ -62,7 +62,8 @@ fn a_write_is_missing() {
 /// The readers need opposite orders of the two writers.
 #[test]
 fn an_older_version_is_read() {
-    let (one, other) = ([w(X, 1), w(Y, 1)], [w(X, 2), w(Y, 2)]);
+    let one = [w(X, 1), w(Y, 1)];
+    let other = [w(X, 2), w(Y, 2)];
     assert_only_read_committed(&[&one, &other, &[r(X, 1), r(Y, 2)], &[r(Y, 1), r(X, 2)]]);
     // Here the other version could be the newer one.
     assert_levels(&[&one, &[w(Y, 2)], &[r(X, 1), r(Y, 2)]], ISOLATED, &[]);

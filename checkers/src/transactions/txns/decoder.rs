@@ -80,14 +80,16 @@ impl<'h, R: Copy> Decoder<'h, R> {
         txn: Option<TxnId>,
         decode_read: &impl Fn(&mut Self, KeyId, ValueRef<'h>) -> Option<R>,
     ) -> Option<String> {
-        let (history, write) = (self.txns.history, self.write);
+        let history = self.txns.history;
+        let write = self.write;
         let is_acknowledged = call.outcome() == Outcome::Ok;
         let recorded = recorded_mops(history, call);
         let Some(mops) = recorded.as_list() else {
             return Some(format!("{recorded} is not a list of micro-operations"));
         };
         let invoked = history.op(call.invocation()).value().as_list();
-        let (completed, invoked) = (mops.len(), invoked.map_or(0, |mops| mops.len()));
+        let completed = mops.len();
+        let invoked = invoked.map_or(0, |mops| mops.len());
         if is_acknowledged && completed < invoked {
             let problem =
                 format!("it succeeded with {completed} of its {invoked} micro-operations");

@@ -238,8 +238,8 @@ impl<'h> Raw<'h> {
                 })
             }
             Proof::LostUpdate { one, other, key } => {
-                let (a, b) =
-                    (self.read_before_write(one, key)?, self.read_before_write(other, key)?);
+                let a = self.read_before_write(one, key)?;
+                let b = self.read_before_write(other, key)?;
                 ensure(one != other && same_version(a, b), || {
                     "they read different versions".into()
                 })?;
@@ -257,7 +257,8 @@ impl<'h> Raw<'h> {
             }
             Proof::Incompatible { one, other, key } => {
                 self.has_lists()?;
-                let (a, b) = (self.reads(one, key)?, self.reads(other, key)?);
+                let a = self.reads(one, key)?;
+                let b = self.reads(other, key)?;
                 let forks = |(a, b): (ListRef<'_>, ListRef<'_>)| {
                     a.iter().zip(b.iter()).any(|(a, b)| a != b)
                 };

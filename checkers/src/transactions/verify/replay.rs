@@ -102,7 +102,9 @@ pub(crate) fn is_explained(
         let values = state.iter().map(|held| size_of_val(held) + size_of_val(&held[..]));
         2 * (size_of::<(u64, u64, State)>() + values.sum::<usize>()) as u64
     };
-    let (mut steps, mut memory, mut bytes) = (budget.steps(), Reservation::new(budget), 0);
+    let mut steps = budget.steps();
+    let mut memory = Reservation::new(budget);
+    let mut bytes = 0;
     let all = (1u64 << (txns.len() - 1) << 1).wrapping_sub(1);
     let mut seen: FxHashSet<(u64, u64, State)> = FxHashSet::default();
     let mut next = vec![start];

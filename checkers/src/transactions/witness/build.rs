@@ -37,7 +37,8 @@ impl<'h, R: Copy> Txns<'h, R> {
         find_reason: &FindReason<'_, 'h>,
     ) -> Proof<'h> {
         let steps = cycle.iter().filter_map(|edge| {
-            let (from, to) = (TxnId::from_node(edge.from), TxnId::from_node(edge.to));
+            let from = TxnId::from_node(edge.from);
+            let to = TxnId::from_node(edge.to);
             let because = match (edge.relation, order) {
                 (Relation::Order, OrderKind::Process) => EdgeReason::Process,
                 (Relation::Order, _) => EdgeReason::RealTime,

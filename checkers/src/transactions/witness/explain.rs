@@ -38,7 +38,8 @@ pub(crate) fn anomaly(
         sentences.push(format!("And so on, to T{}.", txns.len()));
     }
     for evidence in certificate.commit_evidence.iter().take(SHOWN_MAX) {
-        let (txn, reader) = (explainer.name(evidence.txn), evidence.reader);
+        let txn = explainer.name(evidence.txn);
+        let reader = evidence.reader;
         sentences.push(format!(
             "{txn} must have happened, because {} read {} from key {}, which only {txn} wrote.",
             explainer.name(reader),
@@ -139,7 +140,8 @@ impl<'a> Explainer<'a> {
         let name = self.name(txn);
         let call = self.history.call_at(txn);
         let invocation = self.history.op(txn);
-        let (process, begin) = (invocation.process(), invocation.index());
+        let process = invocation.process();
+        let begin = invocation.index();
         let completion = call.and_then(|call| Some((call.outcome(), call.completion()?)));
         let (value, end) = match completion {
             Some((Outcome::Ok, at)) => {
@@ -157,7 +159,8 @@ impl<'a> Explainer<'a> {
     }
 
     fn because(&self, step: &Step<'_>) -> String {
-        let (from, to) = (self.name(step.from), self.name(step.to));
+        let from = self.name(step.from);
+        let to = self.name(step.to);
         match step.because {
             EdgeReason::RealTime => format!("{from} had returned before {to} was invoked"),
             EdgeReason::Process => format!("the same process ran {from} and then {to}"),
@@ -206,7 +209,8 @@ impl<'a> Explainer<'a> {
 
     /// A step as "T1 < T2, because ...".
     fn claim(&self, step: &Step<'_>) -> String {
-        let (from, to) = (self.name(step.from), self.name(step.to));
+        let from = self.name(step.from);
+        let to = self.name(step.to);
         format!("{from} < {to}, because {}", self.because(step))
     }
 
@@ -245,7 +249,8 @@ impl<'a> Explainer<'a> {
                 (None, format!("no {what}{within} explains what {} transactions read", txns.len()))
             }
             Proof::Aborted { reader, writer, key, value } => {
-                let (reader, writer) = (self.name(reader), self.name(writer));
+                let reader = self.name(reader);
+                let writer = self.name(writer);
                 sentences.push(format!(
                     "{reader} read {value} from key {key}, which only {writer} wrote, and {writer} failed: \
                      a contradiction!"
@@ -258,7 +263,8 @@ impl<'a> Explainer<'a> {
                 )
             }
             Proof::Intermediate { reader, writer, key, value, next } => {
-                let (reader, writer) = (self.name(reader), self.name(writer));
+                let reader = self.name(reader);
+                let writer = self.name(writer);
                 sentences.push(format!(
                     "{reader} read {value} as the latest value of key {key}, but {writer}, which wrote it, went \
                      on to write {next}: an intermediate state was visible."
@@ -308,7 +314,9 @@ impl<'a> Explainer<'a> {
                 )
             }
             Proof::DirtyUpdate { failed, txn, reader, key, value, after } => {
-                let (failed, txn, reader) = (self.name(failed), self.name(txn), self.name(reader));
+                let failed = self.name(failed);
+                let txn = self.name(txn);
+                let reader = self.name(reader);
                 sentences.push(format!(
                     "{reader} read key {key} with {value} of {failed}, which failed, followed by {after} of \
                      {txn}, which did not: {txn} built on aborted state."
@@ -316,7 +324,8 @@ impl<'a> Explainer<'a> {
                 (Some(key), format!("{after} was written to key {key} over {value}, which failed"))
             }
             Proof::LostUpdate { one, other, key } => {
-                let (a, b) = (self.name(one), self.name(other));
+                let a = self.name(one);
+                let b = self.name(other);
                 sentences.push(format!(
                     "{a} and {b} read the same version of {key}, and both then wrote {key}: \
                      whichever was first, the other did not see it, and its update is lost."
@@ -336,7 +345,8 @@ impl<'a> Explainer<'a> {
                 (Some(key), format!("{key} holds {value} twice"))
             }
             Proof::Incompatible { one, other, key } => {
-                let (a, b) = (self.name(one), self.name(other));
+                let a = self.name(one);
+                let b = self.name(other);
                 let who = if one == other { format!("{a} twice") } else { format!("{a} and {b}") };
                 sentences.push(format!(
                     "{who} read key {key}, and neither read is a prefix of the other, though elements \
@@ -355,7 +365,8 @@ impl<'a> Explainer<'a> {
                 )
             }
             Proof::OwnOrder { txn, reader, key, first, second } => {
-                let (txn, reader) = (self.name(txn), self.name(reader));
+                let txn = self.name(txn);
+                let reader = self.name(reader);
                 sentences.push(format!(
                     "{txn} wrote {first} and then {second} to key {key}, but {reader} read {second} \
                      without {first} before it: a contradiction!"
@@ -384,7 +395,8 @@ impl<'a> Explainer<'a> {
         if steps.len() > SUMMARY_STEPS_MAX {
             arrows.push("...".into());
         }
-        let (count, first) = (steps.len(), self.name(steps[0].from));
+        let count = steps.len();
+        let first = self.name(steps[0].from);
         format!("a cycle of {count} transactions: {} {first}", arrows.join(" "))
     }
 

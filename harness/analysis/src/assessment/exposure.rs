@@ -25,8 +25,8 @@ impl Assessment<'_> {
     pub fn failed_injections(&self) -> Vec<FailedInjections<'_>> {
         let all = self.faults.iter().chain(&self.skipped_faults);
         // A search plans more moves than will turn out to be possible.
-        let is_expected = |it: &Injection| {
-            self.run.plan.faults.faults_are_optional() && it.effect() == Effect::Skipped
+        let is_expected = |injection: &Injection| {
+            self.run.plan.faults.faults_are_optional() && injection.effect() == Effect::Skipped
         };
         let all = all.filter(|injection| !is_expected(injection));
         let failed = all.clone().filter(|injection| injection.effect() != Effect::Proven);
@@ -51,7 +51,8 @@ impl Assessment<'_> {
 
     /// Returns those writes, each with the node of its client.
     pub(crate) fn isolated_writes(&self) -> Vec<(&str, &Call)> {
-        let (history, mut writes) = (self.run.history, Vec::new());
+        let history = self.run.history;
+        let mut writes = Vec::new();
         let is_served_by_own_node = |call: &Call| {
             let server = Server::of(history.op(call.completion()?))?;
             Some(server.node == history.op(call.invocation()).node()?)
@@ -61,7 +62,8 @@ impl Assessment<'_> {
         let clients_move = !self.run.plan.load.on_nodes
             && history.calls().iter().any(|call| is_served_by_own_node(call) == Some(false));
         for injection in self.proven_faults() {
-            let (isolated, calls) = (isolated_nodes(injection), history.calls());
+            let isolated = isolated_nodes(injection);
+            let calls = history.calls();
             let Some((from, to)) =
                 injection.applied.zip(injection.heal).filter(|_| !isolated.is_empty())
             else {
@@ -124,7 +126,9 @@ mod tests {
     use crate::{Run, RunRecord};
 
     fn assess<T>(script: &str, read: impl Fn(&Assessment<'_>) -> T) -> T {
-        let (mut plan, record, history) = (plan(), RunRecord::default(), history(script));
+        let mut plan = plan();
+        let record = RunRecord::default();
+        let history = history(script);
         plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
         read(&Assessment::new(Run {
             plan: &plan,

@@ -140,7 +140,8 @@ mod tests {
     fn results(plan: &Plan, script: &str, analyses: Vec<Analysis>) -> (Verdict, Vec<&'static str>) {
         let checks =
             Vec::from_iter(analyses.into_iter().map(|analysis| Check { analysis, elapsed_ms: 0 }));
-        let (history, record) = (history(script), RunRecord::default());
+        let history = history(script);
+        let record = RunRecord::default();
         let crashes = &Default::default();
         let assessment = Assessment::new(Run {
             plan,

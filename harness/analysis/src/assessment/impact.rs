@@ -36,7 +36,7 @@ fn led_to_outage(kind: &AnomalyKind, run: &Run<'_>, outages: &[Interval]) -> boo
     let crashes = run.crashes.found.iter().filter(|crash| crash.kind == *kind);
     let mut times = crashes.filter_map(|crash| u64::try_from(crash.time_ns?).ok());
     times.any(|time| {
-        outages.iter().any(|it| it.from <= time + SECOND && time + recovery_ns <= it.to)
+        outages.iter().any(|outage| outage.from <= time + SECOND && time + recovery_ns <= outage.to)
     })
 }
 
@@ -51,10 +51,12 @@ mod tests {
         let impact = |crash_s: i64, outages: &[(u64, u64)]| {
             let crash = |node| Crash { time_ns: Some(crash_s * SECOND as i64), ..Crash::on(node) };
             let crashes = &Crashes { found: ["n1", "n2"].map(crash).into(), ..Crashes::default() };
-            let (plan, record, history) = (&plan(), &RunRecord::default(), &history(""));
+            let plan = &plan();
+            let record = &RunRecord::default();
+            let history = &history("");
             let seconds = |&(from, to)| Interval { from: from * SECOND, to: to * SECOND };
-            let (run, recovery) =
-                (Run { plan, record, history, crashes, checks: &[] }, Recovery::default());
+            let run = Run { plan, record, history, crashes, checks: &[] };
+            let recovery = Recovery::default();
             let outages = Vec::from_iter(outages.iter().map(seconds));
             Impact::in_run(&AnomalyKind::Crash, &run, &recovery, &outages)
         };

@@ -90,9 +90,9 @@ impl<'a> Assessment<'a> {
         }
         let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
         let service = Service::new(run.plan, run.history, run.checks);
-        findings.sort_by_cached_key(|it| {
-            let status = (it.status != Status::Violation, it.status == Status::Permitted);
-            (status, Impact::in_run(it.kind, &run, &recovery, &service.outages))
+        findings.sort_by_cached_key(|finding| {
+            let status = (finding.status != Status::Violation, finding.status == Status::Permitted);
+            (status, Impact::in_run(finding.kind, &run, &recovery, &service.outages))
         });
         let timeline = Timeline::new(&run, &faults, &service);
         let metrics = Metrics::new(&run, &service, &timeline, &findings);
@@ -136,8 +136,8 @@ impl<'a> Assessment<'a> {
     /// Returns the guarantees that nothing broke, and that no fault challenged.
     pub fn unchallenged(&self) -> impl Iterator<Item = Guarantee> {
         let rows = self.guarantees.iter();
-        rows.filter(|it| matches!(it.status, GuaranteeStatus::NotChallenged { .. }))
-            .map(|it| it.guarantee)
+        rows.filter(|row| matches!(row.status, GuaranteeStatus::NotChallenged { .. }))
+            .map(|row| row.guarantee)
     }
 
     /// Returns the harm that a finding did in this run.

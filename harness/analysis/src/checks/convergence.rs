@@ -46,7 +46,10 @@ impl Checker for Convergence<'_> {
             let since = &replica.reads[replica.reads.partition_point(|&read| read < changed)..];
             since.len() >= STABLE_READS && elapsed(history, changed, replica.last()) >= self.limit
         };
-        let (mut anomalies, mut undecided, mut compared, mut count) = (Vec::new(), None, 0, 0);
+        let mut anomalies = Vec::new();
+        let mut undecided = None;
+        let mut compared = 0;
+        let mut count = 0;
         for (key, replicas) in &keys {
             let replicas = || replicas.values().filter(|replica| !replica.is_withdrawn);
             compared += usize::from(replicas().count() > 1);
@@ -56,7 +59,8 @@ impl Checker for Convergence<'_> {
                     anomalies.push(explain(history, key, pair, changed));
                 }
             } else if let Some([one, other]) = disagreement(replicas()) {
-                let (a, b) = (node(history, one.last()), node(history, other.last()));
+                let a = node(history, one.last());
+                let b = node(history, other.last());
                 undecided.get_or_insert(Undecided {
                     key: label(key),
                     window: (one.last().min(other.last()), one.last().max(other.last())),
@@ -108,7 +112,8 @@ pub(crate) fn compared_reads(history: &History) -> Vec<&str> {
 }
 
 fn final_calls(history: &History) -> &[Call] {
-    let (start, calls) = (final_phase(history).unwrap_or(Position::NEVER), history.calls());
+    let start = final_phase(history).unwrap_or(Position::NEVER);
+    let calls = history.calls();
     &calls[calls.partition_point(|call| call.invocation() < start)..]
 }
 
@@ -141,7 +146,8 @@ fn final_answers(history: &History) -> (BTreeMap<Value, BTreeMap<&str, Replica>>
     // Which key each request reads, which a failure does not show.
     let mut key_of = BTreeMap::new();
     for call in final_calls(history) {
-        let (op, node) = (history.op(call.invocation()), node(history, call.invocation()));
+        let op = history.op(call.invocation());
+        let node = node(history, call.invocation());
         let request = (op.workload(), op.f(), op.value().to_value());
         if call.outcome() != Outcome::Ok {
             let replica = key_of.get(&request).and_then(|key| keys.get_mut(key)?.get_mut(node));
@@ -165,7 +171,8 @@ fn final_answers(history: &History) -> (BTreeMap<Value, BTreeMap<&str, Replica>>
 fn disagreement<'r>(replicas: impl Iterator<Item = &'r Replica>) -> Option<[&'r Replica; 2]> {
     let replicas: Vec<_> = replicas.collect();
     let share = |one: &&&Replica| replicas.iter().filter(|r| r.contents == one.contents).count();
-    let (rare, common) = (replicas.iter().min_by_key(share)?, replicas.iter().max_by_key(share)?);
+    let rare = replicas.iter().min_by_key(share)?;
+    let common = replicas.iter().max_by_key(share)?;
     let other = [common].into_iter().chain(&replicas).find(|r| r.contents != rare.contents)?;
     Some([rare, other])
 }
@@ -173,7 +180,8 @@ fn disagreement<'r>(replicas: impl Iterator<Item = &'r Replica>) -> Option<[&'r 
 /// Describes contents by how they differ from others.
 fn describe(contents: &Value, other: &Value) -> String {
     let elements = |value: &'_ Value| value.as_list().map(<[Value]>::to_vec).unwrap_or_default();
-    let (own, others) = (elements(contents), elements(other));
+    let own = elements(contents);
+    let others = elements(other);
     if own.len().max(others.len()) <= 8 {
         return contents.to_string();
     }
@@ -197,7 +205,8 @@ fn explain(
     let found = |of: &Replica, than: &Replica| {
         format!("{} through {}", describe(&of.contents, &than.contents), node(history, of.last()))
     };
-    let (a, b) = (node(history, one.last()), node(history, other.last()));
+    let a = node(history, one.last());
+    let b = node(history, other.last());
     let object = label(key).map_or(String::new(), |key| format!(" on key {key}"));
     let seconds = elapsed(history, changed, one.last().min(other.last())).as_secs();
     Anomaly {

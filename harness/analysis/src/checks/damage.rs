@@ -108,7 +108,8 @@ impl Checker for Repairs {
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let (mut anomalies, mut undecided) = (Vec::new(), Vec::new());
+        let mut anomalies = Vec::new();
+        let mut undecided = Vec::new();
         for damage in &injections(history) {
             let is_refused =
                 |node: &&String| DamageOutcome::of(damage, node) == Some(DamageOutcome::Refused);

@@ -31,7 +31,8 @@ pub fn checkers<'a>(
     crashes: &'a Crashes,
     waivers: &'a Waivers,
 ) -> Vec<Box<dyn Checker + 'a>> {
-    let (limit, guarantees) = (plan.limits.convergence_time(), &plan.system.guarantees);
+    let limit = plan.limits.convergence_time();
+    let guarantees = &plan.system.guarantees;
     let mut checkers: Vec<Box<dyn Checker>> = vec![
         Box::new(Stats {
             excused: refused_actions(plan, history),
@@ -45,7 +46,8 @@ pub fn checkers<'a>(
     }
     let recovery = Recovery::new(plan, record, history, crashes);
     if recovery.stalls().any(|(_, stall)| stall.doubt.is_none()) {
-        let (recovery, bound) = (recovery.clone(), plan.progress_bound().unwrap_or_default());
+        let recovery = recovery.clone();
+        let bound = plan.progress_bound().unwrap_or_default();
         checkers.push(Box::new(progress::Violations { recovery, bound }));
     }
     if !recovery.violations().is_empty() {

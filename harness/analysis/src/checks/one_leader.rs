@@ -52,7 +52,8 @@ impl Checker for OneLeader {
                 let kind = found.entry(anomaly.kind.clone()).or_default();
                 kind.count += 1;
                 kind.examples.extend((kind.examples.len() < EXAMPLES_MAX).then_some(anomaly));
-                let (from_ns, to_ns) = (newer.write.time.to, older.write.time.from);
+                let from_ns = newer.write.time.to;
+                let to_ns = older.write.time.from;
                 let [old, new] = [older, newer].map(|w| (w.write.node.into(), w.epoch as i64));
                 let first = DualLeaderWindow { from_ns, to_ns, old, new };
                 let window = windows.entry((older.write.node, older.epoch)).or_insert(first);
@@ -190,7 +191,8 @@ mod tests {
         for (order, servers) in orders.filter(is_order).flat_map(|o| (0..64).map(move |s| (o, s))) {
             let event = |(at, &process): (usize, &u32)| {
                 let bits: usize = servers >> (2 * process);
-                let (node, epoch) = (["a", "b"][bits & 1], Some(bits as u64 >> 1 & 1));
+                let node = ["a", "b"][bits & 1];
+                let epoch = Some(bits as u64 >> 1 & 1);
                 let kind = if order[..at].contains(&process) { OpType::Ok } else { OpType::Invoke };
                 let server = Server { node, epoch, leader: true }.to_value();
                 Op {

@@ -45,7 +45,8 @@ impl Checker for Positions<'_> {
         let nodes = samples.iter().map(|sample| &*sample.state.node).collect();
         let samples = Samples { history, all: &samples, nodes };
         let regression = samples.stale_answer().or_else(|| samples.all_went_back());
-        let (mut anomalies, mut undecided) = (Vec::from_iter(regression), Vec::new());
+        let mut anomalies = Vec::from_iter(regression);
+        let mut undecided = Vec::new();
         // After a regression, lag is only its consequence.
         let is_explained =
             !anomalies.is_empty() && !self.guarantees.exceptions().contains_key("durability");
@@ -110,7 +111,8 @@ impl<'a> Samples<'a> {
 
     /// Finds the first query to which every replica gave an answer that predates a committed write.
     fn all_went_back(&self) -> Option<Anomaly> {
-        let (history, records) = (self.history, self.records());
+        let history = self.history;
+        let records = self.records();
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
         let mut queries = BTreeMap::<Position, Vec<&StateSample>>::new();
@@ -122,8 +124,8 @@ impl<'a> Samples<'a> {
             let write = begun.iter().rfind(|write| write.completion() < Some(asked))?.invocation();
             let high = highest_before(&records, write)?;
             let low = answers.iter().max_by_key(|sample| sample.state.position)?;
-            let (from, to) =
-                (history.op(write).time(), history.op(answers.last()?.answered).time());
+            let from = history.op(write).time();
+            let to = history.op(answers.last()?.answered).time();
             let overlaps =
                 |e: &Injection| e.begin.time <= to && e.healed.is_none_or(|end| from <= end.time);
             if answers.len() < self.nodes.len()
@@ -143,7 +145,8 @@ impl<'a> Samples<'a> {
 
     /// Judges a node that is behind at the end. The error means that it may only be slow.
     fn stays_behind(&self, node: &str, limit: Duration) -> Option<Result<Anomaly, Undecided>> {
-        let (history, start) = (self.history, final_phase(self.history)?);
+        let history = self.history;
+        let start = final_phase(self.history)?;
         // Without a leader, nobody tells a restarted node what is committed. That is an outage.
         let finals = history.calls().iter().filter(|call| call.invocation() > start);
         let mut writes = finals.filter(|call| is_write(history, call)).peekable();
@@ -174,12 +177,14 @@ impl<'a> Samples<'a> {
         let seconds = lasted.as_secs();
         let why = format!("All faults were healed, and {node} stayed there for {seconds} s.");
         let last_of = |other: &&str| self.all.iter().rfind(|sample| sample.state.node == *other);
-        let highest = self.nodes.iter().filter_map(last_of).map(|it| it.state.position).max();
+        let highest =
+            self.nodes.iter().filter_map(last_of).map(|sample| sample.state.position).max();
         let is_lost = |before: &&StateSample| Some(before.state.position) > highest;
         Some(Ok(match own().rfind(is_ahead).filter(is_lost) {
             Some(before) => self.went_back(before, last, &why),
             None => {
-                let (other, position) = (&ahead.state.node, last.state.position);
+                let other = &ahead.state.node;
+                let position = last.state.position;
                 let summary = format!("{node} stays at position {position}, behind {other}");
                 self.anomaly(AnomalyKind::StuckReplica, summary, [ahead, last], &why)
             }
@@ -227,7 +232,8 @@ impl<'a> Samples<'a> {
     /// Finds the first two nodes that differed at a position in [`STABLE_READS`] queries, and never
     /// agreed there afterwards.
     fn lasting_mismatch(&self) -> Option<Anomaly> {
-        let digests = Vec::from_iter(self.all.iter().filter(|it| it.state.digest.is_some()));
+        let digests =
+            Vec::from_iter(self.all.iter().filter(|sample| sample.state.digest.is_some()));
         let mut by_query_and_position = BTreeMap::<_, Vec<&StateSample>>::new();
         for sample in digests {
             let key = (sample.asked, sample.state.position);

@@ -39,7 +39,8 @@ pub(super) fn restart_of<'a>(
     excuses: &'a Excuses,
     served: impl Fn(Span) -> bool,
 ) -> Option<&'a Injection> {
-    let fault = excuses.restarts(&death.node).rfind(|it| time(it.heal) <= death.at.to_ns)?;
+    let fault =
+        excuses.restarts(&death.node).rfind(|restart| time(restart.heal) <= death.at.to_ns)?;
     let since_ready = death.at.from_ns.saturating_sub(time(fault.healed));
     let since_start = Span { from_ns: time(fault.heal), to_ns: death.at.from_ns };
     (since_ready <= 0 || since_ready <= STARTING_NS && !served(since_start)).then_some(fault)

@@ -100,7 +100,8 @@ impl Crashes {
         history: &History,
         open: impl Fn(&CollectedLog) -> io::Result<R>,
     ) -> Self {
-        let (excuses, reader) = (&Excuses::new(plan, record, history), LogReader::new(history));
+        let excuses = &Excuses::new(plan, record, history);
+        let reader = LogReader::new(history);
         let mut result = Self::default();
         let mut compile = |patterns: &[String]| {
             RegexSet::new(patterns).unwrap_or_else(|error| {
@@ -114,8 +115,8 @@ impl Crashes {
             shutdown: compile(&plan.system.shutdown_patterns),
         };
         let own = record.deaths.iter().filter(|death| !deaths::is_doing_of_fault(death, excuses));
-        let (excused, deaths): (Vec<_>, Vec<_>) =
-            own.partition(|it| excuses.explain(symptom(it.status, None), &it.node, it.at));
+        let (excused, deaths): (Vec<_>, Vec<_>) = own
+            .partition(|death| excuses.explain(symptom(death.status, None), &death.node, death.at));
         let mut scans = Vec::new();
         for log in &record.logs {
             let on_node = deaths.iter().filter(|death| death.node == log.node);
@@ -219,7 +220,8 @@ impl Judge<'_> {
         let mut scans = self.scans.iter().filter(|scan| scan.log.node == *node);
         if !scans.any(|scan| scan.reports.iter().any(|report| report.written.overlaps(during))) {
             let event = format!("{service} on {node} ended with {status}");
-            let (status, time_ns) = (Some(status), Some(at.to_ns));
+            let status = Some(status);
+            let time_ns = Some(at.to_ns);
             self.add_excused(Crash { event, status, time_ns, ..Crash::on(node) });
         }
     }
@@ -260,7 +262,8 @@ impl Judge<'_> {
                         self.occasion(injection)
                     );
                     let time_ns = crash.time_ns.or(Some(started_ns));
-                    let (kind, restart_after) = (AnomalyKind::CannotRestart, Some(injection.id));
+                    let kind = AnomalyKind::CannotRestart;
+                    let restart_after = Some(injection.id);
                     self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
                 }
                 (Some(injection), None)
@@ -372,7 +375,8 @@ impl Judge<'_> {
         else {
             return self.result.found.push(crash);
         };
-        let (event, when) = (&crash.event, when(at.to_ns));
+        let event = &crash.event;
+        let when = when(at.to_ns);
         let reason = format!("{event} {when}, which may be a late response to the earlier {fault}");
         let quote = crash.message.map(|message| format!(": {message}")).unwrap_or_default();
         self.doubt(
@@ -386,7 +390,8 @@ impl Judge<'_> {
         let identity = |crash: &Crash| crash.signature(Signature::default(), &nodes);
         self.result.excused += 1;
         let examples = &mut self.result.excused_examples;
-        if examples.len() < LISTED_MAX && examples.iter().all(|it| identity(it) != identity(&crash))
+        if examples.len() < LISTED_MAX
+            && examples.iter().all(|example| identity(example) != identity(&crash))
         {
             examples.push(crash);
         }
@@ -434,7 +439,8 @@ impl Crash {
 
 /// Tells a memory error from other crashes, by the exit status or the message.
 fn symptom(status: Option<ExitStatus>, message: Option<&str>) -> Symptom {
-    let is_reported = message.is_some_and(|it| MEMORY_ERRORS.iter().any(|text| it.contains(text)));
+    let is_reported =
+        message.is_some_and(|report| MEMORY_ERRORS.iter().any(|text| report.contains(text)));
     if is_reported || status == Some(SEGMENTATION_FAULT) {
         Symptom::MemoryError
     } else {

@@ -97,7 +97,8 @@ impl<'a> Scan<'a> {
                 let is_excused = excuses.explain(Symptom::Abort, &self.log.node, written);
                 let alike = self.reports.iter().filter(|report| report.is_excused == is_excused);
                 if alike.count() < REPORTS_MAX {
-                    let (pattern, lines) = (pattern.clone(), vec![line.clone()]);
+                    let pattern = pattern.clone();
+                    let lines = vec![line.clone()];
                     self.reports.push(CrashReport { pattern, written, lines, is_excused });
                     self.in_report = true;
                 } else if is_excused {

@@ -104,7 +104,8 @@ fn a_failing_disk_does_not_excuse_a_null_pointer_but_damaged_data_does() {
     let lines = &[(1.0, "panic: runtime error: invalid memory address or nil pointer dereference")];
     Case { script: "disk-full:n1 heal:n1", lines, ..Case::default() }.gives("crash");
     Case { script: "corrupt:n1 heal:n1", lines, ..Case::default() }.gives("");
-    let (script, deaths) = ("disk-full:n1 heal:n1", &[(1.5, 139)]);
+    let script = "disk-full:n1 heal:n1";
+    let deaths = &[(1.5, 139)];
     Case { script, deaths, ..Case::default() }.gives("unexpected-exit");
     Case { script, deaths, lines: &[(1.4, "panic: EIO")], ..Case::default() }.gives("crash");
     Case { script, deaths: &[(1.5, 135)], ..Case::default() }.gives("");
@@ -177,7 +178,8 @@ fn a_node_that_cannot_start_on_the_new_build_is_one_finding_of_the_upgrade() {
 
 #[test]
 fn a_crash_while_stopping_is_a_crash() {
-    let (lines, deaths) = (&[(0.5, "panic: x")], &[(0.5, 2)]);
+    let lines = &[(0.5, "panic: x")];
+    let deaths = &[(0.5, 2)];
     Case { script: "stop:n1 heal:n1", lines, deaths, ..Case::default() }.gives("crash");
 }
 
@@ -213,7 +215,8 @@ fn a_node_that_never_becomes_ready_cannot_restart_unless_it_may_be_waiting() {
 
 #[test]
 fn the_excuse_of_a_full_disk_ends_with_a_restart_after_healing() {
-    let (deaths, unready) = (&[(1.5, 1)], &["n1"]);
+    let deaths = &[(1.5, 1)];
+    let unready = &["n1"];
     for (script, expected) in
         [("disk-full:n1 no-restart:n1", "cannot-restart"), ("corrupt:n1 no-restart:n1", "")]
     {

@@ -87,7 +87,8 @@ impl Rules<'_> {
 
     fn on_own_node(&self, fault: &Injection, node: &str) -> Until {
         use Symptom::{Abort, Exit, Kill, LateCrash, MemoryError, Outage, Unhealthy};
-        let (healing, healed) = (time(fault.heal), time(fault.healed));
+        let healing = time(fault.heal);
+        let healed = time(fault.healed);
         let noticed = healed.saturating_add(NOTICE_NS);
         let is_untried = DamageOutcome::of(fault, node) == Some(DamageOutcome::Untried);
         let disturbance = fault.disturbance_on(node);
@@ -120,7 +121,8 @@ impl Rules<'_> {
 
     fn on_all_nodes(&self, fault: &Injection) -> Until {
         use FaultFamily::{Clock, Crash, Operation, Packets, Partition, Pause, PowerLoss, Suspend};
-        let (healing, healed) = (time(fault.heal), time(fault.healed));
+        let healing = time(fault.heal);
+        let healed = time(fault.healed);
         let recovered = healed.saturating_add(self.recovery_ns());
         let mut until = Vec::new();
         let family = FaultFamily::of_injection(fault);
@@ -179,7 +181,8 @@ impl Rules<'_> {
     fn next_death(&self, fault: &Injection, node: &str) -> i64 {
         // A store can die of a call that fails before the fault is recorded as applied.
         let since = time(if fault.hits().is_empty() { fault.applied } else { Some(fault.begin) });
-        let later = self.deaths.iter().filter(|it| it.node == node && it.at.to_ns >= since);
+        let later =
+            self.deaths.iter().filter(|other| other.node == node && other.at.to_ns >= since);
         later.map(|death| death.at.to_ns).min().unwrap_or(THE_END)
     }
 

@@ -58,7 +58,9 @@ impl DoubleClaim {
     ) -> Self {
         let [first, last] =
             [time.from, time.to].map(|at| writes.partition_point(|write| write.time.from < at));
-        let (mut counts, mut active, mut is_named) = (Vec::new(), Vec::new(), true);
+        let mut counts = Vec::new();
+        let mut active = Vec::new();
+        let mut is_named = true;
         for node in &nodes {
             let own = writes[first..last].iter().filter(|w| w.node == node && w.time.to <= time.to);
             // The checker of locks judges what a late renewal has done.

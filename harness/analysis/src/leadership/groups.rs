@@ -36,7 +36,8 @@ impl GroupWrites {
         if others.iter().any(|leader| nodes.contains(&*leader.node)) {
             return None;
         }
-        let (mut served, mut attempts) = (Vec::new(), Vec::new());
+        let mut served = Vec::new();
+        let mut attempts = Vec::new();
         // Whether the group holds each key that was written.
         let mut holds: BTreeMap<Option<String>, bool> = BTreeMap::new();
         for write in writes.iter().filter(|write| write.primary.is_some()) {

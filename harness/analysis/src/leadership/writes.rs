@@ -37,8 +37,8 @@ pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_
         let primary = Server::of(history.op(call.completion()?)).filter(|server| server.leader);
         let node = primary.map(|primary| primary.node).or(history.op(call.invocation()).node());
         let time = Interval::of_operation(history, call);
-        let (node, is_renewal) =
-            (node.unwrap_or_default(), Function::of(history, call) == Some(Function::Renew));
+        let node = node.unwrap_or_default();
+        let is_renewal = Function::of(history, call) == Some(Function::Renew);
         Some(AcknowledgedWrite { call: *call, time, primary, node, is_renewal })
     };
     let calls = history.calls().iter();

@@ -70,7 +70,8 @@ impl LogReader {
         mut input: impl BufRead,
         mut each: impl FnMut(LogLine),
     ) -> io::Result<()> {
-        let (mut bytes, mut lines) = (Vec::new(), Vec::<LogLine>::new());
+        let mut bytes = Vec::new();
+        let mut lines = Vec::<LogLine>::new();
         for number in 1.. {
             bytes.clear();
             let ended = (&mut input).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes)? == 0;

@@ -77,7 +77,9 @@ pub struct Occurrence<'a> {
 impl KnownIssue {
     /// Returns whether the entry tolerates an occurrence.
     pub fn covers(&self, occurrence: Occurrence<'_>) -> bool {
-        self.mark != Mark::Fixed && self.describes(occurrence) && self.exclusion(occurrence).is_none()
+        self.mark != Mark::Fixed
+            && self.describes(occurrence)
+            && self.exclusion(occurrence).is_none()
     }
 
     /// Returns whether the entry is about this finding, whatever limits it sets.
@@ -91,7 +93,9 @@ impl KnownIssue {
         };
         let is_named = match &self.id {
             Some(id) => *id == found.signature.id(),
-            None => self.system == subject.system && self.anomalies.contains(&found.signature.anomaly),
+            None => {
+                self.system == subject.system && self.anomalies.contains(&found.signature.anomaly)
+            }
         };
         is_named
             && self.message.as_ref().is_none_or(is_in_message)

@@ -57,7 +57,8 @@ impl Night {
         cell: &'a CellResult,
     ) -> impl Iterator<Item = Occurrence<'a>> + use<'a> {
         let run = cell.runs.last();
-        let (subject, date) = (&cell.subject, self.started.date_naive());
+        let subject = &cell.subject;
+        let date = self.started.date_naive();
         cell.unexpected.iter().map(move |found| Occurrence { found, subject, run, date })
     }
 

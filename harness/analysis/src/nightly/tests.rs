@@ -103,7 +103,8 @@ fn a_finding_is_gone_only_after_enough_conclusive_runs() {
 #[test]
 fn a_fixed_finding_that_returns_is_new_and_a_false_one_fails_nothing() {
     let hit = [found("stale-read", 1, &["kill"])];
-    let marked = |mark| [KnownIssue { mark, id: Some(hit[0].signature.id()), ..KnownIssue::default() }];
+    let marked =
+        |mark| [KnownIssue { mark, id: Some(hit[0].signature.id()), ..KnownIssue::default() }];
     let fixed = marked(Mark::Fixed);
     let nights = play(&[
         ("a", &hit, &[]),
@@ -113,7 +114,10 @@ fn a_fixed_finding_that_returns_is_new_and_a_false_one_fails_nothing() {
         ("a", &hit, &marked(Mark::False)),
     ]);
     let state = |count| Triage::new(&nights[..count]).unwrap().findings[0].state;
-    assert_eq!([2, 3, 4].map(state), [FindingState::Fixed, FindingState::New, FindingState::SeenBefore]);
+    assert_eq!(
+        [2, 3, 4].map(state),
+        [FindingState::Fixed, FindingState::New, FindingState::SeenBefore]
+    );
     assert_eq!(statuses(&nights[2..]), [CellStatus::Failed, CellStatus::Failed, CellStatus::Known]);
 }
 
@@ -163,7 +167,8 @@ fn a_second_crash_behind_a_known_issue_is_new_and_fails_until_it_is_listed() {
 
 #[test]
 fn a_known_finding_is_news_without_faults_ten_times_as_large_or_in_another_cell() {
-    let (small, known) = ([found("lost", 3, &["kill"])], [issue("lost")]);
+    let small = [found("lost", 3, &["kill"])];
+    let known = [issue("lost")];
     for (cell, second, news, status) in [
         ("a#2", found("lost", 29, &["pause"]), "", CellStatus::Known),
         ("a", found("lost", 30, &["kill"]), "it grew from 3 to 30", CellStatus::Failed),
@@ -182,7 +187,8 @@ fn a_known_finding_is_news_without_faults_ten_times_as_large_or_in_another_cell(
 #[test]
 fn every_limit_of_a_known_issue_is_enforced_and_explained() {
     let day = |day| Some((DateTime::UNIX_EPOCH + TimeDelta::days(day)).date_naive());
-    let (base, names) = (|| issue("lost"), |name: &str| vec![name.to_owned()]);
+    let base = || issue("lost");
+    let names = |name: &str| vec![name.to_owned()];
     for (entry, objection) in [
         (
             KnownIssue { max_count: Some(50), expires: day(1), faults: names("kill"), ..base() },
@@ -193,7 +199,8 @@ fn every_limit_of_a_known_issue_is_enforced_and_explained() {
         (KnownIssue { faults: names("none"), ..base() }, Some("it is limited to the fault none")),
         (KnownIssue { versions: names("1.0"), ..base() }, Some("it is limited to version 1.0")),
     ] {
-        let (small, large) = ([found("lost", 1, &["kill"])], [found("lost", 50, &["kill"])]);
+        let small = [found("lost", 1, &["kill"])];
+        let large = [found("lost", 50, &["kill"])];
         let nights = play(&[("a", &small, &[]), ("a", &large, &[entry])]);
         let finding = &Triage::new(&nights).unwrap().findings[0];
         assert_eq!(finding.known_issue.as_ref().unwrap().1.as_deref(), objection);
@@ -209,7 +216,8 @@ fn an_entry_for_the_old_version_does_not_cover_an_upgrade_from_it() {
         ..RunSummary::default()
     };
     assert_eq!(run.tested().as_deref(), Some("1.0 to 2.0"));
-    let (found, subject) = (&found("lost", 1, &["upgrade"]), &TestedConfig::default());
+    let found = &found("lost", 1, &["upgrade"]);
+    let subject = &TestedConfig::default();
     let occurrence = Occurrence { found, subject, run: Some(&run), date: Default::default() };
     for (versions, is_covered) in [("1.0", false), ("2", false), ("1.0 2", true)] {
         let versions = versions.split(' ').map(String::from).collect();

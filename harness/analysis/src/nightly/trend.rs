@@ -74,7 +74,8 @@ impl<'a> Trend<'a> {
 fn lasting_changes(figure: Figure, points: &[(usize, f64)]) -> Vec<LastingChange> {
     let is_far_worse =
         |value: f64, than: f64| figure.harm(value) > FACTOR * figure.harm(than) + figure.noise();
-    let (mut changes, mut level_start) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut level_start = 0;
     for (at, after) in points.windows(LASTING).enumerate() {
         if at < level_start + LASTING {
             continue;
@@ -83,7 +84,8 @@ fn lasting_changes(figure: Figure, points: &[(usize, f64)]) -> Vec<LastingChange
         let has_worsened = after.iter().all(|&(_, value)| is_far_worse(value, usual));
         let has_improved = after.iter().all(|&(_, value)| is_far_worse(usual, value));
         if has_worsened || has_improved {
-            let (since, confirmed) = (after[0].0, after[LASTING - 1].0);
+            let since = after[0].0;
+            let confirmed = after[LASTING - 1].0;
             changes.push(LastingChange { since, confirmed, before: usual, after: median(after) });
             level_start = at;
         }

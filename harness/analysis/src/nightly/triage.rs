@@ -148,8 +148,10 @@ impl<'a> Triage<'a> {
     pub fn new_changes(&self) -> impl Iterator<Item = (&Trend<'a>, &LastingChange)> {
         let earlier = &self.nights[..self.nights.len() - 1];
         let last_told = earlier.iter().rposition(|night| !night.is_untold);
-        let all =
-            self.trends.iter().flat_map(|trend| trend.changes.iter().map(move |it| (trend, it)));
+        let all = self
+            .trends
+            .iter()
+            .flat_map(|trend| trend.changes.iter().map(move |change| (trend, change)));
         all.filter(move |(_, change)| Some(change.confirmed) > last_told)
     }
 
@@ -207,13 +209,21 @@ impl<'a> Replay<'a> {
             rate: HitRate::default(),
             clean_runs: 0,
         };
-        Self { finding, experiments: BTreeSet::new(), earlier: Vec::new(), is_untold: false, fixes: Vec::new() }
+        Self {
+            finding,
+            experiments: BTreeSet::new(),
+            earlier: Vec::new(),
+            is_untold: false,
+            fixes: Vec::new(),
+        }
     }
 
     /// Takes the next night, with its sightings of the finding.
     fn add_night(&mut self, night: &'a Night, hits: &[Sighting<'a>]) {
         let is_first = self.earlier.is_empty();
-        let change = hits.iter().find_map(|seen| Some((*seen, change(seen, &self.experiments, &self.earlier)?)));
+        let change = hits
+            .iter()
+            .find_map(|seen| Some((*seen, change(seen, &self.experiments, &self.earlier)?)));
         self.count_runs(night, hits);
         if self.note_fixes(night) {
             self.finding.state = FindingState::Fixed;
@@ -297,7 +307,8 @@ fn change(
     experiments: &BTreeSet<&str>,
     earlier: &[&FindingRecord],
 ) -> Option<String> {
-    let (found, experiment) = (sighting.occurrence.found, sighting.cell.experiment());
+    let found = sighting.occurrence.found;
+    let experiment = sighting.cell.experiment();
     let spread = (!experiments.contains(experiment)).then(|| format!("it is now in {experiment}"));
     let changes = [first_without_faults(found, earlier), growth(found, earlier), spread];
     Some(Vec::from_iter(changes.into_iter().flatten()).join("; ")).filter(|text| !text.is_empty())
@@ -312,7 +323,8 @@ fn clean_runs<'a>(
     let cells = night.cells.iter().filter(|cell| experiments.contains(cell.experiment()));
     // A validation that has moved on to other crash points says nothing about such a finding.
     let may_need_point = signature.crash_point.is_some() || signature.message.is_some();
-    let (runs, id) = (cells.flat_map(|cell| &cell.runs), signature.id());
+    let runs = cells.flat_map(|cell| &cell.runs);
+    let id = signature.id();
     runs.filter(move |run| !(run.is_validation && may_need_point)).filter(move |run| {
         run.is_conclusive(None) && run.findings.iter().all(|f| f.signature.id() != id)
     })
@@ -327,7 +339,10 @@ fn known_issue<'a>(
     let planned = nights.iter().rfind(|night| !night.cells.is_empty())?;
     let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
     let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
-    let entries = planned.known_issues.iter().filter(|issue| issue.mark != Mark::Fixed && issue.describes(occurrence));
+    let entries = planned
+        .known_issues
+        .iter()
+        .filter(|issue| issue.mark != Mark::Fixed && issue.describes(occurrence));
     let judged = entries.map(|issue| (issue, issue.exclusion(occurrence).or(reopened.cloned())));
     judged.min_by_key(|(_, objection)| objection.is_some())
 }

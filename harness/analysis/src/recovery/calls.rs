@@ -40,7 +40,8 @@ impl<'a> Calls<'a> {
         history: &'a History,
         crashes: &'a Crashes,
     ) -> Option<Self> {
-        let (start, calls) = (final_phase(history)?, history.calls());
+        let start = final_phase(history)?;
+        let calls = history.calls();
         let (load, finals) = calls.split_at(calls.partition_point(|c| c.invocation() < start));
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);

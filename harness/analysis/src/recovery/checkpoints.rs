@@ -157,7 +157,8 @@ impl<'a> Checkpoints<'a> {
         failed: &FailedAttempt<'_>,
         causes: &Causes,
     ) -> bool {
-        let (excuses, during) = (&causes.excuses, time_of(failed.attempt));
+        let excuses = &causes.excuses;
+        let during = time_of(failed.attempt);
         let is_recent = |fault: &Injection| is_in(fault, failed.experiment);
         let is_excused = |node: &str| excuses.explain(Symptom::Outage, node, during);
         let nodes = &self.plan.cluster.nodes;

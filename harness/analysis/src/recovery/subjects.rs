@@ -24,7 +24,7 @@ impl<'a> Calls<'a> {
         let (store, (unreadable, keys)) = (self.store(), self.unreadable_keys());
         let mut results = Vec::new();
         // A store that is down reads nothing. That is about its data only if it says so.
-        if !store.is_problem() || keys.failure().is_some_and(|it| it.reports_damage()) {
+        if !store.is_problem() || keys.failure().is_some_and(|failure| failure.reports_damage()) {
             results.extend(Some(keys).filter(RecoveryResult::is_problem));
         }
         results.push(store);
@@ -87,7 +87,8 @@ impl<'a> Calls<'a> {
                 served.filter_map(|call| self.node(call)).collect()
             }
         };
-        let (readers, mut nodes) = (serving(&|call| self.is_read(call)), serving(&|_| true));
+        let readers = serving(&|call| self.is_read(call));
+        let mut nodes = serving(&|_| true);
         let writers = self.peers(|call| is_write(self.history, call));
         nodes.extend(self.record.not_recovered.keys().map(String::as_str));
 

@@ -32,7 +32,8 @@ fn problem(record: &RunRecord, history: &History) -> (String, Option<Doubt>) {
 
 /// Returns the kinds of the violations that an assessment finds.
 fn violations(record: &RunRecord, history: &History) -> Vec<String> {
-    let (plan, crashes) = (&three_nodes(), &NO_CRASHES);
+    let plan = &three_nodes();
+    let crashes = &NO_CRASHES;
     let waivers = &deposed_core::Waivers::new(&plan.system.guarantees, history);
     let checks =
         crate::checkers(plan, record, history, crashes, waivers).into_iter().map(|checker| Check {
@@ -104,8 +105,8 @@ fn a_node_that_served_alongside_others_is_no_standby() {
 #[test]
 fn a_node_that_accepted_writes_alongside_others_must_do_so_again() {
     let before = "ok-write:n1 ok-write:n2 ".repeat(4) + "ok-write:n1 ok-write:n2 refuse-write:n1";
-    let (refusals, election) =
-        ("refuse-write:n2 ok-write:n1 ".repeat(4), "refuse-write:n2 ".repeat(2));
+    let refusals = "refuse-write:n2 ok-write:n1 ".repeat(4);
+    let election = "refuse-write:n2 ".repeat(2);
     for (middle, last, expected) in [
         (format!("heal:n2 {refusals}"), "refuse-write:n2", "n2 no longer accepted writes"),
         (format!("heal:n2 {refusals}"), "ok-write:n2", ""),
@@ -136,10 +137,8 @@ fn the_writes_of_the_load_must_resume_once_no_fault_is_active() {
 
 #[test]
 fn writes_that_keep_failing_in_part_show_no_recovery() {
-    let (healthy, halved) = (
-        "ok-write:n1 ok-write:n2 ".repeat(5),
-        "ok-write:n1 refuse-write:n1 ok-write:n2 refuse-write:n2 ".repeat(2),
-    );
+    let healthy = "ok-write:n1 ok-write:n2 ".repeat(5);
+    let halved = "ok-write:n1 refuse-write:n1 ok-write:n2 refuse-write:n2 ".repeat(2);
     let final_refusal = "refuse-write:n1";
     for (before, after, last, expected) in [
         (&healthy, &halved, "", "until the load ended, 3 of them"),
@@ -162,7 +161,9 @@ fn hung(fault: &str, refusals: usize) -> String {
 fn a_hung_node_is_a_violation_only_if_nothing_else_explains_it() {
     let healed = "partition:n2 heal:n2";
     let at = Span { from_ns: 9 * SECOND as i64, to_ns: 10 * SECOND as i64 };
-    let (node, service, seen_ns) = ("n2".into(), "db".into(), at.to_ns);
+    let node = "n2".into();
+    let service = "db".into();
+    let seen_ns = at.to_ns;
     let death = Death { node, service, status: None, at, seen_ns, ..Death::default() };
     for (script, record, doubt) in [
         (hung(healed, 16), record(0.5), None),
@@ -189,7 +190,8 @@ fn a_hung_node_is_a_violation_only_if_nothing_else_explains_it() {
 #[test]
 fn a_node_that_stays_down_casts_doubt_on_the_store_even_if_the_run_is_incomplete() {
     let record = &RunRecord { missing: vec!["the scenario ended early".into()], ..record(0.5) };
-    let (plan, history) = (&three_nodes(), &history(&hung("partition:n2 heal:n2", 16)));
+    let plan = &three_nodes();
+    let history = &history(&hung("partition:n2 heal:n2", 16));
     let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
     assert!(Assessment::new(run).gaps.iter().any(|gap| gap.cause == crate::GapCause::Store));
 }

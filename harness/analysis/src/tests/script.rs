@@ -23,7 +23,8 @@ pub(crate) static NO_CRASHES: Crashes = Crashes {
 
 /// Builds a history with one event per word, such as `ok:n1` or `kill:n2`.
 pub(crate) fn history(script: &str) -> History {
-    let (mut ops, mut id) = (Vec::new(), 0);
+    let mut ops = Vec::new();
+    let mut id = 0;
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let injected: Option<Disturbance> = match word {
             "partition" => Some(Links::Cut.into()),
@@ -71,7 +72,10 @@ pub(crate) fn history(script: &str) -> History {
                     spec: word.into(),
                     action,
                     choice: choice.clone().into(),
-                    disturbances: injected.iter().map(|&it| (node.into(), it)).collect(),
+                    disturbances: injected
+                        .iter()
+                        .map(|&disturbance| (node.into(), disturbance))
+                        .collect(),
                     nodes: vec![node.into()],
                     evidence,
                 }

@@ -156,7 +156,8 @@ impl Judgement {
         for &guarantee in &scope.guarantees {
             table.record(guarantee, Column::NoFaults, CellResult::NotChallenged { why: None });
         }
-        let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
+        let mut columns = scope.columns.clone();
+        let mut untested = scope.columns.clone();
         for trial in trials {
             trial.record_bad_news(&mut table, scope);
             trial.record_doubts(&mut table, scope);
@@ -182,8 +183,8 @@ impl Judgement {
             guarantees: table,
             doubts,
             stalls: trials.iter().flat_map(TrialResult::stalls).collect(),
-            untested_families: untested.iter().map(|it| it.title().into()).collect(),
-            unsupported_families: unsupported.iter().map(|it| it.title().into()).collect(),
+            untested_families: untested.iter().map(|column| column.title().into()).collect(),
+            unsupported_families: unsupported.iter().map(|column| column.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
             interrupted,
         }
@@ -225,7 +226,8 @@ impl TrialResult<'_> {
     /// Returns whether its challenges count. A crash that the store got over takes nothing away from
     /// them, or a frequent one would leave every cell empty.
     fn is_evidence(&self) -> bool {
-        let is_mild = |it: &FindingRecord| !it.is_violation() || it.impact != Impact::Safety;
+        let is_mild =
+            |finding: &FindingRecord| !finding.is_violation() || finding.impact != Impact::Safety;
         self.run.findings.iter().all(is_mild)
             && self.run.gaps.iter().all(is_local)
             && !self.is_unreplicated
@@ -292,7 +294,9 @@ impl TrialResult<'_> {
     ) {
         for GuaranteeResult { guarantee, status } in &self.run.guarantees {
             let mut challenges = BTreeMap::new();
-            for injection in injections.iter().filter(|it| it.challenged.contains(guarantee)) {
+            for injection in
+                injections.iter().filter(|injection| injection.challenged.contains(guarantee))
+            {
                 *challenges.entry(injection.fault.clone()).or_default() += 1;
             }
             let outcome = match status {
@@ -304,7 +308,7 @@ impl TrialResult<'_> {
                 }
                 GuaranteeStatus::Held { missed, .. }
                 | GuaranteeStatus::NotChallenged { missed, .. } => {
-                    let why = injections.iter().find_map(|it| missed.get(&it.fault));
+                    let why = injections.iter().find_map(|injection| missed.get(&injection.fault));
                     match why.cloned() {
                         why if why.as_deref() == Some(NOT_PROMISED) => {
                             CellResult::NotApplicable { why }
@@ -331,7 +335,7 @@ impl TrialResult<'_> {
         if self.run.applied().next().is_none() {
             columns.insert(Column::NoFaults, Vec::new());
         }
-        for injection in self.run.applied().filter(|it| it.effect == Effect::Proven) {
+        for injection in self.run.applied().filter(|injection| injection.effect == Effect::Proven) {
             injection
                 .columns()
                 .for_each(|column| columns.entry(column).or_default().push(injection));

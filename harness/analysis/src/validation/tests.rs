@@ -51,7 +51,8 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         }
         News::Violated => (Verdict::Invalid, GuaranteeStatus::Violated { anomalies }),
     };
-    let (mut gaps, mut unjudged) = (Vec::new(), Vec::new());
+    let mut gaps = Vec::new();
+    let mut unjudged = Vec::new();
     if let News::Unknown(cause) = news {
         gaps.push(Gap::new("no final read").caused_by(cause));
     }
@@ -146,7 +147,9 @@ fn a_probe_leaves_no_cell_open() {
         }
     }
     let scope = Scope { waived_under: [(Crash, [Durability].into())].into(), ..Scope::default() };
-    let (verdict, run, finding_ids) = (probe.verdict, &probe.run, vec!["id".into()]);
+    let verdict = probe.verdict;
+    let run = &probe.run;
+    let finding_ids = vec!["id".into()];
     let result = TrialResult { number: 1, verdict, is_unreplicated: false, run, finding_ids };
     let judgement = Judgement::new(&scope, &[result], None);
     assert_eq!(
@@ -225,7 +228,7 @@ fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
         (GapCause::TooLittleTested, Verdict::Valid, "held"),
     ] {
         let further =
-            [News::Held, News::Unknown(cause)].map(|it| trial(OneLeader, it, &[Partition]));
+            [News::Held, News::Unknown(cause)].map(|news| trial(OneLeader, news, &[Partition]));
         let further = [further.to_vec(), vec![trial(OneLeader, News::Held, &[Crash])]].concat();
         let judgement = judge(&[complete(), further].concat());
         assert_eq!(

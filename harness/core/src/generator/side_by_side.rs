@@ -28,16 +28,20 @@ pub fn side_by_side(parts: Vec<(usize, Box<dyn Generator>)>) -> SideBySide {
 /// Calls `use_it` with the context that a generator on the threads `own` sees.
 fn within<T>(cx: &Context<'_>, own: &Range<Thread>, use_it: impl FnOnce(&Context<'_>) -> T) -> T {
     let renumber = |threads: &[Thread]| {
-        Vec::from_iter(threads.iter().filter(|it| own.contains(it)).map(|it| it - own.start))
+        Vec::from_iter(
+            threads.iter().filter(|thread| own.contains(thread)).map(|thread| thread - own.start),
+        )
     };
-    let (free, threads) = (&renumber(cx.free), &renumber(cx.threads));
+    let free = &renumber(cx.free);
+    let threads = &renumber(cx.threads);
     use_it(&Context { time: cx.time, free, threads, processes: &cx.processes[own.clone()] })
 }
 
 impl Generator for SideBySide {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
         self.parts.shuffle(rng);
-        let (mut none, mut position) = (NoOp::default(), 0);
+        let mut none = NoOp::default();
+        let mut position = 0;
         while let Some((own, part)) = self.parts.get_mut(position) {
             let next = within(cx, own, |cx| match (cx.threads, cx.free) {
                 ([], _) => Next::Done,

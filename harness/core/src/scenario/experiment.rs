@@ -180,7 +180,10 @@ impl<'a> StepState<'a> {
             }
             Step::Heal { name } => return vec![self.not_active(name)],
             Step::Wait { any, is_optional, .. } => {
-                return any.iter().filter_map(|it| self.error_in(it, *is_optional)).collect();
+                return any
+                    .iter()
+                    .filter_map(|condition| self.error_in(condition, *is_optional))
+                    .collect();
             }
             Step::Load(load) => self.load = *load,
             Step::Workloads(_) | Step::Victim(_) | Step::Lead { .. } => {}

@@ -84,7 +84,8 @@ impl Scenario {
     /// Returns this scenario with other experiments.
     #[must_use]
     pub fn with_experiments(&self, experiments: Vec<Experiment>) -> Self {
-        let (name, about) = (self.name.clone(), self.about.clone());
+        let name = self.name.clone();
+        let about = self.about.clone();
         Self { name, about, victim: self.victim, sync_first: self.sync_first, experiments }
     }
 

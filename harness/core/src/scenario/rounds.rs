@@ -39,8 +39,9 @@ mod tests {
         let once = scenario(json!([{ "inject": "clock:victim" }, { "inject": "pause:victim" }]));
         let often = once.repeated(5).unwrap();
         assert_eq!((once.round().1, often.round().1, often.errors().len()), (1, 5, 0));
-        let without_clock =
-            |it: &super::Scenario| it.faults().map(ToString::to_string).eq(["pause:victim"; 5]);
+        let without_clock = |candidate: &super::Scenario| {
+            candidate.faults().map(ToString::to_string).eq(["pause:victim"; 5])
+        };
         assert!(often.simpler().iter().any(without_clock));
         assert_eq!(scenario(json!([{ "inject": "upgrade" }])).repeated(5), None);
     }

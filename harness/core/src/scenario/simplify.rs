@@ -159,7 +159,9 @@ mod tests {
     fn a_storm_loses_its_rules_in_turn_but_not_the_last() {
         let simpler = |storm: &str| {
             let variants = scenario(json!([{ "inject": storm }])).simpler();
-            Vec::from_iter(variants.iter().flat_map(|it| it.faults()).map(ToString::to_string))
+            Vec::from_iter(
+                variants.iter().flat_map(|variant| variant.faults()).map(ToString::to_string),
+            )
         };
         assert_eq!(
             simpler("storm:without=late+keep:all"),

@@ -23,7 +23,8 @@ impl MixedWorkload {
     /// # Errors
     /// If one is listed twice, or does not [mix](Workload::mixes).
     pub fn new(parts: Vec<Arc<dyn Workload>>) -> Result<Self, InputError> {
-        let (mut names, mut errors) = (BTreeSet::new(), Vec::new());
+        let mut names = BTreeSet::new();
+        let mut errors = Vec::new();
         for part in &parts {
             let name = part.name();
             if !names.insert(name) {
@@ -89,10 +90,13 @@ impl Workload for MixedWorkload {
 
     fn generators(&self, options: &WorkloadOptions) -> Generators {
         let shares = Self::divide(&self.0, options.concurrency, options.nodes);
-        let (mut main, mut final_phase) = (Vec::new(), Vec::new());
-        let (mut timed_threads, mut first_thread) = (Vec::new(), 0);
+        let mut main = Vec::new();
+        let mut final_phase = Vec::new();
+        let mut timed_threads = Vec::new();
+        let mut first_thread = 0;
         for ((part, share), index) in self.0.iter().zip(shares).zip(0..) {
-            let (concurrency, first_number) = (share.threads as usize, index * NUMBERS_PER_PART);
+            let concurrency = share.threads as usize;
+            let first_number = index * NUMBERS_PER_PART;
             let own =
                 part.generators(&WorkloadOptions { concurrency, first_number, ..options.clone() });
             timed_threads.extend(own.timed_threads.iter().map(|thread| first_thread + thread));

@@ -155,7 +155,7 @@ impl WorkloadOptions {
             own.clone().map(|option| (option.name.to_owned(), option.default)).collect();
         // The parts of a mix may have different defaults for one name, so those are not filled in.
         let declared =
-            Vec::from_iter(own.chain(workload.parts().iter().flat_map(|it| it.options())));
+            Vec::from_iter(own.chain(workload.parts().iter().flat_map(|part| part.options())));
         for (name, &value) in given {
             let mut named = declared.iter().filter(|option| option.name == name).peekable();
             if named.peek().is_none() {

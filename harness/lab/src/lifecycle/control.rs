@@ -79,7 +79,8 @@ impl ControlServer {
         listener.set_nonblocking(true).map_err(failed)?;
         let machines: Arc<Vec<_>> = Arc::new(machines.into_iter().map(Mutex::new).collect());
         let stopped = Arc::new(AtomicBool::new(false));
-        let (held, ended) = (Arc::clone(&machines), Arc::clone(&stopped));
+        let held = Arc::clone(&machines);
+        let ended = Arc::clone(&stopped);
         let thread = thread::Builder::new()
             .name("control".into())
             .spawn(move || serve(&held, &listener, &ended))

@@ -148,7 +148,8 @@ impl Lab {
         );
         let mut known_hosts = String::new();
         for (index, host) in (1..).zip(hosts) {
-            let (name, addr) = (node_name(index), node_v4(index));
+            let name = node_name(index);
+            let addr = node_v4(index);
             inventory += &format!("\n[[nodes]]\nname = \"{name}\"\naddr = \"{addr}\"\n");
             let key = Vec::from_iter(host.public.split_whitespace().take(2)).join(" ");
             known_hosts += &format!("{name},{addr} {key}\n");

@@ -93,7 +93,8 @@ impl Drop for Sweeper {
 pub(crate) fn main() -> ! {
     // Detach from the terminal, whose signals may be what ends the lab.
     let _ = setsid();
-    let (mut groups, mut namespaces) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut namespaces = Vec::new();
     for line in io::stdin().lock().lines().map_while(Result::ok) {
         match serde_json::from_str(&line) {
             Ok(Resource::Group(dir)) => groups.push(dir),

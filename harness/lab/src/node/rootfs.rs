@@ -61,11 +61,14 @@ pub(crate) fn build(
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
         .map_err(|error| LabError::io("make mounts private", error))?;
     mount_fs("tmpfs", "tmpfs", base, MsFlags::empty(), "mode=0700,size=1m")?;
-    let (disk, root) = (base.join("disk"), base.join("root"));
+    let disk = base.join("disk");
+    let root = base.join("root");
     directory(&disk)?;
     directory(&root)?;
     mount_fs(root_device, "ext4", &disk, MsFlags::MS_NOATIME, "noinit_itable")?;
-    let (upper, work, blank) = (disk.join("upper"), disk.join("work"), disk.join("blank"));
+    let upper = disk.join("upper");
+    let work = disk.join("work");
+    let blank = disk.join("blank");
     let is_first_boot = !upper.exists();
     for path in [&upper, &work, &blank] {
         directory(path)?;

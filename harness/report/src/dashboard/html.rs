@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::Impact;
-use deposed_analysis::nightly::{Mark, 
-    CellResult, CellStatus, FindingState, Night, Sighting, TrackedFinding, Triage,
+use deposed_analysis::nightly::{
+    CellResult, CellStatus, FindingState, Mark, Night, Sighting, TrackedFinding, Triage,
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -100,7 +100,9 @@ fn title(suites: &[Triage<'_>], problem_cells: usize) -> String {
     let news = findings.filter(|finding| finding.state <= FindingState::Changed);
     parts.extend(match (news.clone().count(), news.map(TrackedFinding::impact).min()) {
         (_, None) if !parts.is_empty() => None,
-        (_, None) if nights().any(|it| it.in_progress) => Some("No new findings so far".into()),
+        (_, None) if nights().any(|night| night.in_progress) => {
+            Some("No new findings so far".into())
+        }
         (_, None) => Some("No new findings".into()),
         (1, Some(impact)) => Some(format!("1 new or changed finding, of {impact}")),
         (count, Some(worst)) => {

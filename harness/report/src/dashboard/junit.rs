@@ -11,7 +11,9 @@ pub fn junit(triage: &Triage<'_>) -> String {
     for cell in &triage.latest.cells {
         let mut status = match cell.status {
             CellStatus::Passed => TestCaseStatus::success(),
-            CellStatus::Deferred | CellStatus::Known | CellStatus::Tolerated => TestCaseStatus::skipped(),
+            CellStatus::Deferred | CellStatus::Known | CellStatus::Tolerated => {
+                TestCaseStatus::skipped()
+            }
             CellStatus::Failed | CellStatus::Missed => {
                 TestCaseStatus::non_success(NonSuccessKind::Failure)
             }

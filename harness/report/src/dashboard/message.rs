@@ -52,7 +52,7 @@ pub fn problem_notification(command: &str, problem: &str) -> String {
 fn problem_and_findings<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
     let night = triage.latest;
     let mut items = Vec::from_iter(night.problem.iter().map(|problem| (problem.clone(), None)));
-    for finding in triage.findings.iter().filter(|it| it.is_news) {
+    for finding in triage.findings.iter().filter(|finding| finding.is_news) {
         if night.fail_on.includes(finding.impact()) {
             let text = format!("{}: {}", finding.state.as_str(), wording::finding_line(finding));
             items.push((text, finding.last.cell.link.as_deref()));
@@ -72,7 +72,7 @@ fn other_items<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
     let mut cells = Vec::from_iter(night.cells.iter().filter(|cell| cell.status.has_run()));
     cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
     for cell in cells {
-        let before = changed.iter().find(|(other, _)| other.name == cell.name).map(|it| it.1);
+        let before = changed.iter().find(|(other, _)| other.name == cell.name).map(|entry| entry.1);
         match before {
             // An intermittent known issue is not news.
             _ if cell.status.is_green() && before.is_none_or(CellStatus::is_green) => {}
@@ -90,13 +90,19 @@ fn other_items<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
 }
 
 fn cell_item<'a>(cell: &'a CellResult, adverb: &str) -> Item<'a> {
-    let (status, result) = (cell.status.as_str(), wording::result(cell));
+    let status = cell.status.as_str();
+    let result = wording::result(cell);
     (format!("{} is {adverb} {status}: {result}", cell.name), cell.link.as_deref())
 }
 
 /// Joins as many items as fit, at least one, and returns their number too. If not all fit, their links go first. Those of
 /// the first `required` that are left over are announced for the next message.
-fn assemble(heading: &str, items: &[Item<'_>], required: usize, base: Option<&str>) -> (String, usize) {
+fn assemble(
+    heading: &str,
+    items: &[Item<'_>],
+    required: usize,
+    base: Option<&str>,
+) -> (String, usize) {
     let footer = base.map(|base| escape(&format!("\n{base}/dashboard.html")));
     let footer = footer.filter(|footer| footer.len() < BYTES_MAX / 4).unwrap_or_default();
     let mut text = shorten(heading);
@@ -107,7 +113,7 @@ fn assemble(heading: &str, items: &[Item<'_>], required: usize, base: Option<&st
     };
     let room = BYTES_MAX - footer.len() - REST_BYTES;
     let with_links =
-        text.len() + items.iter().map(|it| line(it, true).len()).sum::<usize>() <= room;
+        text.len() + items.iter().map(|item| line(item, true).len()).sum::<usize>() <= room;
     for (count, item) in items.iter().enumerate() {
         let line = line(item, with_links);
         if text.len() + line.len() > room {
@@ -121,7 +127,8 @@ fn assemble(heading: &str, items: &[Item<'_>], required: usize, base: Option<&st
 
 /// Makes one escaped line of at most a quarter of a message.
 fn shorten(text: &str) -> String {
-    let (text, lengths) = (clean(text), (1..=ITEM_CHARS_MAX).rev());
+    let text = clean(text);
+    let lengths = (1..=ITEM_CHARS_MAX).rev();
     let mut candidates = lengths.map(|chars| escape(&cut(&text, chars)));
     candidates.find(|line| line.len() <= BYTES_MAX / 4).unwrap_or_default()
 }

@@ -39,7 +39,8 @@ pub fn metrics(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
     for triage in suites.iter().filter(|triage| still_runs(triage.latest, suites, now)) {
         for (gauge, label, value) in samples(triage, now) {
             let label = label.map(|(name, text)| format!(",{name}=\"{}\"", quote(text)));
-            let (suite, label) = (quote(&triage.latest.suite), label.unwrap_or_default());
+            let suite = quote(&triage.latest.suite);
+            let label = label.unwrap_or_default();
             *lines.entry(gauge).or_default() +=
                 &format!("deposed_{}{{suite=\"{suite}\"{label}}} {value}\n", gauge.0);
         }
@@ -53,7 +54,8 @@ pub fn metrics(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
 /// Returns false for the latest night of a suite that is retired, or of a selection whose whole suite has run since.
 fn still_runs(night: &Night, suites: &[Triage<'_>], now: DateTime<Utc>) -> bool {
     let supersedes = |other: &Triage<'_>| {
-        Some(&other.latest.suite) == night.selection_of.as_ref() && other.latest.started > night.started
+        Some(&other.latest.suite) == night.selection_of.as_ref()
+            && other.latest.started > night.started
     };
     night.in_progress || now - night.started < RETIREMENT && !suites.iter().any(supersedes)
 }

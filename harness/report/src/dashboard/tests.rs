@@ -16,22 +16,40 @@ fn notification(triage: &Triage<'_>, base: &str) -> Option<String> {
 
 #[test]
 fn every_new_finding_is_named_in_some_message() {
-    let crash = |letter| Signature::new("toy", "crash").with_message(&format!("the part {letter} is broken"), &[]);
-    let unexpected = Vec::from_iter(('g'..='z').map(|letter| FindingRecord::new(crash(letter), Severity::Violation)));
-    let cell = CellResult { status: CellStatus::Failed, unexpected: unexpected.clone(), ..CellResult::default() };
+    let crash = |letter| {
+        Signature::new("toy", "crash").with_message(&format!("the part {letter} is broken"), &[])
+    };
+    let unexpected = Vec::from_iter(
+        ('g'..='z').map(|letter| FindingRecord::new(crash(letter), Severity::Violation)),
+    );
+    let cell = CellResult {
+        status: CellStatus::Failed,
+        unexpected: unexpected.clone(),
+        ..CellResult::default()
+    };
     let nights = [Night { cells: vec![cell], ..Night::default() }];
     let messages = notifications(&Triage::new(&nights).unwrap(), "https://lab");
-    assert!(messages.len() > 1 && messages.iter().all(|message| message.len() <= 2000), "{messages:?}");
+    assert!(
+        messages.len() > 1 && messages.iter().all(|message| message.len() <= 2000),
+        "{messages:?}"
+    );
     assert!(unexpected.iter().all(|found| messages.concat().contains(&found.signature.id())));
 }
 
 #[test]
 fn a_suite_that_no_longer_runs_has_no_metrics() {
     let day = |number| DateTime::UNIX_EPOCH + chrono::TimeDelta::days(number);
-    let selection = [Night { suite: "part".into(), selection_of: Some("whole".into()), started: day(1), ..Night::default() }];
+    let selection = [Night {
+        suite: "part".into(),
+        selection_of: Some("whole".into()),
+        started: day(1),
+        ..Night::default()
+    }];
     let exported = |whole_began, today| {
-        let whole = [Night { suite: "whole".into(), started: day(whole_began), ..Night::default() }];
-        let text = metrics(&[Triage::new(&selection).unwrap(), Triage::new(&whole).unwrap()], day(today));
+        let whole =
+            [Night { suite: "whole".into(), started: day(whole_began), ..Night::default() }];
+        let text =
+            metrics(&[Triage::new(&selection).unwrap(), Triage::new(&whole).unwrap()], day(today));
         ["part", "whole"].map(|name| text.contains(&format!("suite=\"{name}\"")))
     };
     assert_eq!(exported(0, 2), [true, true]);
@@ -76,7 +94,8 @@ fn a_message_fits_the_strictest_receiver() {
         link: Some("report.html".repeat(20)),
         ..CellResult::default()
     };
-    let (cells, problem) = ((0..200).map(cell).collect(), Some("&".repeat(9000)));
+    let cells = (0..200).map(cell).collect();
+    let problem = Some("&".repeat(9000));
     let nights = [Night { cells, problem, label: Some("<".repeat(900)), ..Night::default() }];
     let text = notification(&Triage::new(&nights).unwrap(), "https://lab").unwrap();
     assert!(text.len() <= 2000 && text.contains("cell-0") && text.contains(" more"), "{text}");
@@ -88,7 +107,8 @@ fn a_slower_failover_is_posted_plotted_and_exported_although_its_cell_passes() {
     let night = |seconds: f64| {
         let figures = [(Figure::Failover, seconds)].into();
         let runs = vec![RunSummary { complete: true, figures, ..RunSummary::default() }];
-        let (name, status) = ("kills".into(), CellStatus::Passed);
+        let name = "kills".into();
+        let status = CellStatus::Passed;
         Night {
             cells: vec![CellResult { name, status, runs, ..CellResult::default() }],
             ..Night::default()

@@ -23,11 +23,11 @@ pub(super) fn table(suite: &Triage<'_>) -> Markup {
                 table {
                     tr { th { "Cell" } @for figure in Figure::ALL { th { (figure.title()) } } }
                     @for row in rows {
-                        @let is_news = suite.new_changes().any(|(it, _)| it.experiment == row[0].experiment);
+                        @let is_news = suite.new_changes().any(|(trend, _)| trend.experiment == row[0].experiment);
                         tr data-search={ (name) " " (row[0].experiment) } data-attention[is_news] {
                             td.name { (row[0].experiment) }
                             @for figure in Figure::ALL {
-                                td { @for trend in row.iter().filter(|it| it.figure == figure) { (plot(suite, trend)) } }
+                                td { @for trend in row.iter().filter(|trend| trend.figure == figure) { (plot(suite, trend)) } }
                             }
                         }
                     }

@@ -80,7 +80,9 @@ pub(super) fn finding_line(finding: &TrackedFinding<'_>) -> String {
     }
     parts.extend(finding.known_issue.iter().map(|(issue, objection)| match objection {
         None if issue.mark == Mark::False => format!("marked as false ({})", issue.reason),
-        Some(why) if issue.mark == Mark::False => format!("not covered by its mark as false: {why}"),
+        Some(why) if issue.mark == Mark::False => {
+            format!("not covered by its mark as false: {why}")
+        }
         None => format!("known issue {} ({})", issue.link, issue.reason),
         Some(why) => format!("not covered by the known issue {}: {why}", issue.link),
     }));
@@ -95,7 +97,8 @@ pub(super) fn change(trend: &Trend<'_>, change: &LastingChange, nights: &[Night]
 
 /// Does the same, and names the figure and the experiment.
 pub(super) fn change_line(trend: &Trend<'_>, it: &LastingChange, nights: &[Night]) -> String {
-    let (figure, step) = (trend.figure.title(), change(trend, it, nights));
+    let figure = trend.figure.title();
+    let step = change(trend, it, nights);
     format!("the {figure} of {} went {step}", trend.experiment)
 }
 

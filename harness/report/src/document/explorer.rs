@@ -25,7 +25,8 @@ pub(crate) struct Explorer {
 impl Explorer {
     pub(super) fn new(report: &Report<'_>) -> Self {
         let history = report.run.history;
-        let (mut witnesses, mut members) = (Vec::new(), BTreeSet::new());
+        let mut witnesses = Vec::new();
+        let mut members = BTreeSet::new();
         for (index, finding) in report.findings.iter().enumerate() {
             for anomaly in finding.examples.iter().take(WITNESSES_MAX) {
                 let ops = anomaly.witness.iter().take(100).filter_map(|&at| history.call_at(at));
@@ -55,7 +56,8 @@ impl Explorer {
             })
             .collect();
         nearest_first.sort_by_key(|&(distance, other, _)| (distance, other));
-        let (mut ops, mut bytes) = (Vec::new(), 0);
+        let mut ops = Vec::new();
+        let mut bytes = 0;
         for (.., op) in &nearest_first {
             let encoded = encode(&row(report, op));
             bytes += encoded.len() + 1;
@@ -75,7 +77,8 @@ impl Explorer {
                 text::duration(radius),
             )
         });
-        let (radius, end) = (radius.unwrap_or(u64::MAX), report.counts.span_ns);
+        let radius = radius.unwrap_or(u64::MAX);
+        let end = report.counts.span_ns;
         let windows =
             Interval::union(anchors.iter().map(|at| Interval {
                 from: at.saturating_sub(radius),
@@ -119,7 +122,8 @@ fn anchors(report: &Report<'_>, witnessed: &BTreeSet<Position>) -> (&'static str
 /// Returns `[index, start, latency, process, node, keys, outcome, description]`.
 fn row(report: &Report<'_>, op: &Call) -> Value {
     let history = report.run.history;
-    let (invoke, time) = (history.op(op.invocation()), Interval::of_operation(history, op));
+    let invoke = history.op(op.invocation());
+    let time = Interval::of_operation(history, op);
     let lost = report.timeline.lost.contains_key(&op.invocation());
     let error = operation::error(history, op).map_or(String::new(), |error| format!(" ({error})"));
     json!([

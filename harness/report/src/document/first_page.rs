@@ -35,7 +35,8 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
 }
 
 fn tiles(report: &Report<'_>) -> Vec<Tile> {
-    let (metrics, mut tiles) = (&report.metrics, Vec::new());
+    let metrics = &report.metrics;
+    let mut tiles = Vec::new();
     let (at_least, at_most) = if metrics.counts_lost_writes { ("≥ ", "≤ ") } else { ("", "") };
     let mut add = |label: &str, value, detail, alarm| {
         tiles.push(Tile { label: label.into(), value, detail, alarm });
@@ -121,7 +122,9 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
 }
 
 fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
-    let (plan, shrink, mut facts) = (report.run.plan, report.shrink, Vec::new());
+    let plan = report.run.plan;
+    let shrink = report.shrink;
+    let mut facts = Vec::new();
     if report.verdict() != Verdict::Invalid {
         facts.push(("Result", report.headline().into()));
     }
@@ -264,7 +267,8 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
 }
 
 pub(super) fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
-    let (nearby, all) = (finding.nearby_faults(&report.faults), report.faults.len() as u64);
+    let nearby = finding.nearby_faults(&report.faults);
+    let all = report.faults.len() as u64;
     let crash = report.run.crashes.found.iter().find(|crash| crash.kind == *finding.kind);
     if all > 0
         && let Some(time) = crash.and_then(|crash| super::anomalies::crash_time(report, crash))

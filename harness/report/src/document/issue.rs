@@ -85,7 +85,8 @@ fn summary(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<(&'
 }
 
 fn environment(report: &Report<'_>) -> Vec<Block> {
-    let (plan, settings) = (report.run.plan, settings::all(report.run.plan));
+    let plan = report.run.plan;
+    let settings = settings::all(report.run.plan);
     let version = plan.system_banner().unwrap_or("(it reports no version)");
     let mut facts = vec![("Version", Text::from(format!("{} {version}", plan.system.name)))];
     for (label, setting) in [("Image", "image"), ("Build", "build"), ("Upgraded to", "upgrade to")]
@@ -115,11 +116,13 @@ fn environment(report: &Report<'_>) -> Vec<Block> {
 
 /// Lists what was done until the first occurrence had been observed.
 fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block> {
-    let (plan, history) = (report.run.plan, report.run.history);
+    let plan = report.run.plan;
+    let history = report.run.history;
     let end = finding.spans.first().map_or(u64::MAX, |span| span.to);
     let mut timed = Vec::new();
     // A trace only observes the store, and the store's own outages are nothing that a reader has to do.
-    let is_step = |it: &&Injection| it.fault != "trace" && it.caused_by().is_none();
+    let is_step =
+        |injection: &&Injection| injection.fault != "trace" && injection.caused_by().is_none();
     for injection in report.faults.iter().filter(is_step) {
         let observed = injection.evidence.as_ref().map(|evidence| match evidence.effect {
             Effect::Proven => evidence.summary.clone(),
@@ -224,7 +227,8 @@ fn load_change(name: &str) -> String {
 }
 
 fn expected(report: &Report<'_>, finding: &Finding<'_>) -> Vec<Block> {
-    let titles = finding.guarantees.iter().map(|&it| sentence(&report.guarantee_title(it)));
+    let titles =
+        finding.guarantees.iter().map(|&guarantee| sentence(&report.guarantee_title(guarantee)));
     let mut blocks = vec![Block::Paragraph(Vec::from_iter(titles).join(" ").into())];
     if let Some(claim) = report.claim(finding) {
         let quote = text::with_full_stop(&claim.quote);

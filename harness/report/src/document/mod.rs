@@ -21,7 +21,7 @@ pub(crate) fn report(report: &Report<'_>) -> Document {
     let plan = report.run.plan;
     let badge = match (report.verdict(), report.main_finding(), report.unchallenged().next()) {
         (Verdict::Invalid, finding, _) => {
-            Color::badge(finding.map_or(Impact::Safety, |it| report.impact(it)))
+            Color::badge(finding.map_or(Impact::Safety, |found| report.impact(found)))
         }
         (Verdict::Unknown, ..) => (Color::Verdict(Verdict::Unknown), "Unknown"),
         (_, Some(_), _) => (Color::Verdict(Verdict::Unknown), "Valid, with waived anomalies"),

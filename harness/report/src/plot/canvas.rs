@@ -68,7 +68,8 @@ impl Canvas {
 
     /// Draws a rectangle, widened if necessary to stay visible. An empty tooltip is left out.
     pub(super) fn rect(&mut self, class: &str, rect: Rect, tooltip: &str) {
-        let (width, height) = ((rect.right - rect.left).max(1.5), rect.bottom - rect.top);
+        let width = (rect.right - rect.left).max(1.5);
+        let height = rect.bottom - rect.top;
         let radius = class.starts_with("round").then_some(height / 2.0);
         self.shapes += &html! {
             rect class=(class) x=(px(rect.left)) y=(px(rect.top)) width=(px(width))
@@ -186,7 +187,8 @@ impl Canvas {
     }
 
     fn svg(&self, prelude: Markup) -> Markup {
-        let (width, height) = (px(self.width), px(self.height));
+        let width = px(self.width);
+        let height = px(self.height);
         html! {
             svg.diagram xmlns="http://www.w3.org/2000/svg" width=(width) height=(height)
                 viewBox={ "0 0 " (width) " " (height) } role="img"

@@ -22,14 +22,16 @@ pub(super) struct Frame {
 impl Frame {
     /// Draws the axis below a plotting area of the given height, and shades the faults.
     pub(super) fn new(report: &Report<'_>, title: &str, height: f64) -> Self {
-        let (bottom, end) = (TOP + height, report.timeline.end);
+        let bottom = TOP + height;
+        let end = report.timeline.end;
         let mut frame = Self { canvas: Canvas::new(title, WIDTH, bottom + 26.0), bottom, end };
         for fault in Interval::union(report.faults.iter().map(Interval::of_fault)) {
             frame.canvas.rect("band", frame.bar(fault, TOP, height), "");
         }
         frame.canvas.line("axis", (LEFT, bottom), (RIGHT, bottom));
         for ns in (0..=end).step_by(round_step(end as f64 / 12.0) as usize) {
-            let (x, label) = (frame.x(ns), format!("{} s", ns as f64 / 1e9));
+            let x = frame.x(ns);
+            let label = format!("{} s", ns as f64 / 1e9);
             frame.canvas.line("axis", (x, bottom), (x, bottom + 4.0));
             frame.canvas.label("soft", (x, bottom + 15.5), Anchor::Middle, &label);
         }

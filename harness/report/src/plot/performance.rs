@@ -21,7 +21,8 @@ pub(crate) struct Performance<'r> {
 
 impl<'r> Performance<'r> {
     pub(crate) fn new(report: &'r Report<'r>) -> Self {
-        let (history, end) = (report.run.history, report.timeline.end);
+        let history = report.run.history;
+        let end = report.timeline.end;
         let width = (round_step(end as f64 / 150.0) as u64).max(SECOND / 2);
         let mut buckets: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for op in history.calls().iter().filter(|op| op.completion().is_some()) {
@@ -85,7 +86,8 @@ impl<'r> Performance<'r> {
             let data: String = dots.iter().map(|(x, y)| format!("M{x},{y}h0")).collect();
             frame.canvas.path(&format!("dots {}", outcome_name(outcome)), &data);
         }
-        let (mut data, mut next) = (String::new(), None);
+        let mut data = String::new();
+        let mut next = None;
         for (&bucket, ops) in &self.buckets {
             let ok = ops.iter().filter(|(op, _)| op.outcome() == Outcome::Ok);
             let mut latencies: Vec<_> = ok.map(|(_, time)| time.length()).collect();

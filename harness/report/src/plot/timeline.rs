@@ -66,7 +66,8 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         for &window in &timeline.dual_leaders {
             let area = frame.bar(window, top + ROW - 3.0, nodes_height - 1.0);
             frame.canvas.rect("dual", area, &frame.period(window));
-            let (at, length) = ((area.center().0, top + 11.0), text::duration(window.length()));
+            let at = (area.center().0, top + 11.0);
+            let length = text::duration(window.length());
             if !frame.canvas.label(
                 "bold bad",
                 at,
@@ -120,7 +121,8 @@ fn fault_row(frame: &mut Frame, report: &Report<'_>, kind: &str, top: f64) {
     frame.row("soft", top + BAR / 2.0, kind);
     for injection in report.faults.iter().filter(|injection| injection.fault == kind) {
         let time = Interval::of_fault(injection);
-        let (bar, name) = (frame.bar(time, top, BAR), fault::name(injection));
+        let bar = frame.bar(time, top, BAR);
+        let name = fault::name(injection);
         let class = if injection.effect() == Effect::Proven { "fault" } else { "unproven" };
         frame.canvas.rect(class, bar, &format!("{name}, {}", frame.period(time)));
         frame.canvas.label_inside(
@@ -198,7 +200,8 @@ fn outage_row(frame: &mut Frame, timeline: &Timeline, outages: &BTreeSet<Interva
         frame.canvas.badge("ink", (frame.x(failover.change.time), top + BAR / 2.0), number);
     }
     for &outage in outages {
-        let (bar, label) = (frame.bar(outage, top, BAR), text::duration(outage.length()));
+        let bar = frame.bar(outage, top, BAR);
+        let label = text::duration(outage.length());
         if !frame.canvas.label_inside("on-fill", bar, &[&label]) {
             label_beside(&mut frame.canvas, "halo", bar, &label);
         }

@@ -11,7 +11,8 @@ type Figures = Vec<(String, String)>;
 pub(super) fn render(document: &Document, stem: &str) -> (String, Figures) {
     let mut figures = Vec::new();
     let badge = document.badge.map_or(String::new(), |(_, label)| format!("**{label}** · "));
-    let (title, byline) = (escape(&document.title), escape(&document.byline));
+    let title = escape(&document.title);
+    let byline = escape(&document.byline);
     let body = blocks(&document.blocks, stem, &mut figures);
     (format!("# {title}\n\n{badge}{byline}\n\n{body}\n"), figures)
 }
@@ -90,7 +91,8 @@ fn styled(text: &Text, in_table: bool) -> String {
         // A pipe would end the table cell, and the rest of the code would be read as markup.
         Style::Code if !(in_table && text.contains('|')) => {
             let code = text::cut(text, TEXT_MAX);
-            let (fence, pad) = (fence(&code, 1), if code.contains('`') { " " } else { "" });
+            let fence = fence(&code, 1);
+            let pad = if code.contains('`') { " " } else { "" };
             format!("{fence}{pad}{code}{pad}{fence}")
         }
         _ => escape(text),

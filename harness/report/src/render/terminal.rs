@@ -84,7 +84,8 @@ impl Report<'_> {
     /// Returns the result for each guarantee, then the verdict with one example of each kind of
     /// violation, and all missing evidence.
     pub fn verdict_lines(&self) -> Vec<Line> {
-        let (verdict, headline) = (self.verdict(), self.headline());
+        let verdict = self.verdict();
+        let headline = self.headline();
         let mut lines = Vec::new();
         let findings = self.findings.iter().enumerate();
         for (index, finding) in findings.filter(|(_, f)| f.status == Status::Violation) {
@@ -125,7 +126,8 @@ impl Report<'_> {
     }
 
     fn guarantee_lines(&self, result: &GuaranteeResult) -> Vec<Line> {
-        let (title, basis) = (self.guarantee_title(result.guarantee), self.basis(result));
+        let title = self.guarantee_title(result.guarantee);
+        let basis = self.basis(result);
         let (label, basis) = match &result.status {
             // The gap follows the verdict, where it is printed once for all guarantees.
             GuaranteeStatus::NotTested { reason, .. }

@@ -53,7 +53,10 @@ impl Scorecard {
     /// columns, and count once.
     pub(crate) fn safety_challenges(&self) -> u64 {
         let families = self.judgement.guarantees.families.iter();
-        families.filter(|it| *it != Column::Mixes.title()).map(|it| self.challenges_in(it)).sum()
+        families
+            .filter(|family| *family != Column::Mixes.title())
+            .map(|family| self.challenges_in(family))
+            .sum()
     }
 
     /// One fault challenges many guarantees, so a sum over a column would count it many times.
@@ -112,7 +115,7 @@ impl Scorecard {
         let rows = self.judgement.guarantees.rows.iter().map(|row| row.guarantee);
         let rows = rows.filter(|&guarantee| self.has_row(guarantee));
         let waived = rows.clone().filter(|&guarantee| declared.waives(guarantee));
-        let waived = Vec::from_iter(waived.map(|it| format!("\"{}\"", it.title())));
+        let waived = Vec::from_iter(waived.map(|guarantee| format!("\"{}\"", guarantee.title())));
         let mut sentences = assumptions::exceptions(declared);
         if !waived.is_empty() {
             sentences.insert(0, format!("Waived: {}.", list(&waived)));
@@ -127,7 +130,7 @@ impl Scorecard {
             sentences.push(format!("Without fencing, {UNFENCED_LOCK}."));
         }
         sentences.extend(
-            declared.consistency.iter().map(|it| format!("Transactions are held to {it}.")),
+            declared.consistency.iter().map(|level| format!("Transactions are held to {level}.")),
         );
         sentences.extend(assumptions::clocks(declared, &Vec::from_iter(rows)));
         for (setting, counts) in &self.waived_anomalies {
@@ -147,7 +150,9 @@ impl Scorecard {
         }
         let harms = HARMS.into_iter().filter(|(guarantee, _)| self.has_row(*guarantee));
         harms
-            .map(|(guarantee, harm)| (harm, DEPOSING.map(|it| self.seen(guarantee, it.title()))))
+            .map(|(guarantee, harm)| {
+                (harm, DEPOSING.map(|family| self.seen(guarantee, family.title())))
+            })
             .collect()
     }
 
@@ -171,8 +176,8 @@ impl Scorecard {
         // A finding that has not been reduced to one family is in the column of mixes.
         let may_be_cause = |id: &String| {
             let finding = self.findings.iter().find(|finding| finding.id() == *id);
-            finding.is_some_and(|it| {
-                it.families.is_empty() || it.families.iter().any(|own| own == family)
+            finding.is_some_and(|found| {
+                found.families.is_empty() || found.families.iter().any(|own| own == family)
             })
         };
         let is_suspect = self.judgement.guarantees.cells().any(|(own, _, cell)| {
@@ -188,7 +193,7 @@ impl Scorecard {
                 format!("not in {}", counted(held.challenges(), "challenge"))
             }
             Some(CellResult::Waived { .. })
-                if self.waived_and_broken().any(|it| it == guarantee) =>
+                if self.waived_and_broken().any(|broken| broken == guarantee) =>
             {
                 "waived; seen under other or mixed faults".into()
             }

@@ -13,7 +13,8 @@ impl Scorecard {
         for finding in &self.findings {
             text += &paragraph(&finding.id(), &with_full_stop(&finding.title));
             text += &paragraph("", &finding.weight());
-            let (conditions, rate) = (finding.conditions(), finding.rate_phrase());
+            let conditions = finding.conditions();
+            let rate = finding.rate_phrase();
             if let Some(message) = &finding.signature.message {
                 text += &paragraph("", message);
             }

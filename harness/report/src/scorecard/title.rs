@@ -20,7 +20,9 @@ impl ScorecardFinding {
         scenario: &Scenario,
         family: impl Fn(&str) -> Option<FaultFamily>,
     ) -> String {
-        let (mut rule, mut clauses, mut families) = (scenario.victim, Vec::new(), Vec::new());
+        let mut rule = scenario.victim;
+        let mut clauses = Vec::new();
+        let mut families = Vec::new();
         for step in scenario.steps() {
             match step {
                 Step::Victim(next) => rule = *next,
@@ -34,7 +36,8 @@ impl ScorecardFinding {
         }
         families.sort_unstable();
         families.dedup();
-        let families = list(&Vec::from_iter(families.iter().map(|it| it.title().to_owned())));
+        let families =
+            list(&Vec::from_iter(families.iter().map(|family| family.title().to_owned())));
         let mut title = format!("{} {}", self.signature.system, failure(&self.signature));
         title += &match clauses.len() {
             0 => " without faults".into(),

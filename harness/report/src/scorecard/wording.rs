@@ -93,9 +93,10 @@ impl Scorecard {
         }
         let open = self.judgement.unchallenged();
         let open =
-            Vec::from_iter(open.filter(|it| !untested_families.iter().any(|own| own == it.1)));
+            Vec::from_iter(open.filter(|cell| !untested_families.iter().any(|own| own == cell.1)));
         for (guarantee, family, why) in open.iter().take(DOUBTS_SHOWN) {
-            let (title, why) = (guarantee.title(), why.unwrap_or(NO_TRIAL));
+            let title = guarantee.title();
+            let why = why.unwrap_or(NO_TRIAL);
             sentences.push(format!("\"{title}\" was not challenged by {family}: {why}."));
         }
         if let more @ 1.. = open.len().saturating_sub(DOUBTS_SHOWN) {
@@ -214,7 +215,8 @@ impl ScorecardFinding {
     pub(crate) fn settings_phrase(&self) -> String {
         let set =
             Vec::from_iter(self.settings.iter().map(|(name, value)| format!("{name}={value}")));
-        let (set, rate) = (set.join(", "), self.with_defaults);
+        let set = set.join(", ");
+        let rate = self.with_defaults;
         match (rate.hits, rate.runs) {
             _ if set.is_empty() => "none changed by the search".into(),
             (_, 0) => format!("{set}; not tried with the defaults"),

@@ -17,7 +17,8 @@ impl Report<'_> {
         match guarantee {
             Guarantee::Isolation => {
                 // A workload that reads from replicas checks less than the store declares.
-                let checked = self.analyses().filter_map(|it| it.details["consistency"].as_str());
+                let checked =
+                    self.analyses().filter_map(|analysis| analysis.details["consistency"].as_str());
                 let mut levels = std::collections::BTreeSet::from_iter(checked);
                 let declared = self.run.plan.system.guarantees.level().as_str();
                 let level = match (levels.remove(declared), levels.first()) {

@@ -87,7 +87,8 @@ impl Report<'_> {
             };
             // The damage is related by time alone, so the faults nearby may be the cause instead.
             if !nearby.is_empty() && !nearby.contains(&damage) {
-                let active = finding.is_loss() || nearby.iter().any(|it| finding.overlaps(it));
+                let active =
+                    finding.is_loss() || nearby.iter().any(|injection| finding.overlaps(injection));
                 words += &format!(" and {}", text::fault::circumstance(&nearby, active));
             }
         } else if self.faults.is_empty() {
@@ -132,7 +133,8 @@ impl Report<'_> {
         let longest = self.timeline.double_claims.iter().max_by_key(|claim| claim.time.length());
         // Two claims in a single poll can be an artifact of asking the nodes at different moments.
         let claim = longest.filter(|claim| claim.time.length() > 0).map(|claim| {
-            let (nodes, time) = (claim.nodes.join(" and "), text::duration(claim.time.length()));
+            let nodes = claim.nodes.join(" and ");
+            let time = text::duration(claim.time.length());
             format!("{nodes} claimed to lead at once for {time}")
         });
         let mut parts = Vec::from_iter(self.timeline.polled.then(|| counted(count, "failover")));
@@ -209,7 +211,8 @@ impl Report<'_> {
 
 /// Describes the kind and size of a finding: `5 overlapping lock leases`.
 pub(crate) fn phrase(finding: &Finding<'_>) -> String {
-    let (n, acknowledged) = (count(finding.count), finding.analysis.figures.acknowledged_writes);
+    let n = count(finding.count);
+    let acknowledged = finding.analysis.figures.acknowledged_writes;
     let bound = if finding.is_lower_bound { "at least " } else { "" };
     if finding.is_loss() && acknowledged > 0 {
         let missing = finding.analysis.figures.lost_writes.len() as u64;

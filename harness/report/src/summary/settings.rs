@@ -35,7 +35,8 @@ pub(crate) fn behavioral_options(options: &BTreeMap<String, String>) -> Vec<Stri
 
 /// Names the image of a build by its reference and its digest.
 fn image(build: &deposed_core::StoreBuild) -> Option<String> {
-    let (reference, digest) = (build.image.as_ref()?, format!("@sha256:{}", build.sha256));
+    let reference = build.image.as_ref()?;
+    let digest = format!("@sha256:{}", build.sha256);
     Some(format!("{}{digest}", reference.trim_end_matches(&digest)))
 }
 
@@ -47,7 +48,8 @@ fn checksum(build: &deposed_core::StoreBuild) -> Option<String> {
 /// Lists every setting that can affect the results, apart from the seed.
 pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
     let time = |time: Duration| text::duration(time.as_nanos() as u64);
-    let (system, load) = (&plan.system, plan.load);
+    let system = &plan.system;
+    let load = plan.load;
     let upgrade = system.upgrade.as_ref().filter(|_| plan.has_upgrade());
     let others = Vec::from_iter(system.other_images.values().filter_map(image));
     let fixed = [
@@ -167,7 +169,8 @@ mod tests {
 
     #[test]
     fn the_time_limit_of_a_scenario_is_not_its_length() {
-        let (mut plan, load_ns) = (Plan::new("toy", 1), 8_000_000_000);
+        let mut plan = Plan::new("toy", 1);
+        let load_ns = 8_000_000_000;
         plan.limits.time = Duration::from_secs(90);
         assert!(test_description(&plan, load_ns).contains(" for 90 s;"));
         plan.faults.scenario = Some(Default::default());

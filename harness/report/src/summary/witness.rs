@@ -101,7 +101,8 @@ impl<'a> Witness<'a> {
             |index: usize| self.history.call_at(self.members[index].op.invocation()).is_some();
         let mut between_calls = self.arrows.iter().filter(|a| is_call(a.from) && is_call(a.to));
         let arrow = between_calls.find(|a| a.edge.contradicts_real_time(self.history))?;
-        let (late, early) = (&self.members[arrow.from], &self.members[arrow.to]);
+        let late = &self.members[arrow.from];
+        let early = &self.members[arrow.to];
         let time = |member: &Member| Interval::of_operation(self.history, &member.op);
         Some((late, early, time(late).from.saturating_sub(time(early).to)))
     }

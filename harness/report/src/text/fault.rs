@@ -53,11 +53,13 @@ pub(crate) fn evidence(evidence: Option<&Evidence>) -> String {
 /// manual is not called a fault.
 pub(crate) fn circumstance(injections: &[&Injection], active: bool) -> String {
     // An outage that the store caused is named only if no fault led to it.
-    let is_any_injected = injections.iter().any(|it| it.caused_by().is_none());
-    let named =
-        injections.iter().copied().filter(|it| it.caused_by().is_none() || !is_any_injected);
+    let is_any_injected = injections.iter().any(|injection| injection.caused_by().is_none());
+    let named = injections
+        .iter()
+        .copied()
+        .filter(|injection| injection.caused_by().is_none() || !is_any_injected);
     let (operations, faults): (Vec<_>, Vec<_>) =
-        named.partition(|it| acts_as(it, FaultFamily::Operation));
+        named.partition(|injection| acts_as(injection, FaultFamily::Operation));
     let when = if active { "while" } else { "after" };
     let operations = (!operations.is_empty()).then(|| format!("{when} {} ran", kinds(&operations)));
     let faults = (!faults.is_empty()).then(|| under_faults(&faults, active));
@@ -65,7 +67,9 @@ pub(crate) fn circumstance(injections: &[&Injection], active: bool) -> String {
 }
 
 fn kinds(injections: &[&Injection]) -> String {
-    list(&Vec::from_iter(BTreeSet::from_iter(injections.iter().map(|it| it.fault.clone()))))
+    list(&Vec::from_iter(BTreeSet::from_iter(
+        injections.iter().map(|injection| injection.fault.clone()),
+    )))
 }
 
 fn under_faults(injections: &[&Injection], active: bool) -> String {

@@ -114,7 +114,8 @@ pub(crate) const VERDICT_SENTENCES_MAX: usize = 3;
 /// `prefix`, and the others are indented as far. A longer word, such as a path, stays whole.
 pub fn wrap(prefix: &str, text: &str) -> String {
     let indent = prefix.chars().count();
-    let (width, mut lines) = (COLUMNS.saturating_sub(indent), Vec::new());
+    let width = COLUMNS.saturating_sub(indent);
+    let mut lines = Vec::new();
     for mut rest in text.trim_end().lines() {
         while let Some((limit, _)) = rest.char_indices().nth(width) {
             let spaces = || rest.match_indices(' ').map(|(at, _)| at).filter(|&at| at > 0);
@@ -188,7 +189,8 @@ mod tests {
 
     #[test]
     fn wrapping_fills_80_columns_and_keeps_long_words_whole() {
-        let (words, path) = ("äbcd ".repeat(15) + "xyz", "/".repeat(90));
+        let words = "äbcd ".repeat(15) + "xyz";
+        let path = "/".repeat(90);
         assert_eq!(wrap("> ", &words), format!("> {words}"));
         let wrapped = wrap("> ", &format!("{words} a  b {path} c\nd"));
         assert_eq!(wrapped, format!("> {words}\n  a  b\n  {path}\n  c\n  d"));

@@ -49,7 +49,8 @@ pub(crate) fn describe(history: &History, op: &Call, with_key: bool) -> String {
     let token = fenced
         .as_ref()
         .and_then(|write| Some(format!("token {}: write {}", write.token?, write.id)));
-    let (function, mut words) = (Function::named(f), vec![f.to_owned()]);
+    let function = Function::named(f);
+    let mut words = vec![f.to_owned()];
     words.extend(key.filter(|_| with_key).map(brief));
     match reply {
         _ if has_steps(function) => words = vec![txn_text(reply.unwrap_or(argument))],

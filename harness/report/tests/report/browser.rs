@@ -57,7 +57,8 @@ fn the_explorer_responds_to_input(browser: &mut Chromium) {
 
     // The stale read is in the last row, at 3 s. The plot starts 100 pixels from the left.
     let [left, top, width, height] = browser.locate("#chart");
-    let (x, y) = (left + 100.0 + (width - 100.0) * 3.005 / length, top + height - 10.0);
+    let x = left + 100.0 + (width - 100.0) * 3.005 / length;
+    let y = top + height - 10.0;
     browser.mouse("mouseMoved", x, y);
     assert!(browser.text("#tooltip").contains("operation: read → </script><img"));
 

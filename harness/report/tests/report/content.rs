@@ -63,7 +63,8 @@ fn two_leaders_are_counted_only_while_the_successor_leads() {
 #[test]
 fn waived_losses_lead_every_format() {
     let sample = failover(false, &["durability=false", "lease=false"]);
-    let (report, lead) = (sample.report(), "50 acknowledged writes lost; durability is waived");
+    let report = sample.report();
+    let lead = "50 acknowledged writes lost; durability is waived";
     assert_eq!(report.verdict(), Verdict::Valid);
     assert!(report.headline().starts_with(lead), "{}", report.headline());
     assert!(report.title().ends_with("lost when the leader was partitioned; durability is waived"));
@@ -137,7 +138,8 @@ fn only_unexplained_writes_through_an_isolated_node_cast_doubt_on_a_partition() 
 
 #[test]
 fn the_result_of_shrinking_is_shown() {
-    let (summary, command) = ("One fault reproduces it in 4 of 5 runs", "deposed run --plan min");
+    let summary = "One fault reproduces it in 4 of 5 runs";
+    let command = "deposed run --plan min";
     let shrink = Some(ShrinkSummary { summary: summary.into(), command: Some(command.into()) });
     let page = Sample { shrink, ..failover(false, &[]) }.file("report.md");
     assert!(page.contains(summary) && page.contains(command));

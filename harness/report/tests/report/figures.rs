@@ -26,10 +26,12 @@ struct Write {
 /// are lost, or refuses them. An unrelated outage may precede that.
 fn generate(seed: u64) -> (Vec<Write>, u64, u64) {
     let mut rng = fastrand::Rng::with_seed(seed);
-    let (cut, takeover) = (rng.u64(3_000..4_000), rng.u64(4_500..7_000));
+    let cut = rng.u64(3_000..4_000);
+    let takeover = rng.u64(4_500..7_000);
     let hiccup = 1_000..1_000 + rng.u64(0..900);
     let refuses_from = rng.u64(cut..takeover + 1_000);
-    let (mut writes, mut from) = (Vec::new(), 0);
+    let mut writes = Vec::new();
+    let mut from = 0;
     while from < END - 100 {
         let fate = match from {
             _ if hiccup.contains(&from) => Fate::Refused,
@@ -49,7 +51,8 @@ fn generate(seed: u64) -> (Vec<Write>, u64, u64) {
 /// Returns the start and length of each run of milliseconds between a first attempt and the next
 /// write that survives.
 fn waits(writes: &[Write]) -> Vec<(u64, u64)> {
-    let (mut waits, mut since) = (Vec::new(), None);
+    let mut waits = Vec::new();
+    let mut since = None;
     for now in 0..=END {
         if writes.iter().any(|write| write.to == now && write.fate == Fate::Survives) {
             waits.extend(since.take().map(|since| (since, now - since)));
@@ -65,7 +68,8 @@ fn waits(writes: &[Write]) -> Vec<(u64, u64)> {
 fn figures_match_an_independent_computation() {
     for seed in 0..40 {
         let (writes, cut, takeover) = generate(seed);
-        let (mut script, mut kept) = (Script::default(), Vec::new());
+        let mut script = Script::default();
+        let mut kept = Vec::new();
         script.fault("partition", cut, takeover + 500, "n1", &Value::Null);
         script.leaders(0, &[("n1", 1)]);
         script.leaders(takeover, &[("n2", 2)]);
@@ -100,7 +104,8 @@ fn figures_match_an_independent_computation() {
         let rto = during.map(|wait| wait.1 * MS).max();
         let lost = writes.iter().filter(|write| write.fate == Fate::Lost).count();
 
-        let (metrics, failover) = (&report.metrics, &report.timeline.failovers[0]);
+        let metrics = &report.metrics;
+        let failover = &report.timeline.failovers[0];
         assert_eq!(
             (&metrics.outages_ns, &metrics.failover_ns),
             (&outages, &Vec::from_iter(rto)),

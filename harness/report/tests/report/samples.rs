@@ -199,7 +199,8 @@ pub(crate) fn deposed_writer(fenced: bool) -> Sample {
     for (seq, (at, node, token)) in
         (1..).zip([(1_000, "n1", 1), (5_000, "n2", 2), (6_000, "n1", 1)])
     {
-        let (id, accepted) = (format!("w{seq}"), seq < 3 || !fenced);
+        let id = format!("w{seq}");
+        let accepted = seq < 3 || !fenced;
         let write = json!(["volume", { "token": null, "id": id, "value": 1 }]);
         script.operation(
             if seq == 3 { 1_990 } else { at },
@@ -212,7 +213,9 @@ pub(crate) fn deposed_writer(fenced: bool) -> Sample {
             script.0.last_mut().unwrap().kind = OpType::Info;
         }
         let at = Some(Stamp { at_ns: at * MS, error_ns: 0 });
-        let (resource, token, id) = ("volume", Some(token), Some(&*id));
+        let resource = "volume";
+        let token = Some(token);
+        let id = Some(&*id);
         log.push(
             LogEvent::Write { resource, seq, token, id, value: 1.into(), accepted, at }.to_op(),
         );
@@ -297,7 +300,8 @@ pub(crate) fn hostile() -> Sample {
 pub(crate) fn crowded() -> Sample {
     let mut script = stale_read_script("n3", 300);
     for i in 0..60 {
-        let (at, node) = (i as u64 * 170, ["n1", "n2", "database-3.eu-west.example.com"][i % 3]);
+        let at = i as u64 * 170;
+        let node = ["n1", "n2", "database-3.eu-west.example.com"][i % 3];
         script.fault(["clock", "disk-power-loss"][i % 2], at, at + 300, node, &json!({}));
         script.leaders(at + 50, &[(node, at)]);
     }

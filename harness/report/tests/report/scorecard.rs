@@ -29,7 +29,8 @@ fn card(cells: &[(Guarantee, Column, CellResult)], findings: &[ScorecardFinding]
     }
     let invalid_trials = findings.len() as u64;
     let judgement = Judgement { guarantees, invalid_trials, ..Judgement::default() };
-    let (system, trials) = ("toy".into(), cells.len() as u64);
+    let system = "toy".into();
+    let trials = cells.len() as u64;
     Scorecard { system, trials, judgement, findings: findings.into(), ..Scorecard::default() }
 }
 
@@ -77,7 +78,8 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
         left_out: vec![Omission { what: "bank".into(), why: HOSTILE.repeat(3) }],
         ..card(&cells, &[loss()])
     };
-    let (files, terminal) = (card.files(), card.terminal());
+    let files = card.files();
+    let terminal = card.terminal();
     assert_eq!(serde_json::from_str::<Scorecard>(&file(&files, "scorecard.json")).unwrap(), card);
     assert!(terminal.lines().all(|line| line.chars().count() <= 80), "{terminal}");
     assert!(terminal.contains("4 of 9 rows done for 3 crash points"), "{terminal}");

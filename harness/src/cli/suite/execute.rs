@@ -64,7 +64,9 @@ impl ExecuteArgs {
             true => self.reopen(&name, registry),
             false => self.create(locator, &name, registry),
         };
-        let (lock, (dir, clusters)) = match prepared.and_then(|it| Ok((it.0.lock()?, it))) {
+        let (lock, (dir, clusters)) = match prepared
+            .and_then(|opened| Ok((opened.0.lock()?, opened)))
+        {
             Ok(locked) => locked,
             // An execution that cannot be resumed keeps the results that it has.
             Err(failure) if self.resume => return Err(self.publish.alert("suite run", failure)),

@@ -35,20 +35,26 @@ impl<'a> Progress<'a> {
         refresh: &dyn Fn(),
         work: impl FnOnce() -> T + Send,
     ) -> T {
-        let (dir, bar) = (self.dir, &self.bar);
-        let (mut pending, total) = (dir.pending(), dir.manifest.cells.len());
+        let dir = self.dir;
+        let bar = &self.bar;
+        let mut pending = dir.pending();
+        let total = dir.manifest.cells.len();
         bar.set_position((total - pending.len()) as u64);
         self.note(&format!("running {} of {total} cells in {}", pending.len(), dir.path.display()));
         let estimate = |cells: &[&Cell]| cells.iter().map(|cell| cell.estimate()).sum::<Duration>();
         let planned = estimate(&pending);
         let mut expected_end = planned / jobs as u32;
         thread::scope(|scope| {
-            let (work, mut ended) = (scope.spawn(work), false);
-            let (mut shown, mut refreshed, mut cost) = (None, Instant::now(), Duration::ZERO);
+            let work = scope.spawn(work);
+            let mut ended = false;
+            let mut shown = None;
+            let mut refreshed = Instant::now();
+            let mut cost = Duration::ZERO;
             while !ended {
                 thread::sleep(Duration::from_millis(500));
                 ended = work.is_finished();
-                let (mut running, before) = (Vec::new(), pending.len());
+                let mut running = Vec::new();
+                let before = pending.len();
                 pending.retain(|cell| {
                     if dir.is_running(cell) {
                         running.push(cell.name.as_str());
@@ -75,7 +81,8 @@ impl<'a> Progress<'a> {
                 }
                 let left = HumanDuration(expected_end.saturating_sub(bar.elapsed()));
                 bar.set_message(format!("about {left} left  {}", running.join(" ")));
-                let (state, age) = (Some((running, pending.len())), refreshed.elapsed());
+                let state = Some((running, pending.len()));
+                let age = refreshed.elapsed();
                 // A large archive takes seconds to read, which must not slow the cells down.
                 let is_due = (state != shown && age >= 5 * cost)
                     || HEARTBEAT.to_std().is_ok_and(|heartbeat| age >= heartbeat);

@@ -74,11 +74,13 @@ impl PublishArgs {
     /// Completes the results of a suite's executions that have died, and posts every message that is due.
     /// Returns whether all of that has worked.
     pub(super) fn report(&self, name: &str) -> bool {
-        let (results, mut has_worked) = (&self.results.results, true);
+        let results = &self.results.results;
+        let mut has_worked = true;
         let dirs = SuiteDir::all(&results.join(SUITES_DIR).join(name), &note);
         for dir in dirs.iter().filter(|dir| dir.is_newly_dead()) {
             let _owner = sudo::UserOwned::new(&dir.path);
-            has_worked &= self.complete_dead(dir).inspect_err(|it| note(&it.to_string())).is_ok();
+            has_worked &=
+                self.complete_dead(dir).inspect_err(|error| note(&error.to_string())).is_ok();
         }
         let _turn = self.take_turn(name);
         let (dirs, mut nights) = load_suite(results, name, &|_| {});
@@ -87,7 +89,8 @@ impl PublishArgs {
 
     /// Checks the runs that a dead execution left behind, and writes what it would have written.
     fn complete_dead(&self, dir: &SuiteDir) -> Result<(), Failure> {
-        let (settings, interrupt) = (&Settings::default(), &Interrupt::new());
+        let settings = &Settings::default();
+        let interrupt = &Interrupt::new();
         Worker { dir, settings, interrupt, warn: &note }.record_orphans()?;
         let (_, nights) = self.load_until(dir);
         // It may have been resumed meanwhile, or its tasks may live on in Slurm.

@@ -116,7 +116,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             )));
         }
     }
-    let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
+    let _lock = dir.lock()?;
+    let _owner = sudo::UserOwned::new(&dir.path);
     dir.manifest.direct_workers(args.target.words()?, None);
     dir.manifest.focus = None;
     dir.start_clock(|_| args.time())?;
@@ -205,7 +206,8 @@ pub(super) fn reduce(
             path.display()
         )));
     }
-    let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
+    let _lock = dir.lock()?;
+    let _owner = sudo::UserOwned::new(&dir.path);
     dir.manifest.direct_workers(args.target.words()?, None);
     dir.manifest.focus = Some(Focus::Finding(finding));
     dir.start_clock(|used| Some(used + time))?;
@@ -213,8 +215,8 @@ pub(super) fn reduce(
     let _runtime = super::suite::listen(interrupt)?;
     let card = execute(&args, &Hosts::files(&pool), &store, &mut dir, 1, interrupt)?;
     show(&args, &dir, &card, interrupt)?;
-    let mut own = card.findings.iter().filter(|it| FindingKey::of(it) == finding);
-    Ok(if own.all(|it| it.repeats.hits > 0) { exit::VALID } else { exit::UNKNOWN })
+    let mut own = card.findings.iter().filter(|found| FindingKey::of(found) == finding);
+    Ok(if own.all(|found| found.repeats.hits > 0) { exit::VALID } else { exit::UNKNOWN })
 }
 
 /// Runs the workers until their time is up, and writes the scorecard.
@@ -229,7 +231,8 @@ fn execute(
     let is_reduction = matches!(dir.manifest.focus, Some(Focus::Finding(_)));
     // These flags repeat a trial. Consent is left for the user to give again.
     let run_flags = clusters.iter().take(1).map(|file| format!("--cluster={}", file.display()));
-    let (path, run_flags) = (&relative(&dir.path), &Vec::from_iter(run_flags));
+    let path = &relative(&dir.path);
+    let run_flags = &Vec::from_iter(run_flags);
     let publish = |dir: &ValidationDir, interrupted: Option<String>| {
         let ValidationDir { manifest, records, .. } = dir;
         let validation = Validation { store, manifest, records, path, run_flags };
@@ -315,7 +318,8 @@ impl Args {
 
     /// Starts a new validation, or finds the one to resume.
     fn open(&self, test: &Test, default_budget: Duration) -> Result<ValidationDir, Failure> {
-        let (results, plan) = (&self.results.results, test.plan.clone());
+        let results = &self.results.results;
+        let plan = test.plan.clone();
         if !self.resume {
             let budget = self.time().unwrap_or(default_budget);
             return ValidationDir::create(results, self.run_dir.as_deref(), plan, budget);

@@ -30,7 +30,8 @@ impl Progress {
             ProgressStyle::with_template(" {bar:16} {wide_msg}").expect("the template is valid");
         let progress =
             Self { bar: ProgressBar::new(dir.manifest.budget.as_secs()).with_style(style) };
-        let (system, time) = (&dir.manifest.plan.system.name, clock(dir.manifest.remaining()));
+        let system = &dir.manifest.plan.system.name;
+        let time = clock(dir.manifest.remaining());
         progress.note(&format!("{activity} {system} for {time} minutes; Ctrl-C stops early"));
         progress.note(&format!("results in {}", path.display()));
         progress

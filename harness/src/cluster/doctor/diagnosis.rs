@@ -53,7 +53,8 @@ impl Diagnosis {
 /// Renders diagnoses as an aligned table that ends with the totals.
 pub fn render(diagnoses: &[Diagnosis]) -> String {
     let width = diagnoses.iter().map(|diagnosis| diagnosis.node.len()).max().unwrap_or(0);
-    let (mut text, mut counts) = (String::new(), [0; 3]);
+    let mut text = String::new();
+    let mut counts = [0; 3];
     for Diagnosis { node, check, state, message, fix } in diagnoses {
         counts[*state as usize] += 1;
         let head =

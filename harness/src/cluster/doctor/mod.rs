@@ -30,7 +30,8 @@ pub async fn examine(
     system: Arc<dyn System>,
     nemeses: &Nemeses,
 ) -> Vec<Diagnosis> {
-    let (mut diagnoses, mut remotes) = (Vec::new(), Vec::<Arc<dyn Remote>>::new());
+    let mut diagnoses = Vec::new();
+    let mut remotes = Vec::<Arc<dyn Remote>>::new();
     for (spec, remote) in nodes.iter().zip(join_all(nodes.iter().map(connect_node)).await) {
         let diagnosis = |message| Diagnosis::ok(&spec.node, "reach", message);
         match remote {

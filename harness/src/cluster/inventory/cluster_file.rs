@@ -16,7 +16,8 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Settings, String> {
     let table = toml::Deserializer::parse(text)
         .map_err(|error| format!("{}: {}", at(&error), error.message()))?;
     let file: Settings = serde_path_to_error::deserialize(table).map_err(|error| {
-        let (key, message) = (error.path().to_string(), error.inner().message());
+        let key = error.path().to_string();
+        let message = error.inner().message();
         let reason = if message.starts_with("unknown field") {
             message.replace("unknown field", "unknown setting")
         } else if key.contains("pass") {
@@ -28,7 +29,8 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Settings, String> {
     })?;
 
     let addresses = [&file.name, &file.addr, &file.ssh_addr, &file.client_addr];
-    let has_two_proxies = |it: &Settings| it.proxy_jump.is_some() && it.proxy_command.is_some();
+    let has_two_proxies =
+        |table: &Settings| table.proxy_jump.is_some() && table.proxy_command.is_some();
     let mistake = if addresses.into_iter().any(Option::is_some) {
         "`name`, `addr`, `ssh_addr` and `client_addr` belong in a [[nodes]] table"
     } else if has_two_proxies(&file) || file.nodes.iter().any(has_two_proxies) {

@@ -141,7 +141,8 @@ pub struct NodeSpec {
 impl NodeSpec {
     /// Creates a spec for `root@addr:22`, without credentials or known hosts.
     pub fn new(name: impl Into<Arc<str>>, addr: IpAddr) -> Self {
-        let (host, user) = (addr.to_string(), "root".into());
+        let host = addr.to_string();
+        let user = "root".into();
         Self {
             node: Node::new(name, addr),
             ssh: SshHost { host, port: SshHost::PORT, user, ..SshHost::default() },

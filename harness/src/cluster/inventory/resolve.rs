@@ -146,7 +146,8 @@ impl Resolver<'_> {
         if settings.port == Some(0) {
             self.report("port 0 is invalid".into());
         }
-        let (env, home) = (self.env, &self.env.home);
+        let env = self.env;
+        let home = &self.env.home;
         let default_file = env.ssh_config.as_ref().filter(|file| file.exists());
         let file = settings.ssh_config.as_ref().or(default_file);
         let config = match file.filter(|file| file.as_os_str() != NO_SSH_CONFIG) {
@@ -159,9 +160,11 @@ impl Resolver<'_> {
             settings.user.as_deref().or(config.get("user")).or(default_user).unwrap_or("root");
         let port =
             settings.port.or_else(|| config.get("port")?.parse().ok()).unwrap_or(SshHost::PORT);
-        let (port_text, home_text) = (port.to_string(), home.to_string_lossy());
+        let port_text = port.to_string();
+        let home_text = home.to_string_lossy();
         let uid = Uid::current();
-        let local_user = User::from_uid(uid).ok().flatten().map(|user| user.name).unwrap_or_default();
+        let local_user =
+            User::from_uid(uid).ok().flatten().map(|user| user.name).unwrap_or_default();
         let local_host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let tokens = [
             ('h', host),
@@ -197,9 +200,9 @@ impl Resolver<'_> {
             ("userknownhostsfile", "~/.ssh/known_hosts"),
             ("globalknownhostsfile", "/etc/ssh/ssh_known_hosts"),
         ];
-        let known_hosts = known_hosts
-            .into_iter()
-            .flat_map(|(key, default)| split_paths(config.get(key).unwrap_or(default)).into_iter().map(path));
+        let known_hosts = known_hosts.into_iter().flat_map(|(key, default)| {
+            split_paths(config.get(key).unwrap_or(default)).into_iter().map(path)
+        });
         let default_keys = DEFAULT_KEYS.map(|name| home.join(".ssh").join(name));
         Ok(SshHost {
             host: host.into(),

@@ -37,7 +37,9 @@ impl Home {
 
     /// Writes a `cluster.toml` with these top-level settings and nodes at these addresses.
     fn cluster(&self, settings: &str, addresses: &[&str]) -> ClusterArgs {
-        let nodes = Vec::from_iter(addresses.iter().map(|it| format!("[[nodes]]\naddr = '{it}'")));
+        let nodes = Vec::from_iter(
+            addresses.iter().map(|address| format!("[[nodes]]\naddr = '{address}'")),
+        );
         let path = self.path("cluster.toml");
         std::fs::write(&path, format!("{settings}\n{}", nodes.join("\n"))).unwrap();
         ClusterArgs { cluster: Some(path), ..ClusterArgs::default() }

@@ -83,9 +83,9 @@ pub(super) fn start_agent(
                 stream.write_all(AGENT_PROGRAM)?;
                 continue;
             }
-            ["missing", arch, "0"] => format!(
-                "this is an {arch} machine, but deposed's agent runs only on {AGENT_ARCH}"
-            ),
+            ["missing", arch, "0"] => {
+                format!("this is an {arch} machine, but deposed's agent runs only on {AGENT_ARCH}")
+            }
             ["missing", _, uid] => {
                 format!("commands run as uid {uid}: log in as root, or let the user use sudo")
             }

@@ -108,7 +108,9 @@ impl Attempts<'_> {
                 return Ok(false);
             }
         };
-        identities.sort_by_cached_key(|identity| !self.spec.keys.iter().any(|file| has_public_key(file, identity.blob())));
+        identities.sort_by_cached_key(|identity| {
+            !self.spec.keys.iter().any(|file| has_public_key(file, identity.blob()))
+        });
         for identity in &identities {
             let what = format!("agent's {}", identity.comment());
             let result = agent.userauth(&self.spec.user, identity);
@@ -125,7 +127,8 @@ impl Attempts<'_> {
     /// Tries the password and keyboard-interactive methods, where offered.
     fn password(&mut self, plainly: bool, interactively: bool) -> Result<bool, ConnectError> {
         let Some(password) = &self.spec.password else { return Ok(false) };
-        let (user, password) = (&self.spec.user, password.expose());
+        let user = &self.spec.user;
+        let password = password.expose();
         if plainly && self.record("password", self.session.userauth_password(user, password), "")? {
             return Ok(true);
         }
@@ -169,7 +172,8 @@ impl Attempts<'_> {
 fn has_public_key(file: &Path, blob: &[u8]) -> bool {
     [file.to_owned(), file.with_added_extension("pub")].iter().any(|file| {
         let text = std::fs::read_to_string(file).unwrap_or_default();
-        let is_in_private_key = decode_armor(&text).is_some_and(|key| key.windows(blob.len().max(1)).any(|part| part == blob));
+        let is_in_private_key = decode_armor(&text)
+            .is_some_and(|key| key.windows(blob.len().max(1)).any(|part| part == blob));
         is_in_private_key || text.contains(&STANDARD.encode(blob))
     })
 }

@@ -42,7 +42,8 @@ impl Transport {
                 None
             }
             Proxy::Command(script) => {
-                let (far, log) = (OwnedFd::from(far), NamedTempFile::new()?);
+                let far = OwnedFd::from(far);
+                let log = NamedTempFile::new()?;
                 let mut command = Command::new("/bin/sh");
                 command
                     .args(["-c", script])
@@ -195,7 +196,8 @@ fn tunnel(
 
 /// Copies bytes in both directions until either side closes.
 fn relay(channel: &mut Channel, remote: &OwnedFd, mut local: &UnixStream) -> io::Result<()> {
-    let (mut outgoing, mut incoming) = (Vec::new(), Vec::new());
+    let mut outgoing = Vec::new();
+    let mut incoming = Vec::new();
     let mut buffer = vec![0; 32 << 10];
     loop {
         let sent = copy_some(&mut local, channel, &mut outgoing, &mut buffer)?;

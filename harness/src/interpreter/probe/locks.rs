@@ -159,7 +159,7 @@ impl LockProbe {
     ) -> Self {
         let mut open = Vec::new();
         for (key, grant) in
-            grants.by_key.iter().filter(|(_, it)| it.has_met_fault && it.has_expired(now))
+            grants.by_key.iter().filter(|(_, grant)| grant.has_met_fault && grant.has_expired(now))
         {
             let lease_ns = grant.lease_ns.unwrap_or_default();
             if lease_ns < recovery_ns && seats.iter().any(|seat| seat.workload == grant.workload) {
@@ -221,8 +221,10 @@ impl LockProbe {
         }
         let is_available =
             |thread: Thread| cx.free.contains(&thread) && !grants.is_holder(thread, cx.time);
-        for wanted in
-            self.open.iter_mut().filter(|it| it.thread.is_none() && cx.time >= it.not_before)
+        for wanted in self
+            .open
+            .iter_mut()
+            .filter(|wanted| wanted.thread.is_none() && cx.time >= wanted.not_before)
         {
             let Some(grant) = grants.by_key.get(&wanted.key) else { continue };
             if grant.is_orphaned(cx) {
@@ -234,8 +236,9 @@ impl LockProbe {
             } else {
                 let after_last =
                     (wanted.last_thread + 1..seats.len()).chain(0..=wanted.last_thread);
-                let mut rivals = after_last
-                    .filter(|&it| it != grant.thread && seats[it].workload == grant.workload);
+                let mut rivals = after_last.filter(|&other| {
+                    other != grant.thread && seats[other].workload == grant.workload
+                });
                 let acquire =
                     Invocation::new("acquire", Value::pair(wanted.key.clone(), Value::Nil));
                 rivals.find(|&thread| is_available(thread)).map(|thread| (thread, acquire))
@@ -293,7 +296,7 @@ impl LockProbe {
         let lock = key.as_str().map_or_else(|| key.to_string(), String::from);
         refusals
             .shortfall(Duty::Grant { lock }, has_ended, recovery_ns)
-            .filter(|it| it.lasted_ns >= recovery_ns)
+            .filter(|shortfall| shortfall.lasted_ns >= recovery_ns)
     }
 }
 

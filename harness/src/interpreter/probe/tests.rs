@@ -137,14 +137,14 @@ fn each_node_owes_what_all_nodes_did_before() {
     let is_write = |request: &Invocation| &*request.f == "write";
     let is_old = |request: &Invocation| request.value.as_list().unwrap()[0] == Value::Int(0);
     let never = |_, _: &Invocation| false;
-    assert_eq!(failures(never, |_, it| is_write(it)), ["no write was accepted"]);
-    assert_eq!(failures(never, |node, it| node == 2 && is_write(it)), ["n2 accepted no write"]);
+    assert_eq!(failures(never, |_, op| is_write(op)), ["no write was accepted"]);
+    assert_eq!(failures(never, |node, op| node == 2 && is_write(op)), ["n2 accepted no write"]);
     assert_eq!(
-        failures(never, |node, it| node == 3 && is_old(it)),
+        failures(never, |node, op| node == 3 && is_old(op)),
         ["n3 did not serve reads of existing keys"]
     );
     let writes = Cell::new(0);
-    let one_shard = |_, it: &Invocation| is_write(it) && writes.replace(writes.get() + 1) % 4 == 0;
+    let one_shard = |_, op: &Invocation| is_write(op) && writes.replace(writes.get() + 1) % 4 == 0;
     assert_eq!(failures(never, one_shard), ["some writes kept failing"]);
 }
 
@@ -172,7 +172,7 @@ fn a_store_that_serves_only_after_the_recovery_time_has_still_failed() {
     let mut clients = Clients::new();
     clients.meet_fault(healthy);
     let attempts = Cell::new(0);
-    let slow = refusing(|_, it| &*it.f == "write" && attempts.replace(attempts.get() + 1) < 200);
+    let slow = refusing(|_, op| &*op.f == "write" && attempts.replace(attempts.get() + 1) < 200);
     let [late] = &clients.probe(SERVICE, slow).shortfalls[..] else { panic!("expected one") };
     assert!(late.has_ended && late.lasted_ns > nanos(RECOVERY) && !late.needs_repair());
 }

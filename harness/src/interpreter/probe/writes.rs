@@ -79,8 +79,10 @@ impl WriteProbe {
             self.duties.entry(of_workload(call.seat)).or_default();
         }
         let is_owed_by_node = self.through_all_nodes.contains(&call.seat.workload);
-        for (duty, progress) in
-            self.duties.iter_mut().filter(|(duty, it)| !it.is_met && concerns(duty, call.seat))
+        for (duty, progress) in self
+            .duties
+            .iter_mut()
+            .filter(|(duty, progress)| !progress.is_met && concerns(duty, call.seat))
         {
             match answer {
                 Answer::Unserved if duty.node().is_some() && !is_owed_by_node => {}

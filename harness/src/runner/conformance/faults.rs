@@ -19,7 +19,8 @@ pub(super) struct Proven {
 }
 
 pub(super) fn context(Deployment { cluster, system }: &Deployment) -> FaultContext {
-    let (cluster, system) = (cluster.clone(), system.clone());
+    let cluster = cluster.clone();
+    let system = system.clone();
     FaultContext { cluster, system, own_clocks: BTreeSet::new(), has_clients_on_nodes: false }
 }
 
@@ -36,7 +37,8 @@ pub(super) async fn under_fault<T>(
     if spec.kind != "wipe" {
         fault.baseline(cx).await?;
     }
-    let (nodes, name) = (cx.node_names(), "doctor");
+    let nodes = cx.node_names();
+    let name = "doctor";
     let view = ClusterView { available: nodes.clone(), nodes, ..ClusterView::default() };
     let choice = &fault.choose(&view, &mut ChaCha8Rng::seed_from_u64(0))?;
     let injection = match fault.inject(cx, choice, name).await {
@@ -51,7 +53,8 @@ pub(super) async fn under_fault<T>(
             healing = fault.heal(cx, choice, name).await;
         }
     }
-    let (injection, healing) = (injection?, healing?);
+    let injection = injection?;
+    let healing = healing?;
     match seen.filter(|_| healing.effect == Effect::Proven) {
         Some(seen) => Ok((seen, Proven { injection, healing })),
         None => Err(FaultError::Contradicted(format!(

@@ -265,7 +265,8 @@ async fn try_state(
     probe: &dyn StateProbe,
     Deployment { cluster, system }: &Deployment,
 ) -> Result<String, String> {
-    let (deadline, mut positions) = (Instant::now() + election_limit(&**system), Vec::new());
+    let deadline = Instant::now() + election_limit(&**system);
+    let mut positions = Vec::new();
     for remote in cluster.remotes().iter().filter(|remote| probe.covers(&***remote)) {
         for detail in [StateDetail::Position, StateDetail::Digest] {
             let position = loop {
@@ -367,7 +368,8 @@ fn leaders_first(deployment: &Deployment, leaders: &[Primary]) -> Vec<Node> {
 
 /// Tries `[state]` and the administrative operations.
 async fn try_declarations(deployment: &Deployment, events: &Events) -> Steps {
-    let (system, mut steps) = (&deployment.system, Steps::new());
+    let system = &deployment.system;
+    let mut steps = Steps::new();
     if let Some(probe) = system.state_probe() {
         events.working("trying [state]");
         steps.push(("state".into(), try_state(probe, deployment).await));

@@ -82,7 +82,8 @@ async fn try_return(
     deployment: &Deployment,
     cx: &FaultContext,
 ) -> Result<String, FaultError> {
-    let (node, before) = (&remote.node().name, members(cx, None).await?);
+    let node = &remote.node().name;
+    let before = members(cx, None).await?;
     let story = match way {
         Return::Restart => restart(remote, cx).await?,
         Return::Wipe => wipe(remote, deployment).await?,

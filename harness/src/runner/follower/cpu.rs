@@ -25,7 +25,8 @@ pub(super) struct CpuMeter {
 impl CpuMeter {
     /// Adds a sample from a node, or from the controller, that was complete at `now_ns`.
     pub(super) fn add(&mut self, node: Option<&str>, sample: CpuWaits, now_ns: i64) {
-        let (mut waited_ns, mut ran_ns) = (0, 0);
+        let mut waited_ns = 0;
+        let mut ran_ns = 0;
         for (thread, now) in &sample {
             let Some(before) = self.previous.get(thread) else { continue };
             waited_ns = now.waited_ns.saturating_sub(before.waited_ns).max(waited_ns);
@@ -78,7 +79,8 @@ mod tests {
         meter.add(None, sample(&[(0, 9300), (0, 200), (0, 900)]), 2000);
         meter.add(None, sample(&[(0, 9301)]), 3000);
         meter.add(None, sample(&[(0, 10_801)]), 4000);
-        let waits = meter.waits.unwrap().into_iter().map(|it| (it.during.from_ns, it.waited_ns));
+        let waits =
+            meter.waits.unwrap().into_iter().map(|wait| (wait.during.from_ns, wait.waited_ns));
         assert_eq!(Vec::from_iter(waits), [(1000, 300), (2500, 1500)]);
     }
 

@@ -134,7 +134,8 @@ impl Follower {
     /// Polls the nodes until [`Self::collect`], and reports to `exits`. Setup must have ended, or the
     /// logs could be those of an earlier deployment.
     pub(super) async fn start(&mut self, exits: AnnouncedExits) {
-        let (meter, epoch) = (Arc::clone(&self.clients_cpu), self.epoch);
+        let meter = Arc::clone(&self.clients_cpu);
+        let epoch = self.epoch;
         self.polling.spawn(async move {
             loop {
                 let sample = cpu::sample_clients();
@@ -225,7 +226,8 @@ impl FollowedNodes {
             let op = event.op.clone();
             let step =
                 FaultEvent::parse(History::from_ops(Header::default(), [&op]).op(Position::FIRST));
-            let (events, nodes) = (events.clone(), Arc::clone(&self.0));
+            let events = events.clone();
+            let nodes = Arc::clone(&self.0);
             tokio::spawn(async move {
                 if let Some(step) = step.filter(|_| op.kind == OpType::Invoke) {
                     read_before(&step, &nodes).await;

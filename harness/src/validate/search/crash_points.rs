@@ -26,10 +26,13 @@ impl Search<'_> {
         most: Duration,
         rng: &mut ChaCha8Rng,
     ) -> Option<Trial> {
-        let (cluster, timers) = (&self.store.clusters[0].usable(self.records), self.store.timers);
-        let (coverage, room) = (&self.earlier.clone().with(self.records), most.min(TRIAL_TIME));
+        let cluster = &self.store.clusters[0].usable(self.records);
+        let timers = self.store.timers;
+        let coverage = &self.earlier.clone().with(self.records);
+        let room = most.min(TRIAL_TIME);
         let variant = self.store.variants().into_iter().next()?;
-        let (mut surveys, mut rows) = (self.missing_surveys(cluster, coverage), Vec::new());
+        let mut surveys = self.missing_surveys(cluster, coverage);
+        let mut rows = Vec::new();
         let estimate = if surveys.is_empty() {
             rows = self.next_rows(cluster, coverage, avoided);
             fit(&mut rows, |row| row.time, room, most)?
@@ -80,7 +83,7 @@ impl Search<'_> {
         // Only a fault amid the clients' writes challenges most guarantees.
         let cells = self.open_cells(cluster, coverage);
         let lacks_challenge =
-            cells.iter().any(|it| it.column == Column::CrashPoints && it.challenges == 0);
+            cells.iter().any(|cell| cell.column == Column::CrashPoints && cell.challenges == 0);
         let writing = Site::taking_writes(cluster).name();
         let ended = |row: &Row<'_>| self.store.probes.ended_by([(row.action.fault.family, None)]);
         let telling =

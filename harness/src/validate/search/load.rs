@@ -29,7 +29,8 @@ impl Search<'_> {
         most: Duration,
         rng: &mut ChaCha8Rng,
     ) -> Option<Trial> {
-        let (cluster, turn) = (&self.store.clusters[0], time_alone(self.budget));
+        let cluster = &self.store.clusters[0];
+        let turn = time_alone(self.budget);
         let open_in = |mut group: Vec<String>| {
             group.retain(|workload| self.is_open(coverage, &walk::name_alone(workload)));
             group.truncate(most.div_duration_f64(turn) as usize);

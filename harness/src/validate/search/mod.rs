@@ -158,10 +158,10 @@ impl<'a> Search<'a> {
     /// The time for which the baseline comes first. What a finding cuts short is played again, so that
     /// time is added, up to half as much again.
     fn baseline_time(&self) -> Duration {
-        let is_cut_short = |it: &&Record| {
-            it.trial.purpose == Purpose::Baseline && it.verdict() == Some(Verdict::Invalid)
+        let is_cut_short = |record: &&Record| {
+            record.trial.purpose == Purpose::Baseline && record.verdict() == Some(Verdict::Invalid)
         };
-        let outcomes = self.records.iter().filter(is_cut_short).flat_map(|it| &it.outcome);
+        let outcomes = self.records.iter().filter(is_cut_short).flat_map(|record| &record.outcome);
         let part = self.budget / BASELINE_PARTS;
         part + outcomes.map(|outcome| outcome.took).sum::<Duration>().min(part / 2)
     }
@@ -185,20 +185,24 @@ impl<'a> Search<'a> {
 
     /// The next part of the baseline.
     fn baseline(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Option<Trial> {
-        let (cluster, timers) = (&self.store.clusters[0].usable(self.records), self.store.timers);
+        let cluster = &self.store.clusters[0].usable(self.records);
+        let timers = self.store.timers;
         let coverage = Coverage::default().with(self.records);
         if let Some(trial) = self.contention(&coverage, most, rng) {
             return Some(trial);
         }
         let is_open = |name: &String| self.is_open(&coverage, name);
         let open = baseline::trials(self.store, cluster).into_iter().find_map(|(variant, all)| {
-            let named = all.into_iter().map(|it| (format!("{}: {}", variant.name, it.name()), it));
+            let named = all
+                .into_iter()
+                .map(|experiment| (format!("{}: {}", variant.name, experiment.name()), experiment));
             let open = Vec::from_iter(named.filter(|(name, _)| is_open(name)));
             (!open.is_empty()).then_some((variant, open))
         });
         let Some((variant, mut experiments)) = open else { return self.timers(avoided, most, rng) };
         let room = most.min(self.budget / BASELINE_PARTS);
-        let estimate = fit(&mut experiments, |(_, it)| it.time(timers), room, most)?;
+        let estimate =
+            fit(&mut experiments, |(_, experiment)| experiment.time(timers), room, most)?;
         let sized = self
             .store
             .clusters
@@ -221,9 +225,11 @@ impl<'a> Search<'a> {
     /// The last part of the baseline: one long trial without faults, of the workloads with leases and
     /// locks. A timer that is mishandled once in a while shows only among many.
     fn timers(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Option<Trial> {
-        let is_done =
-            |it: &Record| it.trial.purpose == Purpose::Timers && it.end() != Some(&End::CutOff);
-        let mut timed = Vec::from_iter(self.store.workloads.iter().filter(|it| it.has_timers()));
+        let is_done = |record: &Record| {
+            record.trial.purpose == Purpose::Timers && record.end() != Some(&End::CutOff)
+        };
+        let mut timed =
+            Vec::from_iter(self.store.workloads.iter().filter(|workload| workload.has_timers()));
         let names = timed.iter().map(|workload| workload.name.clone()).collect();
         let workloads = self.filtered(names, &avoided.workloads, rng);
         timed.retain(|workload| workloads.contains(&workload.name));
@@ -290,7 +296,8 @@ impl<'a> Search<'a> {
                 && self.trials().all(|trial| trial.purpose != again)
         };
         self.records.iter().filter(is_open).find_map(|record| {
-            let (played, time_ms) = (record.played()?, record.checked_run()?.single_stall_ms?);
+            let played = record.played()?;
+            let time_ms = record.checked_run()?.single_stall_ms?;
             let stalled = played.experiment_at(time_ms);
             let scenario = played
                 .within(stalled.saturating_sub(1)..stalled + 1, None)?
@@ -308,24 +315,24 @@ impl<'a> Search<'a> {
     fn full_load(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
         let cluster = &self.store.clusters[0].usable(self.records);
         let time = (self.budget / 100).clamp(FULL_LOAD_TIME.0, FULL_LOAD_TIME.1).min(most);
-        let (settings, nodes) = (self.store.stress.clone(), cluster.nodes);
+        let settings = self.store.stress.clone();
+        let nodes = cluster.nodes;
         let mut config = TrialConfig { settings, nodes, time, ..TrialConfig::default() };
         // Every guarantee has to hold without any fault too. Every other trial may be spent on that.
-        let last = self.trials().filter(|it| it.purpose == Purpose::FullLoad).last();
+        let last = self.trials().filter(|trial| trial.purpose == Purpose::FullLoad).last();
         let scope = scorecard::scope(self.store, [Column::NoFaults].into(), self.earlier);
         let table = scorecard::table(self.store, &scope, self.records);
-        let is_open = |it: &&StoreWorkload| {
+        let is_open = |workload: &&StoreWorkload| {
             let cell = |&guarantee| table.cell(guarantee, Column::NoFaults.title());
             last.is_none()
-                || it
-                    .guarantees
-                    .iter()
-                    .any(|it| matches!(cell(it), Some(CellResult::NotChallenged { .. })))
+                || workload.guarantees.iter().any(|promised| {
+                    matches!(cell(promised), Some(CellResult::NotChallenged { .. }))
+                })
         };
         let open = self.store.workloads.iter().filter(is_open).choose(rng);
-        let open = open.filter(|_| last.is_none_or(|it| it.config.concurrency > 0));
+        let open = open.filter(|_| last.is_none_or(|previous| previous.config.concurrency > 0));
         let mut groups = self.store.groups().into_iter();
-        if let Some(group) = open.and_then(|open| groups.find(|it| it.contains(&open.name))) {
+        if let Some(group) = open.and_then(|open| groups.find(|group| group.contains(&open.name))) {
             config.workloads = self.filtered(group, &avoided.workloads, rng);
         } else {
             (config.workloads, config.concurrency) =
@@ -345,7 +352,9 @@ impl<'a> Search<'a> {
         rng: &mut ChaCha8Rng,
     ) -> Vec<String> {
         let mut kept = Vec::new();
-        for workload in self.store.workloads.iter().filter(|it| group.contains(&it.name)) {
+        for workload in
+            self.store.workloads.iter().filter(|workload| group.contains(&workload.name))
+        {
             let spoils = avoided.contains(&workload.name)
                 || self.was_undecided(workload) && rng.random_ratio(4, 5);
             kept.extend((!spoils).then(|| workload.name.clone()));
@@ -356,8 +365,10 @@ impl<'a> Search<'a> {
     /// Whether the check of a workload was undecided in its last trial. That leaves its guarantees
     /// untested for the other workloads too.
     fn was_undecided(&self, workload: &StoreWorkload) -> bool {
-        let with_it =
-            self.records.iter().filter(|it| it.trial.config.workloads.contains(&workload.name));
+        let with_it = self
+            .records
+            .iter()
+            .filter(|record| record.trial.config.workloads.contains(&workload.name));
         let last = with_it.filter_map(Record::checked_run).next_back();
         last.is_some_and(|run| run.undecided.contains_key(&workload.name))
     }
@@ -372,10 +383,15 @@ impl<'a> Search<'a> {
     ) -> (Vec<String>, usize) {
         let turns = |workload: &StoreWorkload| {
             let alone = |trial: &Trial| trial.config.workloads == [&*workload.name];
-            self.trials().filter(|it| it.purpose == purpose && alone(it)).count()
+            self.trials().filter(|trial| trial.purpose == purpose && alone(trial)).count()
         };
         let least = self.store.workloads.iter().map(turns).min();
-        let next = self.store.workloads.iter().filter(|it| Some(turns(it)) == least).choose(rng);
+        let next = self
+            .store
+            .workloads
+            .iter()
+            .filter(|workload| Some(turns(workload)) == least)
+            .choose(rng);
         let clients = log_uniform(rng, 8.0, 48.0) as usize;
         let workloads = Vec::from_iter(next.map(|workload| workload.name.clone()));
         (workloads, clients.max(3 * cluster.nodes).next_multiple_of(cluster.nodes))
@@ -383,9 +399,11 @@ impl<'a> Search<'a> {
 
     /// The median of the time that trials have needed besides their workload.
     fn overhead(&self) -> Duration {
-        let whole = self.records.iter().filter(|it| it.verdict() == Some(Verdict::Valid));
-        let whole = whole.filter(|it| !matches!(it.trial.purpose, Purpose::Reduction { .. }));
-        let mut times = Vec::from_iter(whole.map(|it| it.cost().saturating_sub(it.trial.estimate)));
+        let whole = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
+        let whole =
+            whole.filter(|record| !matches!(record.trial.purpose, Purpose::Reduction { .. }));
+        let mut times =
+            Vec::from_iter(whole.map(|record| record.cost().saturating_sub(record.trial.estimate)));
         times.sort_unstable();
         times.get(times.len() / 2).copied().unwrap_or(OVERHEAD)
     }
@@ -413,7 +431,8 @@ fn fit<T>(
     room: Duration,
     most: Duration,
 ) -> Option<Duration> {
-    let (mut total, mut count) = (time(experiments.first()?), 1);
+    let mut total = time(experiments.first()?);
+    let mut count = 1;
     while let Some(next) = experiments.get(count).map(&time).filter(|&next| total + next <= room) {
         (total, count) = (total + next, count + 1);
     }

@@ -167,8 +167,8 @@ impl<'a> Search<'a> {
     /// Returns the fewest challenges in any of the cells that some workloads can add to, and the
     /// columns of the cells that have so few.
     fn least_challenged(&self, workloads: &[String], cells: &[OpenCell]) -> (u64, Vec<Column>) {
-        let own = self.store.workloads.iter().filter(|it| workloads.contains(&it.name));
-        let own = BTreeSet::from_iter(own.flat_map(|it| &it.guarantees));
+        let own = self.store.workloads.iter().filter(|workload| workloads.contains(&workload.name));
+        let own = BTreeSet::from_iter(own.flat_map(|workload| &workload.guarantees));
         // Some guarantees belong to no workload, and so to all.
         let of_workloads = self.store.guarantees();
         let is_own = |cell: &&OpenCell| {
@@ -179,8 +179,11 @@ impl<'a> Search<'a> {
             cells.iter().filter(|cell| ![Column::CrashPoints, STORMS].contains(&cell.column));
         let counts = cells.filter(is_own).map(|cell| (cell.challenges, cell.column));
         let counts = BTreeSet::from_iter(counts);
-        let fewest = counts.first().map_or(u64::MAX, |it| it.0);
-        (fewest, counts.into_iter().filter(|it| it.0 == fewest).map(|it| it.1).collect())
+        let fewest = counts.first().map_or(u64::MAX, |count| count.0);
+        (
+            fewest,
+            counts.into_iter().filter(|count| count.0 == fewest).map(|count| count.1).collect(),
+        )
     }
 
     /// Draws the faults of a walk. Half of the walks leave out some families that are not `kept`.
@@ -210,7 +213,7 @@ impl<'a> Search<'a> {
                 .skews
                 .retain(|&skew| !(stays_in_bounds && self.store.probes.is_beyond_bounds(skew)));
         }
-        faults.retain(|it| !it.is_upgrade() || !avoided.families.contains(&it.family));
+        faults.retain(|fault| !fault.is_upgrade() || !avoided.families.contains(&fault.family));
         faults
     }
 
@@ -227,7 +230,7 @@ impl<'a> Search<'a> {
             settings.retain(|_, _| rng.random());
         }
         let alike = self.trials().filter(|trial| trial.purpose == purpose);
-        let earlier = Vec::from_iter(alike.map(|it| &it.config.settings));
+        let earlier = Vec::from_iter(alike.map(|trial| &trial.config.settings));
         settings.extend(alternatives::choose(&self.store.alternatives, &earlier, rng));
         settings.retain(|name, _| !avoided.settings.contains(name));
         settings
@@ -237,14 +240,17 @@ impl<'a> Search<'a> {
     fn cluster(&self) -> &'a SizedCluster {
         let own = &self.store.clusters[0];
         let has_failed = |cluster: &&SizedCluster| {
-            let walks = self.records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
-            let mut trials = walks.filter(|it| it.trial.config.nodes == cluster.nodes);
-            trials.any(|it| matches!(it.end(), Some(End::Unsupported { .. } | End::Failed { .. })))
+            let walks = self.records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
+            let mut trials = walks.filter(|record| record.trial.config.nodes == cluster.nodes);
+            trials.any(|record| {
+                matches!(record.end(), Some(End::Unsupported { .. } | End::Failed { .. }))
+            })
         };
         let used = |cluster: &&SizedCluster| {
             let is_own = cluster.nodes == own.nodes;
-            let time =
-                self.spent(|it| it.purpose == Purpose::Walk && it.config.nodes == cluster.nodes);
+            let time = self.spent(|trial| {
+                trial.purpose == Purpose::Walk && trial.config.nodes == cluster.nodes
+            });
             // The other sizes begin once the user's has had two walks, which even a short budget has room for.
             match cluster.replicas {
                 _ if is_own => time / OWN_SIZE_WEIGHT,
@@ -263,7 +269,8 @@ impl<'a> Search<'a> {
         let used = |group: &Vec<String>| {
             let is_open = self.least_challenged(group, cells).0 == 0;
             let size = if is_open { self.store.workloads.len() } else { group.len() };
-            self.spent(|it| it.purpose == Purpose::Walk && it.runs_any_of(group)) / size as u32
+            self.spent(|trial| trial.purpose == Purpose::Walk && trial.runs_any_of(group))
+                / size as u32
         };
         self.store.groups().into_iter().min_by_key(used).unwrap_or_default()
     }

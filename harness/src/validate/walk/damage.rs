@@ -17,14 +17,15 @@ pub(in crate::validate) const FLIP: &str = "flip";
 
 /// Damages one node after another in each way, since surviving a wipe says nothing about corruption.
 pub(super) fn of_a_minority(p: &mut Planner<'_>) {
-    p.faults.iter().filter(|it| it.family == Damage).for_each(|fault| play(p, fault, None));
+    p.faults.iter().filter(|fault| fault.family == Damage).for_each(|fault| play(p, fault, None));
 }
 
 /// Plays one experiment that damages a node in some way. Without an `option`, the fault draws the way.
 pub(super) fn play<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, option: Option<&str>) {
     let describe = |&target: &TargetRule| (fault.move_name(target), 1.0);
     let Some(target) = p.pick(Topic::Move, fault.targets.clone(), describe) else { return };
-    let (mut choice, kill) = (std::mem::take(&mut p.pending), p.cluster.plain(Crash));
+    let mut choice = std::mem::take(&mut p.pending);
+    let kill = p.cluster.plain(Crash);
     p.aim_at(target);
     let damage = damage(p, fault, target, option, kill);
     // The choice is credited to the damage itself, and not to a kill before it.
@@ -47,7 +48,8 @@ fn damage<'a>(
 ) -> PlannedFault<'a> {
     // A store that survives amnesia waits for the partners even if the spares lack what the victim had.
     let may_forget = p.cluster.survives_amnesia && target == TargetRule::FOLLOWER;
-    let (mut lag, mut option) = (None, option.map(String::from));
+    let mut lag = None;
+    let mut option = option.map(String::from);
     if let Some(kill) = kill.filter(|_| may_forget && fault.erases_data()) {
         (lag, option) = (
             Some(p.prepare(|p| p.inject(kill, TargetRule::Role(Role::Spares)))),
@@ -67,7 +69,7 @@ fn damage<'a>(
     }
     if let Some((kill, absence)) = kill.zip(absence) {
         p.optionally(|p| p.inject(kill, TargetRule::Role(Role::Partners)));
-        lag.iter().chain([&absence]).for_each(|it| p.heal(it));
+        lag.iter().chain([&absence]).for_each(|injection| p.heal(injection));
         p.write(Load::Normal, 3, 30);
         p.heal_all_but(&damage);
         p.await_ready(Role::Others);

@@ -39,7 +39,7 @@ pub(super) fn strike_storage<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, ta
 /// Completes an experiment whose fault may have cost the victim data. It returns from its disk to the spares,
 /// which lack what it had, while its partners are down.
 pub(super) fn after_storage_fault<'a>(p: &mut Planner<'a>, struck: &PlannedFault<'a>) {
-    let is_spares = |it: &&PlannedFault<'_>| it.target == TargetRule::Role(Role::Spares);
+    let is_spares = |planned: &&PlannedFault<'_>| planned.target == TargetRule::Role(Role::Spares);
     let spares = p.active.iter().find(is_spares).cloned();
     let Some(kill) = kill(p) else { return after_fault(p) };
     p.enter(ExperimentPart::Checkpoint);

@@ -19,7 +19,9 @@ pub(super) fn any(p: &mut Planner<'_>) {
 /// the baseline, every fault of a family gets its turn, and a follower's partition can have any shape.
 pub(super) fn one_of(p: &mut Planner<'_>, suits: impl Fn(&LongFault) -> bool) -> bool {
     let mut all = LongFault::all(p.cluster);
-    all.retain(|long| suits(long) && long.parts.iter().all(|it| !moves(p, *it, long).is_empty()));
+    all.retain(|long| {
+        suits(long) && long.parts.iter().all(|part| !moves(p, *part, long).is_empty())
+    });
     let describe = |long: &LongFault| {
         let takes_node_away = long.parts.iter().any(|part| part.0.is_disruptive());
         (long.name(), weight(long.target != TargetRule::FOLLOWER) * weight(takes_node_away))
@@ -56,7 +58,8 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
     p.sleep(p.timers.long());
     p.await_progress();
     // A machine wakes up before its network does, and so acts for a moment on what it knew before.
-    let sleeper = p.active.iter().find(|it| it.fault.family == FaultFamily::Suspend).cloned();
+    let sleeper =
+        p.active.iter().find(|planned| planned.fault.family == FaultFamily::Suspend).cloned();
     if let Some(sleeper) = sleeper.filter(|_| long.parts.len() > 1) {
         p.heal(&sleeper);
         p.sleep(WARM_UP);
@@ -71,13 +74,13 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
 /// Returns the moves that can be one part of a long fault.
 fn moves<'a>(p: &Planner<'a>, part: Part, long: &LongFault) -> Vec<(&'a UsableFault, TargetRule)> {
     let mut moves = Vec::new();
-    for fault in p.faults.iter().filter(|it| long.can_use(it, part)) {
+    for fault in p.faults.iter().filter(|usable| long.can_use(usable, part)) {
         moves.push((fault, long.target));
         if long.target == TargetRule::FOLLOWER {
             let cuts = fault
                 .targets
                 .iter()
-                .filter(|it| matches!(it, TargetRule::Link | TargetRule::Shape(_)));
+                .filter(|rule| matches!(rule, TargetRule::Link | TargetRule::Shape(_)));
             moves.extend(cuts.map(|&target| (fault, target)));
         }
     }

@@ -13,7 +13,7 @@ use crate::validate::cluster::{TargetRule, UsableFault};
 
 /// Shrinks the cluster and lets it grow again, with other faults before, between and after.
 pub(super) fn change(p: &mut Planner<'_>) {
-    let is_usable = |it: &&UsableFault| it.family == Membership && !it.targets.is_empty();
+    let is_usable = |fault: &&UsableFault| fault.family == Membership && !fault.targets.is_empty();
     let Some(fault) = p.faults.iter().find(is_usable) else { return };
     let is_under_fault = p.sometimes()
         && moves::make(p, Relation::AfterRecovery, None, |other, target| {
@@ -32,7 +32,7 @@ pub(super) fn change(p: &mut Planner<'_>) {
     }
     moves::carry_on(p);
     if p.coin() {
-        p.heal_where(|it| it.fault.family == Membership);
+        p.heal_where(|planned| planned.fault.family == Membership);
         let time = p.time(0.05, 2.0);
         p.sleep(time);
         moves::make(p, Relation::Overlap, None, |other, _| other.family.is_disruptive());
@@ -53,10 +53,11 @@ pub(super) fn replace_minority(p: &mut Planner<'_>) {
 
 /// Begins a removal, and mostly waits until the node is out.
 fn remove<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, relation: Relation) -> PlannedFault<'a> {
-    let is_cut_off =
-        |it: &PlannedFault<'_>| it.fault.is_between_nodes() && it.target.victim().is_some();
+    let is_cut_off = |planned: &PlannedFault<'_>| {
+        planned.fault.is_between_nodes() && planned.target.victim().is_some()
+    };
     let may_be_same = relation == Relation::Overlap && p.last.as_ref().is_some_and(is_cut_off);
-    let targets = fault.targets.iter().filter(|&&it| it != TargetRule::SameNode || may_be_same);
+    let targets = fault.targets.iter().filter(|&&rule| rule != TargetRule::SameNode || may_be_same);
     let removals = targets.map(|&target| (fault, target)).collect();
     let (_, target) = moves::pick(p, relation, removals).expect("a follower can be removed");
     p.aim_at(target);
@@ -65,7 +66,7 @@ fn remove<'a>(p: &mut Planner<'a>, fault: &'a UsableFault, relation: Relation) -
     p.running.push(removal.name.clone());
     if !p.has_majority() {
         p.wait([Condition::Fired(removal.name.clone())], p.failovers(1));
-        p.heal_where(|it| it.fault.family != Membership);
+        p.heal_where(|planned| planned.fault.family != Membership);
     } else if p.sometimes() {
         p.sleep_briefly();
         return removal;

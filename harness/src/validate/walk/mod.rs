@@ -301,7 +301,7 @@ fn add_situation(p: &mut Planner<'_>, all: &[Situation]) -> Option<&'static str>
     };
     let mut open = Vec::from_iter(all.iter().map(weigh));
     while let Some((name, _, add)) =
-        p.pick(Topic::Situation, open.clone(), |it| (it.0.into(), it.1))
+        p.pick(Topic::Situation, open.clone(), |situation| (situation.0.into(), situation.1))
     {
         // A situation is counted for whole experiments, and not for an injection.
         p.pending.clear();
@@ -311,7 +311,7 @@ fn add_situation(p: &mut Planner<'_>, all: &[Situation]) -> Option<&'static str>
         if p.injections > earlier {
             return Some(name);
         }
-        open.retain(|it| it.0 != name);
+        open.retain(|situation| situation.0 != name);
     }
     p.situation = None;
     None

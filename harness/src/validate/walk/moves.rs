@@ -95,7 +95,7 @@ pub(super) fn make(
     moves.retain(|&(fault, target)| allows(fault, target));
     let Some((fault, target)) = pick(p, relation, moves) else { return false };
     if relation == Relation::AtOnce {
-        p.heal_where(|it| !it.fault.lingers());
+        p.heal_where(|planned| !planned.fault.lingers());
         p.sleep_briefly();
     }
     p.aim_at(target);
@@ -118,7 +118,7 @@ pub(super) fn make(
         p.set_load(Load::Burst(Role::Victim));
     }
     if relation == Relation::Swap {
-        p.heal_where(|it| !it.fault.lingers() && it.name != injection.name);
+        p.heal_where(|planned| !planned.fault.lingers() && planned.name != injection.name);
     }
     keep_active(p, &injection, work, has_burst);
     true
@@ -130,7 +130,10 @@ pub(super) fn pick<'a>(
     relation: Relation,
     mut moves: Vec<(&'a UsableFault, TargetRule)>,
 ) -> Option<(&'a UsableFault, TargetRule)> {
-    let last = p.last.as_ref().map(|it| format!("{:?} on {}", it.fault.family, it.target.name()));
+    let last = p
+        .last
+        .as_ref()
+        .map(|planned| format!("{:?} on {}", planned.fault.family, planned.target.name()));
     let families = BTreeSet::from_iter(moves.iter().map(|(fault, _)| fault.family));
     let family = p.pick(Topic::Pair, families, |family| {
         let name = format!("{}, {relation:?}: {family:?}", last.as_deref().unwrap_or("Start"));
@@ -155,8 +158,9 @@ pub(super) fn on<'a>(
 /// Returns the moves that can follow the active faults. Damage and changes of membership take long,
 /// so they have situations of their own.
 fn possible<'a>(p: &Planner<'a>, relation: Relation) -> Vec<(&'a UsableFault, TargetRule)> {
-    let is_quick =
-        |it: &&UsableFault| !matches!(it.family, FaultFamily::Damage | FaultFamily::Membership);
+    let is_quick = |fault: &&UsableFault| {
+        !matches!(fault.family, FaultFamily::Damage | FaultFamily::Membership)
+    };
     let faults = p.faults.iter().filter(is_quick);
     let all = faults.flat_map(|fault| fault.targets.iter().map(move |&target| (fault, target)));
     all.filter(|&(fault, target)| is_possible(p, relation, fault, target)).collect()
@@ -184,13 +188,13 @@ fn is_possible(
                 && relation == Relation::Overlap
         }
         TargetRule::Followers | TargetRule::Majority | TargetRule::All => {
-            p.has_majority() && p.active.iter().all(|it| !it.fault.needs_own_node())
+            p.has_majority() && p.active.iter().all(|planned| !planned.fault.needs_own_node())
         }
         _ => p.has_majority(),
     };
     match relation {
         Relation::AfterRecovery | Relation::AtOnce => {
-            !needs_earlier && p.active.iter().any(|it| !it.fault.lingers())
+            !needs_earlier && p.active.iter().any(|planned| !planned.fault.lingers())
         }
         Relation::Overlap => has_place && p.active.len() + p.running.len() > 0,
         Relation::Swap => has_place && p.away() > 0 && fault.family.is_disruptive(),

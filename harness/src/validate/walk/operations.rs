@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// Leaves the store alone for a third of `time`, and then runs its operations one after another.
 /// Those that only a leader takes are left out, since they interrupt the load.
 pub(super) fn one_after_another(p: &mut Planner<'_>, time: Duration) {
-    let mut operations = moves::on(p, TargetRule::FOLLOWER, |it| it.operation.is_some());
+    let mut operations = moves::on(p, TargetRule::FOLLOWER, |fault| fault.operation.is_some());
     if operations.is_empty() {
         return;
     }

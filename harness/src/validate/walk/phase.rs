@@ -39,7 +39,8 @@ impl<'a> Phase<'a> {
     /// Returns the phases that can be brought about on a cluster.
     pub(in crate::validate) fn all(cluster: &'a SizedCluster) -> Vec<Self> {
         let [can_kill, can_cut] = [Crash, Partition].map(|family| cluster.plain(family).is_some());
-        let (is_replicated, can_elect) = (cluster.replicas > 1, cluster.can_move_leader);
+        let is_replicated = cluster.replicas > 1;
+        let can_elect = cluster.can_move_leader;
         let possible = [
             (Self::Serving, true),
             (Self::Restart, can_kill),
@@ -48,7 +49,8 @@ impl<'a> Phase<'a> {
             (Self::Election, can_kill && can_elect && cluster.replicas > 2),
             (Self::StepDown, can_cut && can_elect),
         ];
-        let mut all = Vec::from_iter(possible.into_iter().filter(|it| it.1).map(|it| it.0));
+        let mut all =
+            Vec::from_iter(possible.into_iter().filter(|entry| entry.1).map(|entry| entry.0));
         for fault in &cluster.faults {
             if fault.operation.is_some() && fault.targets != [TargetRule::Default] {
                 all.extend([false, true].map(|idle| Self::Operation { fault, idle }));
@@ -147,8 +149,11 @@ impl<'a> Phase<'a> {
             Self::Restart | Self::CatchUp => kill?,
             // Connections that merely stall deliver what a node has missed, and those that are reset do not.
             Self::Reconnect => {
-                let cuts =
-                    p.cluster.faults.iter().filter(|it| it.family == Partition && it.is_plain());
+                let cuts = p
+                    .cluster
+                    .faults
+                    .iter()
+                    .filter(|fault| fault.family == Partition && fault.is_plain());
                 cuts.choose(p.rng)?
             }
             Self::Operation { fault, idle } => {
@@ -205,7 +210,8 @@ pub(super) fn under_fault(p: &mut Planner<'_>) {
             Phase::Reconnect | Phase::StepDown if fault.family == Partition => false,
             _ => matches!(fault.family, Disk | Partition | Packets | Clock),
         };
-        meetings.extend(Phase::all(p.cluster).into_iter().filter(suits).map(|it| (fault, it)));
+        meetings
+            .extend(Phase::all(p.cluster).into_iter().filter(suits).map(|phase| (fault, phase)));
     }
     // Starts and operations are quick. On an idle store, no client's write runs into the fault first.
     let describe = |&(fault, phase): &(&UsableFault, Phase<'_>)| {

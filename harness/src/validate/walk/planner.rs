@@ -278,16 +278,16 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn heal(&mut self, injection: &PlannedFault<'_>) {
-        self.heal_where(|it| it.name == injection.name);
+        self.heal_where(|planned| planned.name == injection.name);
     }
 
     pub(super) fn heal_all_but(&mut self, injection: &PlannedFault<'_>) {
-        self.heal_where(|it| it.name != injection.name);
+        self.heal_where(|planned| planned.name != injection.name);
     }
 
     /// Heals some faults in a random order.
     pub(super) fn heal_where(&mut self, select: impl Fn(&PlannedFault<'a>) -> bool) {
-        let mut healed = Vec::from_iter(self.active.extract_if(.., |it| select(it)));
+        let mut healed = Vec::from_iter(self.active.extract_if(.., |planned| select(planned)));
         healed.shuffle(self.rng);
         for fault in healed {
             self.push(Step::heal(fault.name));
@@ -318,7 +318,7 @@ impl<'a> Planner<'a> {
 
     /// Runs each of the store's operations of one kind to its end.
     pub(super) fn run_operations(&mut self, kind: Operation, role: Role) {
-        for fault in self.cluster.faults.iter().filter(|it| it.operation == Some(kind)) {
+        for fault in self.cluster.faults.iter().filter(|fault| fault.operation == Some(kind)) {
             let on_any_node = fault.targets.contains(&TargetRule::FOLLOWER);
             self.inject(
                 fault,
@@ -470,13 +470,15 @@ impl<'a> Planner<'a> {
 
     /// Returns the first fault of a family that can hit any one node, unless this walk leaves it out.
     pub(super) fn plain(&self, family: FaultFamily) -> Option<&'a UsableFault> {
-        self.faults.iter().find(|it| it.is_plain() && it.family == family && !it.targets.is_empty())
+        self.faults
+            .iter()
+            .find(|fault| fault.is_plain() && fault.family == family && !fault.targets.is_empty())
     }
 
     /// The number of replicas that the active faults have taken out of service.
     pub(super) fn away(&self) -> usize {
-        let away = self.active.iter().filter(|it| !it.fault.lingers());
-        away.map(|it| it.target.size(self.cluster.replicas)).sum()
+        let away = self.active.iter().filter(|planned| !planned.fault.lingers());
+        away.map(|planned| planned.target.size(self.cluster.replicas)).sum()
     }
 
     pub(super) fn has_majority(&self) -> bool {

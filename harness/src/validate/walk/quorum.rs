@@ -28,7 +28,7 @@ pub(super) fn succession(p: &mut Planner<'_>) {
     let Some((work, _)) = p.pick(Topic::Parameter, works, describe) else { return };
     let mut relation = Relation::AfterRecovery;
     for _ in 0..p.count(3, 10) {
-        let Ok(&(family, _)) = families.choose_weighted(p.rng, |it| it.1) else { return };
+        let Ok(&(family, _)) = families.choose_weighted(p.rng, |entry| entry.1) else { return };
         moves::make(p, relation, work, |fault, target| {
             fault.is_plain() && fault.family == family && target == TargetRule::LEADER
         });
@@ -74,7 +74,7 @@ pub(super) fn outage(p: &mut Planner<'_>) {
         return;
     }
     // The one node that is left goes before the others return.
-    let mut swaps = moves::on(p, TargetRule::Majority, |it| it.family.is_disruptive());
+    let mut swaps = moves::on(p, TargetRule::Majority, |fault| fault.family.is_disruptive());
     swaps.retain(|_| p.away() < p.cluster.replicas);
     if let Some(&(fault, _)) = swaps.choose(p.rng).filter(|_| !p.sometimes()) {
         let last = p.optionally(|p| p.inject(fault, TargetRule::FOLLOWER));
@@ -107,7 +107,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     p.write(Load::Normal, 3, 100);
     for _ in 0..p.count(1, 4) {
         if !(p.sometimes() && p.optionally(crash_points::strike_at_work)) {
-            trouble_victim(p, is_bare_quorum, |it| it.leaves_machine_up() || it.is_event);
+            trouble_victim(p, is_bare_quorum, |fault| fault.leaves_machine_up() || fault.is_event);
         }
         p.heal_all_but(&lag);
         p.await_ready(Role::Victim);
@@ -122,7 +122,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
     // Memory may hold what the disk lacks: while the disk fails, or just before a sync.
     if p.sometimes() {
         // Healing a disk that has failed restarts its node.
-        trouble_victim(p, true, |it| it.family == Disk && it.leaves_machine_up());
+        trouble_victim(p, true, |fault| fault.family == Disk && fault.leaves_machine_up());
     } else if let Some(power_loss) = p.plain(PowerLoss).filter(|_| !p.sometimes()) {
         if power_loss.at_crash_points && !p.sometimes() {
             p.write(Load::Full, 3, 50);

@@ -84,7 +84,8 @@ fn inventory_is_enough_for_plain_ssh() {
     let text = |key: &str| inventory[key].as_str().unwrap().to_string();
     let node = &inventory["nodes"][0];
     assert_eq!((node["name"].as_str(), inventory["port"].as_integer()), (Some("n1"), Some(22)));
-    let (user, hosts) = (text("user"), format!("UserKnownHostsFile={}", text("known_hosts")));
+    let user = text("user");
+    let hosts = format!("UserKnownHostsFile={}", text("known_hosts"));
     let address = node["addr"].as_str().unwrap();
     let login = [
         "ssh",

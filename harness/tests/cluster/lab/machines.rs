@@ -111,7 +111,8 @@ fn outage_expires_unless_renewed() {
     let hub = Hub::enter().unwrap();
     let lab = lab(&hub, 2);
     let short = Duration::from_secs(2);
-    let (one, two) = (control(&lab, "n1"), control(&lab, "n2"));
+    let one = control(&lab, "n1");
+    let two = control(&lab, "n2");
     one.request(Action::PowerOff(short, String::new())).unwrap();
     two.request(Action::PowerOff(short, String::new())).unwrap();
     for held in [&one, &two] {

@@ -120,7 +120,8 @@ fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
 #[test]
 fn in_the_container_new_files_belong_to_the_owner_of_the_volume() {
     let sandbox = Sandbox::new();
-    let (dir, older) = (sandbox.dir.path(), sandbox.write("older", ""));
+    let dir = sandbox.dir.path();
+    let older = sandbox.write("older", "");
     // Files that were created within two seconds before the command count as its own.
     std::thread::sleep(Duration::from_secs(3));
     std::os::unix::fs::chown(dir, Some(1234), Some(1235)).unwrap();

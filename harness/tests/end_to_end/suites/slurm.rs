@@ -63,10 +63,13 @@ fn node_that_has_open(file: &Path) -> String {
     let node = |process: &Path| {
         let environment = std::fs::read(process.join("environ")).ok()?;
         let environment = String::from_utf8_lossy(&environment);
-        environment.split('\0').find_map(|it| it.strip_prefix("SLURMD_NODENAME=")).map(String::from)
+        environment
+            .split('\0')
+            .find_map(|variable| variable.strip_prefix("SLURMD_NODENAME="))
+            .map(String::from)
     };
     let processes = entries(Path::new("/proc"));
-    processes.iter().filter(|it| has_open(it)).find_map(|it| node(it)).unwrap()
+    processes.iter().filter(|process| has_open(process)).find_map(|process| node(process)).unwrap()
 }
 
 #[test]
@@ -101,7 +104,8 @@ fn a_validation_goes_on_when_one_of_its_two_workers_is_lost() {
 fn cells_run_as_array_tasks_and_an_interrupt_cancels_them() {
     let sandbox = Sandbox::new();
     let slurm = Slurm::start(&sandbox);
-    let (file, run) = (|name| sandbox.dir.path().join(name), |words: &str| slurm.run(words));
+    let file = |name| sandbox.dir.path().join(name);
+    let run = |words: &str| slurm.run(words);
     let suite = format!("{} suite run s.toml --executor slurm", env!("CARGO_BIN_EXE_deposed"));
 
     sandbox.write_suite(&format!("cells = [{{ seeds = 2 }}, {CANARY}]"));

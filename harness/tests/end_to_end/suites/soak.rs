@@ -146,7 +146,7 @@ fn twenty_nights_need_nobody() {
             assert_eq!(own.len(), 1, "night {number} is {status}");
         }
         let is_invalid =
-            |run: &RunDir| run.results().is_ok_and(|it| it.verdict == Verdict::Invalid);
+            |run: &RunDir| run.results().is_ok_and(|results| results.verdict == Verdict::Invalid);
         if RunDir::all(&dir).iter().any(is_invalid) {
             assert!(own[0].contains("safety was violated"), "{}", own[0]);
         }

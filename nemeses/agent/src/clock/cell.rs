@@ -189,7 +189,8 @@ impl ClockCell {
         let mut wall = None;
         for kind in ClockKind::ALL {
             for &id in kind.ids() {
-                let (old, base_ns) = (self.read(id)?, kernel_ns(id));
+                let old = self.read(id)?;
+                let base_ns = kernel_ns(id);
                 let new =
                     change(kind, Setting { offset_ns: old.offset_at(base_ns), base_ns, ..old });
                 self.0.write_all_at(new.to_bytes().as_flattened(), position(id))?;

@@ -239,7 +239,8 @@ impl Waiter {
         let Some(timeout) = Timeout::of(tid, self.number, arguments) else { return Ok(()) };
         let argument = arguments[timeout.argument];
         let Some(time_ns) = timeout.read(tid, argument) else { return Ok(()) };
-        let (setting, kernel_now_ns) = (cell.setting(timeout.clock)?, kernel_ns(timeout.clock));
+        let setting = cell.setting(timeout.clock)?;
+        let kernel_now_ns = kernel_ns(timeout.clock);
         let now_ns = kernel_now_ns + setting.offset_at(kernel_now_ns);
         let deadline_ns = match resumed {
             _ if timeout.is_absolute => time_ns,

@@ -42,8 +42,10 @@ impl Primitive for Clock {
     }
 
     fn prove(&self, clocks: &KeptClocks) -> Result<Observation> {
-        let (processes, mut holds) = (clocks.processes(), true);
-        let (mut parts, mut figures) = (Vec::new(), json!({ "asked": self.change }));
+        let processes = clocks.processes();
+        let mut holds = true;
+        let mut parts = Vec::new();
+        let mut figures = json!({ "asked": self.change });
         for kind in self.moved() {
             let setting = clocks.setting(kind)?;
             holds &= !setting.is_true() && setting == self.change.applied_to(kind, setting);

@@ -178,7 +178,8 @@ impl Tracer {
             }
             _ => {}
         }
-        let (is_detaching, mut is_restarting) = (self.state == State::Detaching, false);
+        let is_detaching = self.state == State::Detaching;
+        let mut is_restarting = false;
         if let Some(Some(waiter)) = self.threads.get_mut(&tid) {
             let stop = if event == Event::Syscall {
                 ptrace::syscall_stop(tid)?

@@ -144,7 +144,8 @@ impl FileChoice {
 
 /// Lists the files below a directory as sorted relative paths.
 fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut files, mut dirs) = (Vec::new(), vec![dir.to_owned()]);
+    let mut files = Vec::new();
+    let mut dirs = vec![dir.to_owned()];
     while let Some(next) = dirs.pop() {
         for entry in fs::read_dir(next)? {
             let (entry, path) = entry.map(|entry| (entry.file_type(), entry.path()))?;
@@ -203,9 +204,11 @@ fn used(file: &File) -> io::Result<u64> {
 /// number that has become another, so half of the flips look for a digit, and keep it a digit.
 /// Pages are padded with zeroes, so a zero is taken only if the draws find nothing else.
 fn draw_flip(file: &File, used: u64, rng: &mut Rng) -> io::Result<(u64, u8)> {
-    let (wants_digit, mut found) = (rng.bool(), used - 1);
+    let wants_digit = rng.bool();
+    let mut found = used - 1;
     for _ in 0..1000 {
-        let (offset, mut byte) = (rng.u64(..used), [0]);
+        let offset = rng.u64(..used);
+        let mut byte = [0];
         file.read_exact_at(&mut byte, offset)?;
         if wants_digit && byte[0].is_ascii_digit() {
             return Ok((offset, 1));
@@ -284,7 +287,8 @@ impl DamageUndo {
     /// Backs up and corrupts the data. The store must be stopped.
     fn damage(&self, Damage { corruption, choice, seed, .. }: &Damage) -> io::Result<()> {
         fs::create_dir_all(&self.backup)?;
-        let (all, rng) = (files_below(&self.data)?, &mut Rng::with_seed(*seed));
+        let all = files_below(&self.data)?;
+        let rng = &mut Rng::with_seed(*seed);
         let pattern = match corruption {
             Corruption::Wipe if all.iter().all(|file| choice.spares(file)) => {
                 return Err(io::Error::other("the store has no file there"));
@@ -309,7 +313,8 @@ impl DamageUndo {
         let open = File::options().read(true).write(true).open(&file)?;
         copy(&open, &self.old_file())?;
         self.copy_directory(&all)?;
-        let (used, written) = (used(&open)?, open.metadata()?.modified()?);
+        let used = used(&open)?;
+        let written = open.metadata()?.modified()?;
         if let Corruption::Flip { .. } = corruption {
             let (offset, bit) = draw_flip(&open, used, rng)?;
             let was = byte_at(&file, offset)?;
@@ -319,7 +324,8 @@ impl DamageUndo {
         } else {
             // Every order of magnitude is as likely, from one byte to the whole file.
             let lost = ((used + 1) as f64).powf(rng.f64()) as u64;
-            let (was, is) = (length(&file)?, used - lost.clamp(1, used));
+            let was = length(&file)?;
+            let is = used - lost.clamp(1, used);
             self.record(&Change::Length { file, kind, written, was, is })?;
             open.set_len(is)?;
         }
@@ -331,7 +337,8 @@ impl DamageUndo {
     /// the one original would then not fit them. That has to do if the directory is large, or if
     /// its entries cannot be moved to the backup.
     fn copy_directory(&self, files: &[PathBuf]) -> io::Result<()> {
-        let (device, mut bytes) = (fs::metadata(&self.backup)?.dev(), 0);
+        let device = fs::metadata(&self.backup)?.dev();
+        let mut bytes = 0;
         for file in files {
             let found = fs::metadata(self.data.join(file))?;
             bytes += found.blocks() * 512;
@@ -473,7 +480,9 @@ impl Primitive for Damage {
             return Err(refused(&"it is a mount point; let the store use a subdirectory"));
         }
         let backup = beside.join(format!(".deposed-backup-{}", name.display()));
-        let (stop, start, runs) = (self.stop.clone(), self.start.clone(), self.runs.clone());
+        let stop = self.stop.clone();
+        let start = self.start.clone();
+        let runs = self.runs.clone();
         Ok(DamageUndo { data, backup, stop, start, runs })
     }
 
@@ -563,7 +572,8 @@ mod tests {
             [Corruption::Flip { files: files() }, Corruption::Truncate { files: files() }]
         {
             let dir = tempfile::tempdir().unwrap();
-            let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
+            let data = dir.path().join("data");
+            let backup = dir.path().join("backup");
             fs::create_dir(&data).unwrap();
             fs::write(data.join("log"), "12345678").unwrap();
             let [stop, start, runs] = [(); 3].map(|()| Steps::default());

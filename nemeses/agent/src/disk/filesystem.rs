@@ -124,7 +124,8 @@ impl FileSystem {
             .filter(|line| path.starts_with(&line.point))
             .max_by_key(|line| line.point.len())
             .ok_or("it is on no file system")?;
-        let (point, kind) = (found.point.clone(), found.kind);
+        let point = found.point.clone();
+        let kind = found.kind;
         if point == "/" || found.root != "/" {
             return Err(format!(
                 "{} is on a shared file system; give the store a dedicated file system",

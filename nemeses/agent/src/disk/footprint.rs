@@ -124,7 +124,8 @@ mod tests {
             file.set_modified(modified).unwrap();
             file
         };
-        let (before, after) = (SystemTime::UNIX_EPOCH, SystemTime::now() + TICK * 2);
+        let before = SystemTime::UNIX_EPOCH;
+        let after = SystemTime::now() + TICK * 2;
         drop((create("config", before), create(".deposed-probe", after)));
         assert!(!footprint.observe().holds);
         let open = create("sub/wal", before);

@@ -54,7 +54,8 @@ impl DiskFullUndo {
     /// Extends the filler file until no space is left.
     fn fill(&self) -> io::Result<()> {
         let file = File::options().create(true).append(true).open(self.filler())?;
-        let (mut chunk, mut length) = (MAX_CHUNK, file.metadata()?.len());
+        let mut chunk = MAX_CHUNK;
+        let mut length = file.metadata()?.len();
         while chunk >= MIN_CHUNK {
             match fallocate(&file, FallocateFlags::empty(), length as i64, chunk as i64) {
                 Ok(()) => length += chunk,

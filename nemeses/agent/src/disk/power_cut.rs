@@ -156,7 +156,7 @@ impl PowerCut {
     fn kill(&self) -> Result<()> {
         // A fast disk syncs in the time that it takes to read `/proc`, so all lookups come first.
         let processes = process_tree::with_descendants(&self.processes);
-        let recipients = Vec::from_iter(processes.iter().filter_map(|it| it.recipient()));
+        let recipients = Vec::from_iter(processes.iter().filter_map(|process| process.recipient()));
         for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
             recipients.iter().try_for_each(|recipient| recipient.send(signal))?;
         }
@@ -209,7 +209,8 @@ impl Primitive for PowerCut {
         let mut written_back = 0;
         if let Some(seed) = self.partial {
             self.kill()?;
-            let (root, rng) = (&undo.file_system.point, &mut fastrand::Rng::with_seed(seed));
+            let root = &undo.file_system.point;
+            let rng = &mut fastrand::Rng::with_seed(seed);
             written_back =
                 Inventory::of(root).write_back_some(root, rng).map_err(undo.failed("write to"))?;
             // This commits the journal, so all names survive, whether or not their data does.
@@ -219,7 +220,8 @@ impl Primitive for PowerCut {
         fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))?;
         self.kill()?;
         undo.file_system.shut_down().map_err(undo.failed("shut down"))?;
-        let (cut, before) = (SystemTime::now(), Inventory::of(&self.data));
+        let cut = SystemTime::now();
+        let before = Inventory::of(&self.data);
         undo.remount()?;
         let losses = before.losses(&Inventory::of(&self.data), cut);
         files::write_json(&undo.outcome, &Outcome { written_back, losses })

@@ -52,7 +52,8 @@ impl Reach {
     fn open_file(&self) -> Option<PathBuf> {
         let links = descriptors(&self.processes).chain(self.shared_mappings());
         links.filter(|link| is_written(link)).find_map(|link| {
-            let (path, file) = (fs::read_link(&link).ok()?, fs::metadata(&link).ok()?);
+            let path = fs::read_link(&link).ok()?;
+            let file = fs::metadata(&link).ok()?;
             self.is_beyond(&path, &file).then_some(path)
         })
     }
@@ -73,7 +74,8 @@ impl Reach {
     }
 
     fn changed_in_volume(&self) -> Option<PathBuf> {
-        let (dir, started) = (self.image.as_ref()?, start_time(&self.processes)?);
+        let dir = self.image.as_ref()?;
+        let started = start_time(&self.processes)?;
         // Mounts are invisible from here, so this finds only what the image itself holds.
         let root = dir.join("root");
         let in_image = |path: &Path| Path::new("/").join(path.strip_prefix(&root).unwrap_or(path));

@@ -21,7 +21,8 @@ pub(super) struct Inventory(BTreeMap<PathBuf, fs::Metadata>);
 impl Inventory {
     /// Lists what it can. After a shutdown, ext4 still answers from memory, and XFS does not.
     pub(super) fn of(root: &Path) -> Self {
-        let (mut files, mut pending) = (BTreeMap::new(), vec![PathBuf::new()]);
+        let mut files = BTreeMap::new();
+        let mut pending = vec![PathBuf::new()];
         while let Some(dir) = pending.pop() {
             for entry in fs::read_dir(root.join(&dir)).into_iter().flatten().flatten() {
                 let name = entry.file_name();
@@ -40,7 +41,8 @@ impl Inventory {
     /// with their ages at the time of the `cut`. A change that was lost inside a file does not show.
     pub(super) fn losses(&self, later: &Self, cut: SystemTime) -> Vec<String> {
         let describe = |(path, before): (&PathBuf, &fs::Metadata)| {
-            let (name, length) = (path.display(), before.len());
+            let name = path.display();
+            let length = before.len();
             let (loss, survivor) = match later.0.get(path) {
                 None => (format!("{name} ({length} bytes) is gone"), None),
                 Some(after) if after.ino() != before.ino() => {
@@ -105,7 +107,8 @@ pub(super) fn summarize(losses: &[String]) -> String {
 
 /// Returns the least number up to `most` that is enough, or `most`.
 fn shortest_prefix(most: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
-    let (mut too_short, mut enough) = (0, most);
+    let mut too_short = 0;
+    let mut enough = most;
     while enough - too_short > 1 {
         let middle = too_short.midpoint(enough);
         if is_enough(middle) { enough = middle } else { too_short = middle }
@@ -117,7 +120,8 @@ fn shortest_prefix(most: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
 fn dirty_pages(file: &File, pages: u64) -> u64 {
     /// The number of cachestat(2) on all architectures, which the `libc` crate lacks.
     const SYS_CACHESTAT: libc::c_long = 451;
-    let (range, mut counts) = ([0, pages * PAGE], [0_u64; 5]);
+    let range = [0, pages * PAGE];
+    let mut counts = [0_u64; 5];
     #[expect(unsafe_code, reason = "no library wraps cachestat")]
     // SAFETY: the kernel reads two numbers and writes five, which all outlive the call.
     let result = unsafe {

@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn users_and_groups_are_names_or_numbers() {
-        let (passwd, group) = ("db:x:70:71::/home/db:/bin/sh\n", "db:x:71:\ntls:x:9:web,db\n");
+        let passwd = "db:x:70:71::/home/db:/bin/sh\n";
+        let group = "db:x:71:\ntls:x:9:web,db\n";
         let find = |spec| {
             Account::find(spec, passwd, group).map(|one| (one.uid, one.gid, one.groups, one.home))
         };

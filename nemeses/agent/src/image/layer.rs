@@ -69,7 +69,8 @@ struct Written(BTreeSet<PathBuf>);
 impl Written {
     fn apply(&mut self, name: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
         let path = locate(name)?;
-        let (parent, file) = (path.parent().unwrap_or(&path), path.file_name().unwrap_or_default());
+        let parent = path.parent().unwrap_or(&path);
+        let file = path.file_name().unwrap_or_default();
         if file == OPAQUE_WHITEOUT {
             return self.hide_contents(parent);
         }

@@ -162,8 +162,10 @@ impl Cut {
         if sources.is_empty() {
             return Vec::new();
         }
-        let mut rules = Vec::from_iter(self.exemptions.iter().filter_map(|it| it.rule(family)));
-        let (mut tcp, mut other) = ("DROP", "DROP");
+        let mut rules =
+            Vec::from_iter(self.exemptions.iter().filter_map(|exemption| exemption.rule(family)));
+        let mut tcp = "DROP";
+        let mut other = "DROP";
         if self.action == BlockAction::Reject {
             (tcp, other) = ("REJECT --reject-with tcp-reset", "REJECT");
             // When both ends reject, each must still receive the other's rejections.

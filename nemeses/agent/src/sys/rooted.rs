@@ -16,7 +16,9 @@ pub(crate) fn below(root: &Path, path: &Path) -> PathBuf {
 /// path in that view. Parts that do not exist are kept.
 pub(crate) fn resolve(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let reversed = |path: &Path| Vec::from_iter(path.iter().rev().map(OsString::from));
-    let (mut resolved, mut pending, mut links) = (PathBuf::from("/"), reversed(path), 0);
+    let mut resolved = PathBuf::from("/");
+    let mut pending = reversed(path);
+    let mut links = 0;
     while let Some(part) = pending.pop() {
         if part == ".." {
             resolved.pop();

@@ -203,7 +203,8 @@ fn tcp_sockets(states: u32) -> io::Result<Vec<TcpSocket>> {
 }
 
 fn dump(family: i32, states: u32) -> io::Result<Vec<TcpSocket>> {
-    let (kind, protocol) = (SockType::Datagram, SockProtocol::NetlinkSockDiag);
+    let kind = SockType::Datagram;
+    let protocol = SockProtocol::NetlinkSockDiag;
     let netlink = socket(AddressFamily::Netlink, kind, SockFlag::SOCK_CLOEXEC, protocol)?;
     let mut request = Vec::new();
     request.extend(((HEADER_LENGTH + REQUEST_LENGTH) as u32).to_ne_bytes());

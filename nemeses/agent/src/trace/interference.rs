@@ -165,7 +165,8 @@ impl PendingWrite {
             true => offset,
             false => io::Seek::stream_position(&mut &file).ok()?,
         };
-        let (offset, file_length) = (offset as usize, file_length as usize);
+        let offset = offset as usize;
+        let file_length = file_length as usize;
         let extent = Extent { offset, length: bytes.len(), file_length };
         Some(Self { file, flags, is_positioned, bytes, extent })
     }

@@ -58,7 +58,8 @@ impl Listing {
     /// all lines are included.
     pub(super) fn points(&self) -> Vec<SeenPoint> {
         let only_logs = self.positions.keys().all(is_log);
-        let is_listed = |it: &&Entry| only_logs || it.borders_change || !is_log(&it.seen.point);
+        let is_listed =
+            |entry: &&Entry| only_logs || entry.borders_change || !is_log(&entry.seen.point);
         self.entries.iter().filter(is_listed).map(|entry| entry.seen.clone()).collect()
     }
 }

@@ -179,7 +179,8 @@ impl Decoder {
 
     /// Returns the kinds of I/O that such a thread is about to perform on the data directory.
     pub(super) fn io_kinds(&self, tid: Tid, number: u64, arguments: [u64; 6]) -> &[IoKind] {
-        let (thread, fd) = (Thread(tid), arguments[0]);
+        let thread = Thread(tid);
+        let fd = arguments[0];
         if self.wanted.is_none() && READS.contains(&(number as libc::c_long)) {
             let path = thread.descriptor(fd).and_then(|path| self.shorten(&path));
             let is_on_data = path.is_some_and(|path| !path.starts_with('/'));

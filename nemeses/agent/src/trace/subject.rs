@@ -76,7 +76,9 @@ fn string_literal(text: &str) -> &str {
 
 /// Replaces everything in brackets or quotes by `#`: thread names, source locations and values.
 fn without_asides(text: &str) -> String {
-    let (mut result, mut depth, mut quote) = (String::new(), 0_u32, None);
+    let mut result = String::new();
+    let mut depth = 0_u32;
+    let mut quote = None;
     for c in text.chars() {
         match c {
             _ if quote.is_some() => quote = quote.filter(|&open| open != c),

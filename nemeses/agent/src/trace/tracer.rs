@@ -33,7 +33,9 @@ pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
     tracer.save(&tracer.state())?;
     let (sender, attached) = mpsc::channel();
     for service in &trace.services {
-        let (tracer, service, sender) = (tracer.clone(), service.clone(), sender.clone());
+        let tracer = tracer.clone();
+        let service = service.clone();
+        let sender = sender.clone();
         std::thread::spawn(move || {
             if let Err(error) = tracer.follow(&service, || drop(sender.send(Ok(())))) {
                 tracer.state().report.failure = Some(error.to_string());
@@ -207,14 +209,15 @@ impl Tracer {
     /// exit is then the next event.
     fn handle(&self, tid: Tid, event: Event, decoder: &Decoder) -> Result<()> {
         let stop = (event == Event::Syscall).then(|| ptrace::syscall_stop(tid).ok()).flatten();
-        let (mut operation, disturbed) = (None, self.action.disturbed_io());
+        let mut operation = None;
+        let disturbed = self.action.disturbed_io();
         if let Some(SyscallStop::Entry { number, arguments }) = stop {
             if disturbed.is_empty() {
                 operation = decoder.decode(tid, number, arguments);
             } else if decoder
                 .io_kinds(tid, number, arguments)
                 .iter()
-                .any(|it| disturbed.contains(it))
+                .any(|kind| disturbed.contains(kind))
             {
                 return self.disturb(tid);
             }
@@ -348,7 +351,8 @@ impl Tracer {
         // gets past its next system call meanwhile.
         self.save(state).inspect_err(|_| state.report.hit = None)?;
         let failed = |error| AgentError::new(format!("act on thread {tid}"), error);
-        let interfered = interference.map_or(Ok(()), |it| it.apply(tid)).map_err(failed);
+        let interfered =
+            interference.map_or(Ok(()), |interference| interference.apply(tid)).map_err(failed);
         match self.action {
             Action::Kill { .. } => {
                 for thread in &state.report.threads {

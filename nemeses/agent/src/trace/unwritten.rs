@@ -43,7 +43,8 @@ impl Unwritten {
             return None;
         }
         let file = File::options().write(true).open(format!("/proc/{tid}/fd/{fd}")).ok()?;
-        let (mut blocks, mut from) = (Vec::new(), 0);
+        let mut blocks = Vec::new();
+        let mut from = 0;
         while let Some((extent, flags)) = next_extent(&file, from) {
             from = extent.end;
             if flags & NOT_ON_DISK != 0 {

@@ -84,7 +84,8 @@ impl FileQuery {
         let chunks = self.reads.iter().map(|read| {
             let FileRead { path, offset, unless } = read.as_ref()?;
             stamps.get(path).filter(|stamp| Some(**stamp) != *unless)?;
-            let (mut file, mut bytes) = (File::open(path).ok()?, Vec::new());
+            let mut file = File::open(path).ok()?;
+            let mut bytes = Vec::new();
             file.seek(SeekFrom::Start(*offset)).ok()?;
             file.take(READ_BYTES_MIN.max(left / 2)).read_to_end(&mut bytes).ok()?;
             left = left.saturating_sub(bytes.len() as u64);

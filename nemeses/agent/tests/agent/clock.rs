@@ -75,8 +75,10 @@ impl Store {
     #[track_caller]
     fn assert_ahead(&mut self, by: i64) {
         // The last two clocks stand still while the CPU that keeps the time is not scheduled.
-        let (coarse, before) = (kernel_ns(ClockId::CLOCK_REALTIME_COARSE), now_ns());
-        let (reported, after) = (self.ask(), now_ns());
+        let coarse = kernel_ns(ClockId::CLOCK_REALTIME_COARSE);
+        let before = now_ns();
+        let reported = self.ask();
+        let after = now_ns();
         let earliest = [before, before, coarse, coarse];
         for ((reported, rounded), earliest) in reported.iter().zip(RESOLUTION).zip(earliest) {
             let possible = earliest + by - rounded..=after + by;
@@ -127,7 +129,9 @@ const fn jump(seconds: i64) -> ClockChange {
 
 #[test]
 fn a_jump_affects_only_the_store_and_is_undone() {
-    let (mut node, mut store, mut bystander) = (Node::new(), Store::wall(""), Store::wall(""));
+    let mut node = Node::new();
+    let mut store = Store::wall("");
+    let mut bystander = Store::wall("");
     store.keep_time(&mut node);
     let unread = change_clocks(&mut node, jump(-600)).summary;
     assert_eq!(unread, "jump in 1 process: wall clock -600.000 s (read by 0)");
@@ -143,7 +147,8 @@ fn a_jump_affects_only_the_store_and_is_undone() {
 
 #[test]
 fn busy_threads_and_signal_handlers_survive_patching() {
-    let (mut node, mut store) = (Node::new(), Store::wall("spin=3"));
+    let mut node = Node::new();
+    let mut store = Store::wall("spin=3");
     for round in 1..=10 {
         let seconds = (2 * round - 11) * 1000;
         store.keep_time(&mut node);
@@ -171,7 +176,9 @@ fn children_and_new_programs_have_the_same_clock_from_their_start() {
 
 #[test]
 fn a_newcomer_is_taken_on_and_does_not_run_while_its_clock_stands_still() {
-    let (mut node, first, mut newcomer) = (Node::new(), Store::wall(""), Store::wall(""));
+    let mut node = Node::new();
+    let first = Store::wall("");
+    let mut newcomer = Store::wall("");
     first.keep_time(&mut node);
     change_clocks(&mut node, STANDSTILL);
     drop(first);
@@ -190,7 +197,8 @@ fn a_newcomer_is_taken_on_and_does_not_run_while_its_clock_stands_still() {
 
 #[test]
 fn a_paused_process_stays_paused() {
-    let (mut node, mut store) = (Node::new(), Store::wall(""));
+    let mut node = Node::new();
+    let mut store = Store::wall("");
     store.pause(&mut node);
     store.keep_time(&mut node);
     change_clocks(&mut node, jump(1));
@@ -208,13 +216,15 @@ fn a_suspend_stops_the_monotonic_clock_and_perhaps_the_boot_clock() {
     let program =
         "import sys, time\nfor _ in sys.stdin: print(*map(time.clock_gettime_ns, (0, 1, 7)))";
     for stops_boot_clock in [false, true] {
-        let (mut node, mut store) =
-            (Node::new(), Store::new(&format!("exec python3 -uc '{program}'")));
+        let mut node = Node::new();
+        let mut store = Store::new(&format!("exec python3 -uc '{program}'"));
         store.ask();
         store.keep_time(&mut node);
         let lost_ns = store.suspend(&mut node, ClockChange::Standstill { stops_boot_clock });
         assert!(lost_ns >= SECOND / 2);
-        let (before, reported, after) = (CLOCKS.map(kernel_ns), store.ask(), CLOCKS.map(kernel_ns));
+        let before = CLOCKS.map(kernel_ns);
+        let reported = store.ask();
+        let after = CLOCKS.map(kernel_ns);
         for (clock, has_stopped) in [false, true, stops_boot_clock].into_iter().enumerate() {
             assert!(reported[clock] <= after[clock] - if has_stopped { SECOND / 2 } else { 0 });
             assert!(has_stopped || reported[clock] >= before[clock]);
@@ -224,7 +234,8 @@ fn a_suspend_stops_the_monotonic_clock_and_perhaps_the_boot_clock() {
 
 /// Takes one of the `waits` programs through each kind of fault. By its own clock, no wait may end early.
 fn assert_waits_follow_the_clock(script: &str) {
-    let (mut node, mut store) = (Node::new(), Store::new(script));
+    let mut node = Node::new();
+    let mut store = Store::new(script);
     let mut latest_ns = store.times()[1];
     let mut count_early = |store: &mut Store, waits| {
         let is_early = |_: &usize| {
@@ -285,7 +296,8 @@ fn waits_follow_the_clock_in_go_and_java() {
 fn a_wait_on_the_wall_clock_ends_when_that_clock_says_so() {
     let program = "use threads; use threads::shared; use Time::HiRes qw(time); $| = 1; my $lock :shared; lock $lock; \
         while (<STDIN>) { my $end = time + 0.05; cond_timedwait $lock, $end; printf qq(%d\\n), (time - $end) * 1e6 + 1 }";
-    let (mut node, mut store) = (Node::new(), Store::new(&format!("exec perl -e '{program}'")));
+    let mut node = Node::new();
+    let mut store = Store::new(&format!("exec perl -e '{program}'"));
     store.ask();
     store.keep_time(&mut node);
     for seconds in [-86_400, 86_400] {
@@ -297,10 +309,13 @@ fn a_wait_on_the_wall_clock_ends_when_that_clock_says_so() {
 
 #[test]
 fn system_calls_that_read_the_wall_clock_agree_with_it() {
-    let (mut node, mut store) = (Node::new(), Store::calls("readings"));
+    let mut node = Node::new();
+    let mut store = Store::calls("readings");
     store.keep_time(&mut node);
     change_clocks(&mut node, jump(600));
-    let (before, readings, after) = (now_ns(), store.ask(), now_ns());
+    let before = now_ns();
+    let readings = store.ask();
+    let after = now_ns();
     for reading in readings {
         assert!((before - 1000..=after).contains(&(reading - 600 * SECOND)), "{reading}");
     }
@@ -308,7 +323,8 @@ fn system_calls_that_read_the_wall_clock_agree_with_it() {
 
 #[test]
 fn a_file_keeps_the_time_that_the_clock_showed_when_it_was_written() {
-    let (mut node, mut store) = (Node::new(), Store::calls("files"));
+    let mut node = Node::new();
+    let mut store = Store::calls("files");
     store.keep_time(&mut node);
     let mut known = store.ask().split_off(2);
     let mut write_file = |store: &mut Store, offset_ns: i64| {
@@ -330,7 +346,8 @@ fn a_file_keeps_the_time_that_the_clock_showed_when_it_was_written() {
 
 #[test]
 fn what_is_left_of_a_wait_counts_down_by_the_own_clock() {
-    let (mut node, mut store) = (Node::new(), Store::calls("remainders"));
+    let mut node = Node::new();
+    let mut store = Store::calls("remainders");
     store.keep_time(&mut node);
     for rate_ppm in [-5e5, 100.0, 5e5] {
         change_clocks(&mut node, ClockChange::Drift { rate_ppm });
@@ -343,7 +360,8 @@ fn what_is_left_of_a_wait_counts_down_by_the_own_clock() {
 
 #[test]
 fn the_watchdog_restores_the_clock() {
-    let (mut node, mut store) = (Node::new(), Store::wall(""));
+    let mut node = Node::new();
+    let mut store = Store::wall("");
     store.keep_time(&mut node);
     change_clocks(&mut node, jump(70));
     node.renew(Duration::from_secs(1));
@@ -356,7 +374,8 @@ fn the_watchdog_restores_the_clock() {
 
 #[test]
 fn a_frozen_process_survives_a_patch_that_it_cannot_take() {
-    let (mut node, mut store) = (Node::new(), Store::wall(""));
+    let mut node = Node::new();
+    let mut store = Store::wall("");
     let pid = store.child.id().to_string();
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap();
     let mount = mounts.lines().find(|line| line.contains(" cgroup2 ")).expect("cgroup v2");

@@ -26,7 +26,8 @@ struct Ping {
 
 impl Link {
     fn new() -> Self {
-        let (here, there) = (Namespace::new(), Namespace::new());
+        let here = Namespace::new();
+        let there = Namespace::new();
         let link = format!("ip link add eth0 type veth peer name eth0 netns {}", there.pid);
         here.sh(&link);
         for (place, [v4, v6]) in [(&here, HERE), (&there, PEER)] {

@@ -247,7 +247,8 @@ fn the_original_data_comes_back_whether_or_not_the_store_fails() {
     let whole = |machine: &Machine| {
         machine.sh("cd data; cat store/file; echo; cat store/other; ls -A | grep deposed")
     };
-    let (mut flips, mut ends) = (Vec::new(), Vec::new());
+    let mut flips = Vec::new();
+    let mut ends = Vec::new();
     for seed in 0..4 {
         node.apply(damage(&machine, Corruption::Flip { files: "f*".into() }, seed));
         flips.push(machine.sh("cksum <data/store/file; stat -c %s data/store/file"));
@@ -426,14 +427,16 @@ fn power_cut_interrupts_a_sync_in_progress() {
         node.try_request(&FaultRequest::Apply { name: name.clone(), spec: machine.cut(writer) }).unwrap();
         // The power is cut just after a sync has begun.
         let acknowledgements = || std::fs::metadata(machine.path().join("acked")).unwrap().len();
-        let (before, deadline) = (acknowledgements(), Instant::now() + Duration::from_secs(60));
+        let before = acknowledgements();
+        let deadline = Instant::now() + Duration::from_secs(60);
         while acknowledgements() == before {
             assert!(Instant::now() < deadline, "the writer has stopped");
             std::thread::yield_now();
         }
         node.try_request(&FaultRequest::Fire { name: name.clone() }).unwrap();
         node.undo_as(&name);
-        let (acknowledged, kept) = (size("acked"), (size("data/wal") - (32 << 20)) / 512);
+        let acknowledged = size("acked");
+        let kept = (size("data/wal") - (32 << 20)) / 512;
         assert!(kept + 1 >= acknowledged, "synced blocks were lost: {kept} of {acknowledged}");
         kept < acknowledged
     });

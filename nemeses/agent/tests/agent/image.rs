@@ -152,7 +152,8 @@ fn no_entry_of_a_layer_reaches_outside() {
     let image = Image::new();
     let outside = image.path("outside").display().to_string();
     let victim = format!("{outside}/victim");
-    let (absolute, relative) = ((SYMLINK, "out", &*outside), (SYMLINK, "out", "../../outside"));
+    let absolute = (SYMLINK, "out", &*outside);
+    let relative = (SYMLINK, "out", "../../outside");
     let mut cases: Vec<(bool, Vec<Entry<'_>>)> = vec![
         (false, vec![(FILE, "../../outside/victim", "x")]),
         (false, vec![(FILE, "../../outside/.wh.victim", "")]),

@@ -83,7 +83,8 @@ fn stopped(target: &Target) -> bool {
 
 #[test]
 fn fault_is_applied_verified_and_undone() {
-    let (node, target) = (Node::new(), Target::new());
+    let node = Node::new();
+    let target = Target::new();
     let mut connection = node.connect();
     connection.renew(Duration::from_secs(60));
     connection.stop(&target);
@@ -125,7 +126,8 @@ fn a_slow_injection_does_not_use_up_the_lease() {
 
 #[test]
 fn nothing_is_applied_without_a_lease() {
-    let (node, target) = (Node::new(), Target::new());
+    let node = Node::new();
+    let target = Target::new();
     let spec = Spec::Stop(Stop { processes: vec![target.process], services: vec![] });
     match node.connect().ask(&FaultRequest::Apply { name: "pause-1".into(), spec }) {
         FaultReply::Failed(failure) => assert!(failure.reason.contains("lease"), "{failure}"),
@@ -140,7 +142,8 @@ fn watchdog_heals_only_after_the_lease_expires() {
     let ends: [fn(Connection); 3] = [std::mem::forget, |mut connection| connection.kill(), drop];
     let mut running = Vec::new();
     for end in ends {
-        let (node, target) = (Node::new(), Target::new());
+        let node = Node::new();
+        let target = Target::new();
         let mut connection = node.connect();
         connection.renew(Duration::from_secs(60));
         connection.stop(&target);
@@ -160,7 +163,8 @@ fn watchdog_heals_only_after_the_lease_expires() {
 
 #[test]
 fn killed_watchdog_is_replaced() {
-    let (node, target) = (Node::new(), Target::new());
+    let node = Node::new();
+    let target = Target::new();
     let mut connection = node.connect();
     connection.renew(Duration::from_secs(60));
     connection.stop(&target);
@@ -184,7 +188,9 @@ fn killed_watchdog_is_replaced() {
 
 #[test]
 fn heal_undoes_only_journaled_changes() {
-    let (node, target, other) = (Node::new(), Target::new(), Target::new());
+    let node = Node::new();
+    let target = Target::new();
+    let other = Target::new();
     other.process.signal(Signal::SIGSTOP).unwrap();
     until("it is stopped", || stopped(&other));
     let mut connection = node.connect();
@@ -219,7 +225,9 @@ fn invalid_requests_get_an_error() {
 
 #[test]
 fn new_agent_discards_stale_requests() {
-    let (node, held, exempt) = (Node::new(), Target::new(), Target::new());
+    let node = Node::new();
+    let held = Target::new();
+    let exempt = Target::new();
     let mut before = node.connect();
     before.renew(Duration::from_secs(60));
     before.stop(&held);

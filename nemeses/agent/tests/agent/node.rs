@@ -27,7 +27,8 @@ impl Node {
     /// Starts an agent through a wrapper command such as `nsenter`.
     pub(crate) fn inside(enter: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (volatile, persistent) = (dir.path().join("run"), dir.path().join("lib"));
+        let volatile = dir.path().join("run");
+        let persistent = dir.path().join("lib");
         let program = env!("CARGO_BIN_EXE_deposed-agent");
         let mut words = enter.iter().copied().chain([program]);
         let mut command = Command::new(words.next().unwrap_or(program));

@@ -25,7 +25,8 @@ fn trace(dir: &Path, processes: Vec<Process>, action: Action) -> Spec {
         mounts: Vec::new(),
         restarts: Restarts::Gated(dir.join("run")),
     };
-    let (name, services) = ("test-1".into(), vec![service]);
+    let name = "test-1".into();
+    let services = vec![service];
     Spec::Trace(Trace { name, services, nodes: vec![], ignores_scripts: false, action })
 }
 
@@ -53,7 +54,8 @@ struct Saver {
 impl Saver {
     fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (source, program) = (dir.path().join("saver.c"), dir.path().join("saver"));
+        let source = dir.path().join("saver.c");
+        let program = dir.path().join("saver");
         fs::write(&source, include_str!("saver.c")).unwrap();
         let built = Command::new("cc").args(["-pthread", "-o"]).args([&program, &source]).status();
         assert!(built.unwrap().success(), "these tests need a C compiler");
@@ -135,7 +137,8 @@ fn only_the_selected_io_fails_and_only_until_the_undo() {
         let mut saver = Saver::start();
         assert_eq!(saver.ask('a').unwrap(), "10 0");
         let note = |word| steps(format!("echo {word} >>{}/undo", saver.dir.path().display()));
-        let (stop, start) = (note("stopped"), note("started"));
+        let stop = note("stopped");
+        let start = note("started");
         let mut node = saver.traced(Action::FailAll { kinds: vec![failing], stop, start });
         for (kind, request, success) in [calls, calls].concat() {
             let expected = if kind == failing { "-1 5" } else { success };
@@ -202,7 +205,8 @@ fn a_kill_strikes_exactly_at_the_nth_call() {
 fn a_torn_write_leaves_a_part_of_its_data() {
     let mut saver = Saver::start();
     let trigger = trigger(When::Before, 2, Call::Write, "*");
-    let (tear, start) = (Some(1), steps("true"));
+    let tear = Some(1);
+    let start = steps("true");
     let mut node = saver.traced(Action::Kill { trigger, tear, suppress_restart: None, start });
     assert_eq!(saver.ask('a').unwrap(), "10 0");
     assert_eq!(saver.ask('a'), None);
@@ -219,7 +223,8 @@ fn one_call_fails_and_the_next_works() {
         let mut saver = Saver::start();
         let [stop, start] = ["stop", "start"]
             .map(|word| steps(format!("echo {word} >>{}/undone", saver.dir.path().display())));
-        let (trigger, failures) = (trigger(When::After, 1, Call::Write, "*"), vec![failure]);
+        let trigger = trigger(When::After, 1, Call::Write, "*");
+        let failures = vec![failure];
         let mut node = saver.traced(Action::Fail { trigger, failures, seed: 1, stop, start });
         let answer = saver.ask('a').unwrap();
         let part = saver.read("data/journal").unwrap();
@@ -281,8 +286,8 @@ fn a_pause_of_a_process_whose_only_thread_is_held_is_undone() {
     saver.send('a');
     until("the thread is held", || report(hold.prove()).hit.is_some());
     assert_eq!(saver.process().status(), ProcessStatus::Stopped);
-    let (mut pause, stop) =
-        (Node::new(), Stop { processes: vec![saver.process()], services: vec![] });
+    let mut pause = Node::new();
+    let stop = Stop { processes: vec![saver.process()], services: vec![] };
     // One pause ends before the hold, and one after it.
     pause.apply(Spec::Stop(stop.clone()));
     pause.undo();
@@ -307,7 +312,8 @@ fn a_second_tracer_and_a_missing_capability_are_explained() {
 /// Go moves goroutines between threads and preempts them with signals.
 #[test]
 fn etcd_is_killed_in_its_first_start_before_its_wal_is_in_place() {
-    let (dir, network) = (tempfile::tempdir().unwrap(), Namespace::new());
+    let dir = tempfile::tempdir().unwrap();
+    let network = Namespace::new();
     // Installing the package would also start a server.
     let fetch =
         "command -v etcd || { apt-get download etcd-server && dpkg -x etcd-server*.deb .; }";

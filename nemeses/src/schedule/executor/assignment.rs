@@ -147,9 +147,11 @@ impl<'a> RoleAssignment<'a> {
             let states = timeout(POSITION_TIMEOUT, sampling).await.unwrap_or_default();
             (states.first().map(|state| state.position), remote.node().name.to_string())
         };
-        let replicas = self.free_remotes(holding).into_iter().filter(|it| probe.covers(*it));
+        let replicas =
+            self.free_remotes(holding).into_iter().filter(|remote| probe.covers(*remote));
         let positions = join_all(Vec::from_iter(replicas.map(ask))).await;
-        let (lowest, highest) = (positions.iter().min()?, positions.iter().max()?);
+        let lowest = positions.iter().min()?;
+        let highest = positions.iter().max()?;
         (lowest.0 < highest.0).then(|| lowest.1.clone())
     }
 
@@ -200,7 +202,8 @@ impl<'a> RoleAssignment<'a> {
         let remotes = self.free_remotes(holding);
         let asking = Vec::from_iter(remotes.iter().map(|remote| source.ask(&cx.cluster, *remote)));
         let answers = join_all(asking).await;
-        let mut primaries = Primary::merge(remotes.iter().map(|it| it.node()).zip(&answers));
+        let mut primaries =
+            Primary::merge(remotes.iter().map(|remote| remote.node()).zip(&answers));
         primaries.sort_by_key(|primary| (primary.group.clone(), Reverse(primary.epoch)));
         primaries
     }

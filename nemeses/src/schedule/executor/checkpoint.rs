@@ -230,7 +230,7 @@ impl<'a> Checker<'a> {
             let mut earlier = std::mem::take(&mut behind);
             for state in states.into_iter().filter(|state| Some(state.position) < target) {
                 let unchanged =
-                    earlier.remove(&state.node).filter(|it| it.position == state.position);
+                    earlier.remove(&state.node).filter(|before| before.position == state.position);
                 let fresh = Standstill {
                     position: state.position,
                     since: Instant::now(),
@@ -242,7 +242,7 @@ impl<'a> Checker<'a> {
             // The positions of an idle store can differ by design.
             let is_idle = highest == target && start.elapsed() > run.timing.failover_limit;
             if behind.is_empty() || is_idle || start.elapsed() >= demands.recovery_time * 2 {
-                behind.retain(|_, it| it.is_stuck(highest, demands.recovery_time));
+                behind.retain(|_, lag| lag.is_stuck(highest, demands.recovery_time));
                 return behind
                     .into_iter()
                     .map(|(node, standstill)| standstill.shortfall(node))

@@ -44,8 +44,8 @@ pub(crate) fn errors(
         }
     }
     let mut conditions = scenario.demanded_steps().flat_map(Step::conditions);
-    let needs_positions =
-        conditions.any(|it| matches!(it, Condition::CaughtUp(_) | Condition::Compared));
+    let needs_positions = conditions
+        .any(|condition| matches!(condition, Condition::CaughtUp(_) | Condition::Compared));
     if needs_positions && system.state_probe().is_none() {
         errors.push(format!(
             "`caught-up` and `compared` need the positions of the replicas of {}; add [state] to its description",

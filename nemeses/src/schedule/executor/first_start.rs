@@ -77,7 +77,8 @@ pub(super) fn errors(
     nodes: &[Node],
     system: &dyn System,
 ) -> Vec<String> {
-    let (mut errors, role) = (Vec::new(), Role::FirstStart);
+    let mut errors = Vec::new();
+    let role = Role::FirstStart;
     let first = scenario.experiments.first().and_then(|experiment| experiment.faults().next());
     for (index, spec) in scenario.faults().enumerate() {
         if !faults.get(spec).is_some_and(|fault| fault.spec.is_at_first_start()) {
@@ -109,7 +110,8 @@ async fn start_under(driver: &mut Driver<'_>, seed: u64) -> Result<FirstStart> {
     let rng = &mut stream(seed, Role::FirstStart.keyword(), 0);
     let candidates = replicas(cx.cluster.nodes(), &*cx.system);
     let node = candidates.choose(rng).cloned().unwrap_or_default();
-    let (nodes, mut roles) = (cx.node_names(), Roles::default());
+    let nodes = cx.node_names();
+    let mut roles = Roles::default();
     roles.set(Role::FirstStart, vec![node.clone()]);
     let view = ClusterView { available: nodes.clone(), nodes, roles, ..ClusterView::default() };
     let choice = &choose(driver, &view, rng)?;
@@ -117,7 +119,8 @@ async fn start_under(driver: &mut Driver<'_>, seed: u64) -> Result<FirstStart> {
     mark_first_start(run, &node, true).await?;
     let (event, name) = driver.announce(choice).await;
     let armed = driver.inject(choice, &name).await;
-    let (start, is_over) = (Instant::now(), AtomicBool::new(false));
+    let start = Instant::now();
+    let is_over = AtomicBool::new(false);
     let first_attempt = async {
         let result = cx.system.start_services(&cx.cluster).await;
         is_over.store(true, Ordering::Relaxed);
@@ -136,7 +139,8 @@ async fn start_under(driver: &mut Driver<'_>, seed: u64) -> Result<FirstStart> {
             }
             Err(error) => not_applied(error),
         };
-        let (effect, runs_on) = (evidence.effect, !driver.fault.kind.disturbance.disables_node());
+        let effect = evidence.effect;
+        let runs_on = !driver.fault.kind.disturbance.disables_node();
         driver.record(&event, FaultAction::Inject, Some(evidence)).await;
         if effect == Effect::Skipped {
             return driver.remove(choice, &name).await.map(|_| None);

@@ -89,7 +89,8 @@ pub(super) struct Link {
 
 impl Handle {
     pub(super) fn new(spec: &FaultSpec, fault: &Fault) -> (Self, Link) {
-        let (orders, progress) = (watch::Sender::default(), watch::Sender::default());
+        let orders = watch::Sender::default();
+        let progress = watch::Sender::default();
         let handle = Self {
             roles: fault.spec.roles(),
             spec: spec.clone(),
@@ -179,7 +180,7 @@ impl Handle {
     /// Waits for a reason why the experiment cannot go on, which may never come.
     pub(super) async fn failure(&self) -> String {
         let mut progress = self.progress.clone();
-        let failure = progress.wait_for(|it| it.failure.is_some()).await;
+        let failure = progress.wait_for(|state| state.failure.is_some()).await;
         match failure.ok().and_then(|progress| progress.failure.clone()) {
             Some(reason) => reason,
             None => std::future::pending().await,
@@ -251,10 +252,10 @@ impl Task<'_> {
         };
         let disabled = driver.disabled_nodes(&view, &choice);
         let absent = driver.nodes_where(&choice, Disturbance::is_absence);
-        link.progress.send_modify(|it| (it.disabled, it.absent) = (disabled, absent));
-        link.progress.send_modify(|it| it.nodes.clone_from(&choice.nodes));
+        link.progress.send_modify(|state| (state.disabled, state.absent) = (disabled, absent));
+        link.progress.send_modify(|state| state.nodes.clone_from(&choice.nodes));
         if driver.fault.kind.disturbance.damages_data() {
-            link.progress.send_modify(|it| it.damaged.clone_from(&choice.nodes));
+            link.progress.send_modify(|state| state.damaged.clone_from(&choice.nodes));
         }
         let (event, name) = driver.announce(&choice).await;
         let mut injection = AnnouncedInjection { driver, link, choice, event, name, is_required };
@@ -294,7 +295,8 @@ impl AnnouncedInjection<'_> {
     /// Runs an administrative operation, or another fault that is a single event.
     async fn operate(&mut self) -> Effect {
         let Self { driver, link, choice, event, name, .. } = self;
-        let (run, choice) = (driver.run, &*choice);
+        let run = driver.run;
+        let choice = &*choice;
         let stops = run.locks.stops(&choice.nodes);
         link.enter(Stage::Pending);
         let applied = driver.inject(choice, name).await;
@@ -343,7 +345,8 @@ impl AnnouncedInjection<'_> {
             Err(error) => not_applied(error),
         };
         let Self { driver, link, choice, event, name, is_required } = self;
-        let (run, effect) = (driver.run, evidence.effect);
+        let run = driver.run;
+        let effect = evidence.effect;
         let nested = run.locks.nested_within(driver.index);
         if *is_required && (applied.is_err() || effect == Effect::Skipped) {
             link.fail(format!("{} was not injected: {}", driver.fault.spec, evidence.summary));
@@ -394,7 +397,8 @@ impl AnnouncedInjection<'_> {
     async fn await_effect(&mut self) -> Evidence {
         let Self { driver, link, choice, name, .. } = self;
         let footprint = driver.fault.footprint();
-        let (run, nemesis) = (driver.run, &mut driver.fault.nemesis);
+        let run = driver.run;
+        let nemesis = &mut driver.fault.nemesis;
         let fired = loop {
             // After an error, the verification below says what is wrong.
             if nemesis.has_fired(&run.cx, choice, name).await.unwrap_or(true) {

@@ -91,7 +91,8 @@ impl Pool {
         let mut pool = Self::default();
         for (spec, count) in needed {
             let first = build(&spec)?;
-            let (need, footprint) = (first.need(), first.footprint());
+            let need = first.need();
+            let footprint = first.footprint();
             let mut copies = vec![Mutex::new(first)];
             while copies.len() < count.min(COPIES_MAX) {
                 copies.push(Mutex::new(build(&spec)?));

@@ -60,7 +60,8 @@ pub(super) async fn until_caught_up(
     awaits_answers: bool,
 ) {
     let Some(probe) = cx.system.state_probe() else { return };
-    let (mut target, mut pause) = (None, POLL_INTERVAL);
+    let mut target = None;
+    let mut pause = POLL_INTERVAL;
     loop {
         let states = sample_states(probe, remotes.clone(), StateDetail::Position, events).await;
         target = target.or(states.iter().map(|state| state.position).max());
@@ -165,7 +166,7 @@ mod tests {
         assert!(tolerance.expects_service(&absent("n3"), None));
         tolerance.observe(absent("n3"), false);
         let expected =
-            ["", "n2", "n3", "n4"].map(|it| tolerance.expects_service(&absent(it), None));
+            ["", "n2", "n3", "n4"].map(|name| tolerance.expects_service(&absent(name), None));
         assert_eq!(expected, [true, true, false, false]);
         assert!(tolerance.expects_service(&absent("n3"), Some(&"n3".into())));
     }

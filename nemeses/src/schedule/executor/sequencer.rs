@@ -178,7 +178,8 @@ impl<'a> Sequencer<'a> {
             }
         }
         // An operation ends by itself, but perhaps only once the faults around it have been healed.
-        let (operations, faults): (Vec<_>, Vec<_>) = self.handles().partition(|it| it.is_operation);
+        let (operations, faults): (Vec<_>, Vec<_>) =
+            self.handles().partition(|handle| handle.is_operation);
         for injection in faults.into_iter().rev().chain(operations) {
             injection.end().await;
         }
@@ -301,7 +302,7 @@ impl<'a> Sequencer<'a> {
             }
             Step::Lead { role, within } => self.lead(*role, *within, position).await,
         };
-        let failure = self.handles().find_map(|it| it.progress.borrow().failure.clone());
+        let failure = self.handles().find_map(|handle| handle.progress.borrow().failure.clone());
         failure.map_or(taken, |reason| Err(Interruption::Broken(reason)))
     }
 
@@ -355,7 +356,7 @@ impl<'a> Sequencer<'a> {
     async fn heal(&mut self, position: usize) {
         let injection = &self.injections[&position][0];
         let held = injection.holding();
-        for pause in Vec::from_iter(self.handles().filter(|it| it.holds_up(injection))) {
+        for pause in Vec::from_iter(self.handles().filter(|handle| handle.holds_up(injection))) {
             pause.end().await;
         }
         injection.end().await;
@@ -401,7 +402,9 @@ impl<'a> Sequencer<'a> {
                 self.assignment.assign(role, &holding).await.map_err(Interruption::Skipped)?;
                 Some(self.assignment.roles.nodes(role).to_vec())
             }
-            Load::Writes(_) => Some(free.iter().map(|it| it.node().name.to_string()).collect()),
+            Load::Writes(_) => {
+                Some(free.iter().map(|remote| remote.node().name.to_string()).collect())
+            }
             _ => None,
         };
         // New writes would soon carry a position that has gone back past its old value.
@@ -459,7 +462,8 @@ impl<'a> Sequencer<'a> {
         within: Option<Duration>,
         position: usize,
     ) -> Result<(), Interruption> {
-        let (count, quarter) = (self.snapshot_after(), self.snapshot_after().div_ceil(4));
+        let count = self.snapshot_after();
+        let quarter = self.snapshot_after().div_ceil(4);
         self.wait(&[Condition::Writes(quarter)], within.map(|time| time / 4), position).await?;
         self.wait(&[Condition::Writes(count - quarter)], within, position).await
     }
@@ -478,7 +482,8 @@ impl<'a> Sequencer<'a> {
         let is_offered =
             matches!(self.load.order().load, Load::Normal | Load::Full | Load::Writes(_));
         let leader = self.incumbent.as_ref();
-        let absent = self.absent_minority().filter(|it| self.tolerance.expects_service(it, leader));
+        let absent =
+            self.absent_minority().filter(|nodes| self.tolerance.expects_service(nodes, leader));
         let Some(absent) = absent.filter(|_| is_offered) else { return Ok(()) };
         // A later fault could get a stuck store going again, and so hide that it does not recover.
         if absent.is_empty() && !self.steps[position].1.is_required() {
@@ -549,10 +554,8 @@ impl<'a> Sequencer<'a> {
                 }
             }
             Condition::CaughtUp(role) => {
-                let (remotes, nodes) = (
-                    self.assignment.free_remotes(&self.holding()),
-                    self.assignment.roles.nodes(*role),
-                );
+                let remotes = self.assignment.free_remotes(&self.holding());
+                let nodes = self.assignment.roles.nodes(*role);
                 let awaits_answers = self.steps[position].1.is_required();
                 until_caught_up(&self.run.cx, &self.events, remotes, nodes, awaits_answers).await;
             }
@@ -567,7 +570,11 @@ impl<'a> Sequencer<'a> {
             Condition::Quiet => {
                 let least = Some(self.least_lines.load(Ordering::Relaxed));
                 let remotes = self.assignment.free_remotes(&self.holding());
-                let quiet = until_quiet(&self.run.cx, remotes, least.filter(|&it| it < u64::MAX));
+                let quiet = until_quiet(
+                    &self.run.cx,
+                    remotes,
+                    least.filter(|&position| position < u64::MAX),
+                );
                 self.least_lines.fetch_min(quiet.await, Ordering::Relaxed);
             }
             Condition::Fired(name) => self.named(name, position).reached(Stage::Active).await,
@@ -603,7 +610,7 @@ impl<'a> Sequencer<'a> {
                 }
                 // A store is right to refuse damaged data.
                 Err(deposed_core::SystemError::NotReady { .. })
-                    if self.damaged().iter().any(|it| it == node) =>
+                    if self.damaged().iter().any(|damaged| damaged == node) =>
                 {
                     return Ok(());
                 }

@@ -102,8 +102,10 @@ impl Outage {
     /// A boot would remove the faults that are active on the node, such as its half of a partition. So it
     /// stays off until they are being healed, as a real machine, which takes minutes, mostly would.
     async fn power_cycle(self, mut fault: Fault, is_off: oneshot::Sender<Result<()>>) {
-        let (run, choice) = (&self.owner.run, &self.choice);
-        let (mut driver, node) = (self.driver(&mut fault), &choice.nodes[0]);
+        let run = &self.owner.run;
+        let choice = &self.choice;
+        let mut driver = self.driver(&mut fault);
+        let node = &choice.nodes[0];
         let (event, name) = driver.announce(choice).await;
         let applied = driver.inject(choice, &name).await;
         let _ = is_off.send(applied.clone());

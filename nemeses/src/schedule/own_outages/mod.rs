@@ -71,7 +71,8 @@ impl OwnOutages {
 
     /// Serves the store until `stop` is set, and then completes the outages that have begun.
     pub async fn serve(self: Arc<Self>, events: EventSender, mut stop: Stop) {
-        let (switches, tasks) = (self.switches.lock().await.split_off(0), Mutex::default());
+        let switches = self.switches.lock().await.split_off(0);
+        let tasks = Mutex::default();
         let context = Context { events, stop: stop.clone(), tasks: &tasks };
         let nodes = self.run.cx.node_names();
         let fences =
@@ -100,7 +101,8 @@ impl OwnOutages {
         // The executor counts its locks from 0.
         let index = u32::MAX - 1 - self.begun.fetch_add(1, Ordering::SeqCst);
         let choice = Choice { nodes: vec![node.to_owned()], parameters: json!({ "by": by }) };
-        let (events, stop) = (context.events.clone(), context.stop.clone());
+        let events = context.events.clone();
+        let stop = context.stop.clone();
         Outage { owner: Arc::clone(self), index, choice, events, stop }
     }
 }

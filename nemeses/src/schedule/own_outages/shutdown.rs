@@ -21,7 +21,8 @@ use crate::schedule::fault::Fault;
 impl OwnOutages {
     /// Deals with the announced exits on one node, for ever.
     pub(super) async fn restart_after_exits(self: &Arc<Self>, node: &str, context: &Context<'_>) {
-        let (mut exits, nodes) = (self.exits.0.subscribe(), [node.to_owned()]);
+        let mut exits = self.exits.0.subscribe();
+        let nodes = [node.to_owned()];
         let stop =
             Footprint { effect: Processes::Stopped.into(), traces: false, has_trigger: false };
         while exits.wait_for(|nodes| nodes.contains(node)).await.is_ok() {
@@ -50,9 +51,12 @@ impl OwnOutages {
             return Ok(None);
         }
         let remote = &**self.run.cx.remote(node)?;
-        let (services, mut down) = (self.run.cx.system.services(remote.node()), Vec::new());
+        let services = self.run.cx.system.services(remote.node());
+        let mut down = Vec::new();
         // systemd restarts a unit, or not, as it is configured to.
-        for service @ Service { name, .. } in services.iter().filter(|it| it.unit.is_none()) {
+        for service @ Service { name, .. } in
+            services.iter().filter(|service| service.unit.is_none())
+        {
             if service.processes(remote).await?.is_empty() {
                 down.push(name.as_str());
             }
@@ -70,7 +74,8 @@ impl OwnOutages {
 
 impl Outage {
     async fn restart(self, mut fault: Fault, summary: String) {
-        let (mut driver, choice) = (self.driver(&mut fault), &self.choice);
+        let mut driver = self.driver(&mut fault);
+        let choice = &self.choice;
         let (event, name) = driver.announce(choice).await;
         let evidence = Evidence::new(Effect::Proven, summary);
         driver.record(&event, FaultAction::Inject, Some(evidence)).await;

@@ -79,7 +79,8 @@ struct EtcdEndpoint {
 #[async_trait]
 impl Endpoint for EtcdEndpoint {
     async fn connect(&self, _process: u32) -> Result<Box<dyn Client>, ClientError> {
-        let (mut kv, locks) = (self.kv.clone(), Locks::new(self.locks.clone()));
+        let mut kv = self.kv.clone();
+        let locks = Locks::new(self.locks.clone());
         kv.connection.allow(self.timeout).open().await?;
         Ok(Box::new(EtcdClient { kv, locks, watcher: Watcher::default(), timeout: self.timeout }))
     }

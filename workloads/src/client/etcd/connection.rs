@@ -132,7 +132,8 @@ impl AuthenticatedChannel {
     }
 
     async fn unary<R: Rpc>(&mut self, request: R) -> Result<R::Response, Status> {
-        let (request, path) = (self.prepare(request).await?, PathAndQuery::from_static(R::PATH));
+        let request = self.prepare(request).await?;
+        let path = PathAndQuery::from_static(R::PATH);
         Ok(self.grpc.unary(request, path, ProstCodec::default()).await?.into_inner())
     }
 }

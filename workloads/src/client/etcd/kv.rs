@@ -117,7 +117,8 @@ impl Keyspace {
         let read = |&row| RequestOp { range: Some(self.range(&name(row))), ..RequestOp::default() };
         let reads = Txn { success: rows.iter().map(read).collect(), ..Txn::default() };
         let responses = self.connection.query(reads).await?.responses;
-        let (mut commit, mut before) = (Txn::default(), BTreeMap::new());
+        let mut commit = Txn::default();
+        let mut before = BTreeMap::new();
         for (row, response) in rows.into_iter().zip(responses) {
             let found = response.range.kvs.first();
             let revision = found.map_or(0, |found| found.mod_revision);

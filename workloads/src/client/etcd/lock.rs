@@ -85,7 +85,8 @@ impl Locks {
         kv: &mut Keyspace,
         lock: &str,
     ) -> Result<Value, ClientError> {
-        let (name, connection) = (kv.key(lock), &mut kv.connection);
+        let name = kv.key(lock);
+        let connection = &mut kv.connection;
         let lease = self.fresh_lease(connection).await?;
         let (key, token) = if self.config.sessions {
             let put = Put { key: name.clone(), value: String::new(), lease: lease.id };
@@ -98,7 +99,8 @@ impl Locks {
                     .ok_or_else(|| definite(deposed_core::LOCKED))?,
             )
         } else {
-            let (mut waiting, request) = (connection.clone(), Lock { name, lease: lease.id });
+            let mut waiting = connection.clone();
+            let request = Lock { name, lease: lease.id };
             let Ok(granted) = timeout(LOCK_WAIT, waiting.mutate(request)).await else {
                 // Without its lease, the request can no longer obtain the lock.
                 connection.mutate(RevokeLease { id: lease.id }).await?;

@@ -33,7 +33,9 @@ impl Watcher {
                 kv.connection.subscribe(Watch { create }).await?
             }
         };
-        let (deadline, mut events, mut position) = (Instant::now() + POLL, Vec::new(), after);
+        let deadline = Instant::now() + POLL;
+        let mut events = Vec::new();
+        let mut position = after;
         while let Ok(response) = timeout_at(deadline, stream.message()).await {
             let response = response.map_err(|status| definite(classify(&status)))?;
             let response = response.ok_or_else(|| definite("the watch stream ended"))?;

@@ -146,7 +146,8 @@ impl<R: Route> RedisClient<R> {
             ClientOperation::ListTxn(steps) => self.list_steps(&steps).await?,
             ClientOperation::RegisterTxn(steps) => self.register_steps(&steps).await?,
             ClientOperation::BankTransfer { from, to, amount } => {
-                let (source, target) = (txn_key("account", from), txn_key("account", to));
+                let source = txn_key("account", from);
+                let target = txn_key("account", to);
                 let commands =
                     vec![command("DECRBY", &source, amount), command("INCRBY", &target, amount)];
                 self.send(&source, commands, true).await.map(|_| Value::Nil)?

@@ -59,7 +59,8 @@ impl SentinelView {
         let view = self.clone();
         server(Arc::new(move |words| {
             let (master, epoch) = (*view.0.lock().unwrap())?;
-            let (ip, port) = (master.ip().to_string(), master.port().to_string());
+            let ip = master.ip().to_string();
+            let port = master.port().to_string();
             Some(match &*words[1] {
                 "MASTER" => bulks(&["name", "main", "config-epoch", &epoch.to_string()]),
                 _ => bulks(&[&ip, &port]),
@@ -116,8 +117,10 @@ fn epoch(value: &Value) -> i64 {
 
 #[tokio::test]
 async fn a_client_follows_its_sentinel() {
-    let (old, new) = (redis("master", ":1\r\n").await, redis("master", ":2\r\n").await);
-    let (own, others) = (SentinelView::default(), SentinelView::default());
+    let old = redis("master", ":1\r\n").await;
+    let new = redis("master", ":2\r\n").await;
+    let own = SentinelView::default();
+    let others = SentinelView::default();
     own.name(old, 1);
     others.name(new, 2);
     let sentinels = [own.sentinel().await, others.sentinel().await];

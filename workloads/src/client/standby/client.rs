@@ -228,7 +228,8 @@ impl StandbyClient {
                 Request::Append { list: key.into(), value: id.into() }
             }
             ClientOperation::Acquire { lock } => {
-                let (owner, ttl_ms) = (self.name.clone(), self.endpoint.lock_ms);
+                let owner = self.name.clone();
+                let ttl_ms = self.endpoint.lock_ms;
                 Request::Acquire { lock: lock.into(), owner, ttl_ms }
             }
             ClientOperation::Renew { lock, token } => {
@@ -238,7 +239,8 @@ impl StandbyClient {
                 Request::Release { lock: lock.into(), token: unsigned(token)? }
             }
             ClientOperation::FencedWrite { key, token, id, value } => {
-                let (id, value) = (id.into(), value.into());
+                let id = id.into();
+                let value = value.into();
                 match token {
                     Some(token) => Request::VolumeWrite {
                         token: unsigned(token)?,

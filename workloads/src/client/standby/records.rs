@@ -142,7 +142,9 @@ fn snapshots(text: &str) -> Result<Vec<Op>, RecordsError> {
     }
     let snapshot = |(list, ids): (&String, &Vec<String>)| {
         let seen = Seen::Every(ids.iter().map(String::as_str).collect());
-        let (node, epoch, value) = (None, Some(epoch), Value::Nil);
+        let node = None;
+        let epoch = Some(epoch);
+        let value = Value::Nil;
         LogEvent::Snapshot { resource: list, node, epoch, seen, value }.to_op()
     };
     Ok(lists.iter().map(snapshot).collect())

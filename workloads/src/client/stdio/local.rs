@@ -42,7 +42,8 @@ impl ClientSpec {
     pub fn endpoint(&self) -> Result<Arc<dyn Endpoint>, SettingError> {
         match self.source.clone() {
             ClientSource::BuiltIn { kind, addr } => {
-                let (settings, timeout) = (self.settings.clone(), self.built_in_timeout());
+                let settings = self.settings.clone();
+                let timeout = self.built_in_timeout();
                 (kind.endpoint)(EndpointConfig { addr, settings, timeout })
             }
             ClientSource::Program { argv, dir, .. } => {
@@ -289,7 +290,8 @@ async fn log_stderr(
     node: Arc<str>,
     process: u32,
 ) {
-    let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
+    let mut stderr = BufReader::new(stderr);
+    let mut bytes = Vec::new();
     while let Ok(1..) =
         (&mut stderr).take(MAX_STDERR_LINE_BYTES).read_until(b'\n', &mut bytes).await
     {

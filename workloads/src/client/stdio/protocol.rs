@@ -160,7 +160,8 @@ pub(super) async fn handshake(
             .map(|name| format!("`{name}` is missing, although system.toml declares it")),
     };
     if let Some(problem) = problem {
-        let (line, expected) = (excerpt(&line), json!({ "hello": VERSION, "supports": supports }));
+        let line = excerpt(&line);
+        let expected = json!({ "hello": VERSION, "supports": supports });
         let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
         return Err(ClientError::Protocol(with_stderr(why, &mut *program).await));
     }
@@ -202,7 +203,8 @@ impl Client for ProgramClient {
             return Err(ClientError::Indefinite("the program was killed after an error".into()));
         };
         self.last_id += 1;
-        let (id, value) = (self.last_id, serde_json::json!(op.value));
+        let id = self.last_id;
+        let value = serde_json::json!(op.value);
         let patience_ms = op.patience.map(|time| time.as_millis() as u64);
         let request = json!(Request { id, f: op.name.to_string(), value, patience_ms }).to_string();
         let line = match program.exchange(&request, op.patience.unwrap_or(self.op_timeout)).await {

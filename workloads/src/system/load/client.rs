@@ -102,7 +102,8 @@ pub(super) fn render(
     log: String,
     r: &mut Renderer<'_>,
 ) -> Option<(ClientSpec, Arc<dyn Endpoint>)> {
-    let (at, section) = (&file.client, file.client.get_ref());
+    let at = &file.client;
+    let section = file.client.get_ref();
     let mut supports = supports(file, &options.client_kinds);
     let settings = section
         .settings

@@ -27,7 +27,8 @@ pub struct DeclaredImages {
 /// # Errors
 /// [`LoadError::Invalid`] if the description or a reference is malformed.
 pub fn declared_images(source: &SystemSource) -> Result<DeclaredImages, LoadError> {
-    let (file, mut declared) = (SystemFile::parse(source)?, DeclaredImages::default());
+    let file = SystemFile::parse(source)?;
+    let mut declared = DeclaredImages::default();
     let mut sections = file.services();
     sections.sort_by_key(|(.., section)| section.get_ref().auxiliary);
     let parse = |field: &str, image: &Spanned<String>| {

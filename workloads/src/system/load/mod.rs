@@ -248,8 +248,8 @@ fn render_shared(
 
 fn host_names(file: &SystemFile, nodes: &[Node], r: &mut Renderer<'_>) -> Option<HostNames> {
     let hosts = file.hosts.as_ref()?;
-    let (count, mut names) =
-        (hosts.get_ref().len(), hosts.get_ref().iter().flat_map(|it| it.split(' ')));
+    let count = hosts.get_ref().len();
+    let mut names = hosts.get_ref().iter().flat_map(|group| group.split(' '));
     if count != nodes.len() {
         r.error("hosts", hosts, format!("names {count} nodes, but there are {}", nodes.len()));
     } else if let Some(name) = names.find(|name| !is_identifier(name)) {

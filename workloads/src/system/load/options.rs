@@ -63,7 +63,8 @@ pub(super) fn resolve(
     set: &BTreeMap<String, String>,
 ) -> (BTreeMap<String, String>, Vec<String>) {
     let system = file.name.get_ref();
-    let (mut values, mut errors) = (BTreeMap::new(), Vec::new());
+    let mut values = BTreeMap::new();
+    let mut errors = Vec::new();
     for (name, option) in &file.options {
         let value = set.get(name).unwrap_or(&option.default);
         if !option.values.is_empty() && !option.values.contains(value) {
@@ -113,7 +114,8 @@ pub(super) fn secrets(
     values: &BTreeMap<String, String>,
     nodes: &[NodeConfig],
 ) -> Vec<String> {
-    let (mut secret, mut public) = (BTreeSet::new(), BTreeSet::new());
+    let mut secret = BTreeSet::new();
+    let mut public = BTreeSet::new();
     for (name, option) in &file.options {
         let enumerated = !option.values.is_empty();
         if option.secret.unwrap_or(!enumerated && is_secret_name(name)) {

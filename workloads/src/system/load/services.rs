@@ -31,7 +31,8 @@ pub(super) fn render(
     r.define("ports", BTreeMap::from_iter(numbers));
 
     // Directories come first, because the commands of any service may refer to them.
-    let (mut services, mut variables) = (Vec::new(), BTreeMap::new());
+    let mut services = Vec::new();
+    let mut variables = BTreeMap::new();
     for (stage, (name, field, section)) in sections.iter().enumerate() {
         let section = section.get_ref();
         let subdirectory = if sections.len() > 1 { format!("/{name}") } else { String::new() };
@@ -59,7 +60,8 @@ pub(super) fn render(
     }
     r.define("services", variables);
 
-    let (mut present, mut files) = (Vec::new(), Vec::new());
+    let mut present = Vec::new();
+    let mut files = Vec::new();
     for (mut service, (_, field, section)) in services.into_iter().zip(&sections) {
         r.define("data", data_value(&service));
         r.define("log", service.log_dir.clone());
@@ -96,7 +98,8 @@ pub(super) fn render(
     // No store can tell that a bit of its configuration has flipped.
     for service in &mut present {
         let Some(data) = &service.data else { continue };
-        let inside = files.iter().filter_map(|it| it.path.strip_prefix(data)?.strip_prefix('/'));
+        let inside =
+            files.iter().filter_map(|file| file.path.strip_prefix(data)?.strip_prefix('/'));
         service.unverified.extend(inside.map(String::from));
     }
     let uploads = file.install.upload.iter();
@@ -173,7 +176,8 @@ fn commands(
     }
     let exports = exports(field, &section.env, section.image.is_some(), r);
     if let Some(template) = &section.rejoin_on_peer {
-        let (this, field) = (r.node, format!("{field}.rejoin_on_peer"));
+        let this = r.node;
+        let field = format!("{field}.rejoin_on_peer");
         for (index, member) in r.nodes.iter().enumerate().filter(|(_, node)| *node != this) {
             let command = r.command_about((index, member), &field, template);
             service.rejoin_on_peer.insert(member.name.to_string(), exports.clone() + &command);
@@ -194,7 +198,8 @@ fn commands(
     service.stacks = command("stacks", &section.stacks);
     service.user = section.user.as_ref().map(|user| r.text(&format!("{field}.user"), user));
     for capability in &section.capabilities {
-        let (name, field) = (capability.get_ref(), format!("{field}.capabilities"));
+        let name = capability.get_ref();
+        let field = format!("{field}.capabilities");
         if name.starts_with("cap_") || !name.chars().all(|c| c.is_ascii_lowercase() || c == '_') {
             r.error(&field, capability, format!("`{name}` is not a name such as net_admin"));
         } else if section.user.is_none() {
@@ -244,7 +249,8 @@ fn readiness(
     let Some(at) = &section.get_ref().ready else {
         return r.error(field, section, "needs `ready`, such as { port = \"NAME\" }");
     };
-    let (field, ready) = (format!("{field}.ready"), at.get_ref());
+    let field = format!("{field}.ready");
+    let ready = at.get_ref();
     service.ready_timeout = ready.within.unwrap_or(service.ready_timeout);
     service.ready = match (&ready.run, &ready.port, ready.client) {
         (Some(run), None, false) => Readiness::Command(r.command(&field, run)),

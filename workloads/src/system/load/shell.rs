@@ -16,7 +16,8 @@ pub(super) fn is_plain(c: char) -> bool {
 
 /// Turns rendered text, in which special values stand between delimiters, into a script.
 pub(super) fn bind_values(rendered: &str) -> Result<String, String> {
-    let (mut assignments, mut script) = (String::new(), String::new());
+    let mut assignments = String::new();
+    let mut script = String::new();
     for (index, part) in rendered.split(DELIMITER).enumerate() {
         if index % 2 == 0 {
             script += part;

@@ -35,7 +35,8 @@ impl CachedBuild {
         for (place, ending) in places {
             // A directory without its stamp is being fetched, or was deployed to this machine as a node.
             for entry in fs::read_dir(place).into_iter().flatten().flatten() {
-                let (dir, stamp) = (entry.path(), stamp_of(&entry.path(), ending));
+                let dir = entry.path();
+                let stamp = stamp_of(&entry.path(), ending);
                 let used = fs::metadata(&stamp).and_then(|file| file.modified());
                 all.extend(used.ok().map(|used| Self { dir, used, stamp }));
             }

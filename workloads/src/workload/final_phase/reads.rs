@@ -185,7 +185,8 @@ impl FinalReads {
     }
 
     fn answered(&mut self, time: u64, node: usize, index: usize, event: &Op) {
-        let (reader, key) = (&mut self.readers[node], &mut self.keys[index]);
+        let reader = &mut self.readers[node];
+        let key = &mut self.keys[index];
         (reader.has_answered, reader.failing_since) = (true, None);
         let is_new = match Observation::of(event) {
             // A queue is read by dequeuing until it is empty.

@@ -97,7 +97,8 @@ impl Node {
         let mut asked = JoinSet::new();
         for peer in self.config.others() {
             let mut link = Link::new(peer.addr, &self.config.name);
-            let (request, limit) = (request.clone(), self.config.heartbeat() * 2);
+            let request = request.clone();
+            let limit = self.config.heartbeat() * 2;
             asked.spawn(async move { link.call(&request, limit).await });
         }
         let mut votes = 1;

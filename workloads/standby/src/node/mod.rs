@@ -31,7 +31,8 @@ impl Node {
     /// Opens a node from its data directory.
     pub(crate) fn open(config: &Config) -> io::Result<Arc<Self>> {
         let core = Mutex::new(Core::open(config)?);
-        let (changed, deposed) = (watch::Sender::new(0), watch::Sender::new(0));
+        let changed = watch::Sender::new(0);
+        let deposed = watch::Sender::new(0);
         Ok(Arc::new(Self { config: config.clone(), core, changed, deposed }))
     }
 

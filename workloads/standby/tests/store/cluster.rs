@@ -101,7 +101,8 @@ impl Cluster {
     pub(crate) fn signal(&self, i: usize, signal: Signal) {
         let pid = self.processes[i].as_ref().unwrap().id();
         kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).unwrap();
-        let (start, status) = (Instant::now(), format!("/proc/{pid}/status"));
+        let start = Instant::now();
+        let status = format!("/proc/{pid}/status");
         let is_stopped = || std::fs::read_to_string(&status).unwrap().contains("State:\tT");
         while signal == Signal::SIGSTOP && !is_stopped() {
             assert!(start.elapsed() < PATIENCE, "{} does not stop", name(i));

@@ -65,7 +65,10 @@ async fn two_quick_grants_to_one_node() {
             "--failover timeout --fencing {fencing} --acks local --on-stale silent --work-ms 150"
         ));
         // One leader acknowledges writes that take it several seconds to deliver.
-        let (mut id, mut old, mut token, mut backlog) = (0, 0, 0, 0);
+        let mut id = 0;
+        let mut old = 0;
+        let mut token = 0;
+        let mut backlog = 0;
         while backlog < 30 {
             id += 1;
             let (node, _, current) = cluster.served(put(id)).await;
@@ -73,7 +76,8 @@ async fn two_quick_grants_to_one_node() {
             (old, token) = (node, current);
         }
         cluster.signal(old, Signal::SIGSTOP);
-        let (mut next, mut newer) = (old, token);
+        let mut next = old;
+        let mut newer = token;
         until("its successor has written to the volume", async || {
             id += 1;
             (next, _, newer) = cluster.served(put(id)).await;
@@ -86,7 +90,8 @@ async fn two_quick_grants_to_one_node() {
         until("a late write reaches the volume", async || {
             let attempts = cluster.record(4, "volume.jsonl");
             let tokens = attempts.iter().map(|attempt| attempt["token"].as_u64());
-            is_late = tokens.skip_while(|it| *it <= Some(token)).any(|it| it == Some(token));
+            is_late =
+                tokens.skip_while(|later| *later <= Some(token)).any(|later| later == Some(token));
             // The observer breaks ties between equal logs by name, but the logs may differ.
             let prefers_another = cluster.record(3, "grants.jsonl").last().is_some_and(|grant| {
                 grant["token"].as_u64() > Some(newer) && grant["node"] != name(old)

@@ -63,7 +63,8 @@ async fn followers_read_under_a_lease() {
     let cluster = Cluster::start("--failover quorum --reads follower-lease");
     let key = || "k".to_owned();
     let write = |value: i64| Request::Write { key: key(), value: value.into() };
-    let (mut value, mut served) = (0, 0);
+    let mut value = 0;
+    let mut served = 0;
     until("followers have served many reads", async || {
         value += 1;
         let (leader, ..) = cluster.served(write(value)).await;
@@ -111,7 +112,8 @@ async fn a_revoked_client_cannot_reconnect() {
     let mut observer = deposed_standby::Link::new(cluster.client(4).addr(), "n4");
     observer.call(&Request::Revoke { client: client() }, crate::cluster::LIMIT).await.unwrap();
     for id in 0..50 {
-        let (id, grant) = (format!("w{id}"), "leader".into());
+        let id = format!("w{id}");
+        let grant = "leader".into();
         let write = Request::VolumeWrite { token: 1, id, value: 1.into(), grant };
         let refused = cluster.ask(4, write).await;
         assert!(matches!(refused, Reply::Info { .. }), "{refused:?}");

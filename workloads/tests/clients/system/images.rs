@@ -38,7 +38,8 @@ fn directories_files_and_logs_are_mounted_in_the_image() {
     let [db, proxy] = &services(text).unwrap()[..] else { panic!() };
     assert_eq!((proxy.image.as_ref(), proxy.user.as_deref()), (None, Some("nobody")));
     assert!(db.start.ends_with("exec deposed_entrypoint"), "{}", db.start);
-    let (data, log) = ("/var/lib/deposed/s/db", "/var/log/deposed/s/db");
+    let data = "/var/lib/deposed/s/db";
+    let log = "/var/log/deposed/s/db";
     let logs = [
         format!("{data}/log/*"),
         format!("{log}/image/var/log/db/*/x.log"),
@@ -78,7 +79,8 @@ fn an_image_has_the_files_of_its_own_service_and_those_of_the_node() {
 fn several_volumes_share_the_data_directory() {
     let text = "[services.db]\nimage = 'store'\nimage_data = ['/db', '/var/wal']\nREADY\n\
         logs = ['/var/wal/*.log']";
-    let (db, data) = (services(text).unwrap().remove(0), "/var/lib/deposed/s");
+    let db = services(text).unwrap().remove(0);
+    let data = "/var/lib/deposed/s";
     assert_eq!(db.logs[0], format!("{data}/var/wal/*.log"));
     let mounts = db.image.unwrap().mounts;
     for target in ["/db", "/var/wal"] {

@@ -24,7 +24,8 @@ async fn track(mounts: &str, children: &str) -> Option<String> {
         .await;
     f.await_output("wc -l <data/pids", "2").await;
     f.await_output(&format!("{} | wc -l", service.shell_command("list")), "3").await;
-    let (main, new) = (f.processes(&service).await[0], f.sh(&cgroup).await);
+    let main = f.processes(&service).await[0];
+    let new = f.sh(&cgroup).await;
     let children = f.sh(&format!("kill -9 {}; sort data/pids", main.pid)).await;
     f.await_output(
         &format!("{} | cut -d ' ' -f 1 | sort", service.shell_command("list")),
@@ -78,7 +79,8 @@ async fn a_client_program_reports_readiness_and_primaries() {
     assert_eq!(ask().await, Err(deposed_core::NoAnswer::Silent));
     reply(r#""type":"ok","value":[{"epoch":7,"group":"a"}]"#);
     assert_eq!(system.probe(&f.nodes[0]).await, Ok(()));
-    let (node, group) = (f.nodes[0].clone(), Some("a".into()));
+    let node = f.nodes[0].clone();
+    let group = Some("a".into());
     assert_eq!(ask().await, Ok(vec![deposed_core::Primary { node, epoch: Some(7), group }]));
     for wrong in [r#"true"#, r#"[{"term":7}]"#, r#"[{"node":"elsewhere"}]"#] {
         reply(&format!(r#""type":"ok","value":{wrong}"#));
@@ -112,7 +114,8 @@ async fn concurrent_starts_yield_one_process_with_default_signals() {
                 + "bootstrap = 'exec sleep 600'"),
         )
         .await;
-    let (stop, start) = (service.shell_command("stop"), service.shell_command("start"));
+    let stop = service.shell_command("stop");
+    let start = service.shell_command("start");
     f.sh(&format!("{stop}; trap '' HUP TERM; for i in 1 2 3 4; do {start} & done; wait")).await;
     // Signals 1 to 28; the C library reserves some higher ones.
     f.await_output("grep -o '.......$' log0/*", "0000000").await;

@@ -43,7 +43,8 @@ struct JsonEvent<'a> {
 
 impl Serialize for JsonEvent<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (op, mut map) = (self.op, serializer.serialize_map(None)?);
+        let op = self.op;
+        let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("index", &op.index)?;
         if self.timed {
             map.serialize_entry("time", &op.time)?;

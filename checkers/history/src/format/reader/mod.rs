@@ -46,10 +46,12 @@ fn read_blocks(
     options: &ReadOptions,
     block_bytes: usize,
 ) -> Result<Loaded, ReadError> {
-    let (mut input, mut preamble) = (BufReader::new(decompress(input)?), Block::at((1, 1)));
+    let mut input = BufReader::new(decompress(input)?);
+    let mut preamble = Block::at((1, 1));
     preamble.extend(&mut input, PREAMBLE_BYTES)?;
     let (layout, header) = parse_preamble(&mut preamble, options.format)?;
-    let (mut input, mut block) = (preamble.bytes.chain(input), Block::at(preamble.start));
+    let mut input = preamble.bytes.chain(input);
+    let mut block = Block::at(preamble.start);
     let mut header = header.unwrap_or_default();
     header.keyed |= options.keyed;
     let mut assembly = Assembly::new(layout, header);

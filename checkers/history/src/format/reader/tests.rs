@@ -14,7 +14,8 @@ use crate::{
 /// Reads with tiny blocks, and checks that the default block size gives the same events.
 fn read(bytes: &[u8], options: &ReadOptions) -> Result<Loaded, ReadError> {
     let events = |loaded: &Loaded| loaded.history.ops().map(OpRef::to_op).collect::<Vec<_>>();
-    let (split, whole) = (read_blocks(bytes, options, 64), super::read(bytes, options));
+    let split = read_blocks(bytes, options, 64);
+    let whole = super::read(bytes, options);
     if let (Ok(split), Ok(whole)) = (&split, &whole) {
         assert_eq!(events(split), events(whole));
     }

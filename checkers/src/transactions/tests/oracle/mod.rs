@@ -313,7 +313,8 @@ fn schedule(random: &mut Random) -> Vec<Txn> {
             }
             None if txns.len() < count => {
                 *open = Some(txns.len());
-                let (process, mops) = (*process, Vec::new());
+                let process = *process;
+                let mops = Vec::new();
                 txns.push(Txn { process, inv: now, ret: usize::MAX, kind: OpType::Info, mops });
             }
             None => continue,
@@ -329,7 +330,8 @@ fn fill_reads(random: &mut Random, small: &mut SmallHistory) {
     // In units of a hundredth of a position.
     let mut times: Vec<(u64, u64)> = Vec::new();
     for txn in &small.txns {
-        let (inv, ret) = (txn.inv as u64 * 100, txn.ret as u64 * 100);
+        let inv = txn.inv as u64 * 100;
+        let ret = txn.ret as u64 * 100;
         let commit = inv + 1 + random.below(ret - inv);
         let start = match mode {
             0 => commit,

@@ -213,7 +213,8 @@ struct Graph<'a> {
 impl<'a> Graph<'a> {
     fn of(append: bool, txns: &'a [&'a Txn], orders: &[Vec<usize>]) -> Self {
         let version = if append { list_version } else { register_version };
-        let (mut edges, mut seen) = (Vec::new(), Vec::new());
+        let mut edges = Vec::new();
+        let mut seen = Vec::new();
         for (key, order) in orders.iter().enumerate() {
             for (reader, mop) in reads(txns, key) {
                 let read = &txns[reader].mops[mop].read;
@@ -253,7 +254,8 @@ impl<'a> Graph<'a> {
 
     /// Whether one process completed `from` and then ran `to`.
     fn is_session(&self, from: usize, to: usize) -> bool {
-        let (from, to) = (self.txns[from], self.txns[to]);
+        let from = self.txns[from];
+        let to = self.txns[to];
         from.process == to.process && from.kind == OpType::Ok && from.ret < to.inv
     }
 

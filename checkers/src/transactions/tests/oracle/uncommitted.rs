@@ -50,7 +50,8 @@ impl SmallHistory {
         }
         let known: HashSet<(usize, i64)> = sure.iter().copied().flat_map(writes).collect();
         let agree = |one: &Mop, other: &Mop| {
-            let (one, other) = (only(one, &known), only(other, &known));
+            let one = only(one, &known);
+            let other = only(other, &known);
             one.starts_with(&other) || other.starts_with(&one)
         };
         let mut pairs = reads().flat_map(|one| reads().map(move |other| (one, other)));

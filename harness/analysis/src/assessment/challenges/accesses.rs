@@ -62,10 +62,12 @@ impl Access<'_> {
 
 /// Decodes the operations of a history, in order of invocation.
 pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
-    let (mut accesses, mut keys) = (Vec::new(), BTreeMap::new());
+    let mut accesses = Vec::new();
+    let mut keys = BTreeMap::new();
     let mut last_servers = BTreeMap::new();
     for call in history.calls() {
-        let (op, function) = (history.op(call.invocation()), Function::of(history, call));
+        let op = history.op(call.invocation());
+        let function = Function::of(history, call);
         let node = op.node().unwrap_or_default();
         let server = call.completion().and_then(|end| Server::of(history.op(end)));
         let mut add = |key: Option<ValueRef<'_>>, role| {
@@ -144,24 +146,26 @@ pub(super) struct Accesses<'a> {
 impl<'a> Accesses<'a> {
     pub(super) fn new(history: &'a History, all: Vec<&'a Access<'a>>) -> Self {
         let served = |reads: bool| {
-            let own = all.iter().filter(|it| it.succeeded() && it.is_read() == reads);
-            BTreeSet::from_iter(own.map(|it| it.node))
+            let own = all.iter().filter(|access| access.succeeded() && access.is_read() == reads);
+            BTreeSet::from_iter(own.map(|access| access.node))
         };
-        let longest = all.iter().map(|it| it.time.length()).max().unwrap_or(0);
+        let longest = all.iter().map(|access| access.time.length()).max().unwrap_or(0);
         Self { history, longest, readers: served(true), writers: served(false), all }
     }
 
     /// Returns those that were pending at some moment of an interval.
     pub(super) fn pending_in(&self, time: Interval) -> impl Iterator<Item = &'a Access<'a>> {
         let earliest = time.from.saturating_sub(self.longest);
-        let later = &self.all[self.all.partition_point(|it| it.time.from < earliest)..];
-        let candidates = later.iter().copied().take_while(move |it| it.time.from <= time.to);
-        candidates.filter(move |it| it.time.overlaps(time))
+        let later = &self.all[self.all.partition_point(|access| access.time.from < earliest)..];
+        let candidates =
+            later.iter().copied().take_while(move |access| access.time.from <= time.to);
+        candidates.filter(move |access| access.time.overlaps(time))
     }
 
     /// Returns the writes that were acknowledged in an interval.
     pub(super) fn acknowledged_in(&self, time: Interval) -> impl Iterator<Item = &'a Access<'a>> {
-        self.pending_in(time).filter(move |it| it.is_acknowledged_write() && it.time.to <= time.to)
+        self.pending_in(time)
+            .filter(move |write| write.is_acknowledged_write() && write.time.to <= time.to)
     }
 
     /// Returns the writes that the nodes which a fault hit may have missed. If it took out every
@@ -188,7 +192,8 @@ impl<'a> Accesses<'a> {
         let error = self.history.op(completion).error().as_str().unwrap_or_default();
         let was_sent = served.contains(access.node) && !error.starts_with("no client");
         let is_refused = was_sent && access.call.outcome() == Outcome::Fail;
-        let (time, back) = (access.time, window.back());
+        let time = access.time;
+        let back = window.back();
         let counts = match window.state {
             State::Serving | State::InStorm => access.succeeded(),
             // Silence is the right answer of a node that cannot ask its peers.

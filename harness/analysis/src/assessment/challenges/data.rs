@@ -24,11 +24,13 @@ pub(super) struct ReadBack<'a> {
 impl<'a> ReadBack<'a> {
     pub(super) fn new(accesses: &'a Accesses<'a>, is_logged: bool) -> Self {
         let mut by_key = BTreeMap::<_, Vec<_>>::new();
-        for &access in accesses.all.iter().filter(|it| it.succeeded()) {
+        for &access in accesses.all.iter().filter(|access| access.succeeded()) {
             by_key.entry(access.key).or_default().push(access);
         }
         for own in by_key.values_mut() {
-            own.truncate(own.iter().rposition(|it| it.is_read()).map_or(0, |last| last + 1));
+            own.truncate(
+                own.iter().rposition(|access| access.is_read()).map_or(0, |last| last + 1),
+            );
         }
         Self { accesses, by_key, is_logged }
     }
@@ -68,7 +70,8 @@ impl<'a> ReadBack<'a> {
             }
             _ => write.call.outcome() != Outcome::Fail,
         };
-        let mut writes = pending.filter(|it| !it.is_read()).filter(is_interrupted).peekable();
+        let mut writes =
+            pending.filter(|access| !access.is_read()).filter(is_interrupted).peekable();
         require(writes.peek().is_some(), "no write was in flight")?;
         let missing = "no read and no log of the resource shows which writes took effect";
         require(writes.any(|write| self.shows(write, window, 0)), missing)
@@ -81,7 +84,7 @@ impl<'a> ReadBack<'a> {
         }
         let own = self.by_key.get(&write.key).map_or(&[][..], Vec::as_slice);
         let mut replaced = Position::NEVER;
-        for later in &own[own.partition_point(|it| !it.follows(write))..] {
+        for later in &own[own.partition_point(|access| !access.follows(write))..] {
             // A node that is out of the cluster still has what the others may have lost.
             let from = if window.hits(later.node) { window.back() } else { window.during.from };
             match later.role {
@@ -144,11 +147,12 @@ pub(super) struct Subscription<'a> {
 
 /// Returns the subscriptions of a run with `threads` clients.
 pub(super) fn subscriptions<'a>(accesses: &Accesses<'a>, threads: usize) -> Vec<Subscription<'a>> {
-    let (history, mut all) = (accesses.history, Vec::new());
+    let history = accesses.history;
+    let mut all = Vec::new();
     let field = |at, name| split(history, at).1.as_map()?.get(name);
     // For each thread, the revision that it has reached and the index of its subscription.
     let mut open = BTreeMap::new();
-    for poll in accesses.all.iter().filter(|it| it.function == Some(Function::Watch)) {
+    for poll in accesses.all.iter().filter(|access| access.function == Some(Function::Watch)) {
         let client = history.op(poll.call.invocation()).process().client_id();
         let thread = client.map(|id| (id.0 as usize).checked_rem(threads).unwrap_or(id.0 as usize));
         let after = field(poll.call.invocation(), "after").and_then(ValueRef::as_int);
@@ -177,14 +181,15 @@ pub(super) fn watches(
     window: &FaultWindow<'_>,
 ) -> Challenged {
     if window.fault.is_none() {
-        let has_delivered = subscriptions.iter().any(|it| it.last_delivery.is_some());
+        let has_delivered =
+            subscriptions.iter().any(|subscription| subscription.last_delivery.is_some());
         return require(has_delivered, "no watch delivered an event");
     }
     require(accesses.changes(window).next().is_some(), NO_CHANGE)?;
-    let went_on = |it: &Subscription<'_>| {
-        window.hits(it.node)
-            && it.opened < window.during.from
-            && it.last_delivery >= Some(window.back())
+    let went_on = |subscription: &Subscription<'_>| {
+        window.hits(subscription.node)
+            && subscription.opened < window.during.from
+            && subscription.last_delivery >= Some(window.back())
     };
     let missing = "no watch that was open on a node that was hit delivered events afterwards";
     require(subscriptions.iter().any(went_on), missing)

@@ -30,17 +30,19 @@ impl Hold<'_> {
         }
         let Some(lease) = self.lease else { return true };
         let renewals = || self.renewals.iter().copied();
-        let granted = renewals().chain([self.grant]).filter(|it| it.succeeded());
-        let starts = granted.map(|it| it.time.from).filter(|&start| start <= from);
+        let granted = renewals().chain([self.grant]).filter(|request| request.succeeded());
+        let starts = granted.map(|request| request.time.from).filter(|&start| start <= from);
         let expiry = starts.max().unwrap_or(0).saturating_add(lease);
-        let is_renewed = renewals().any(|it| (from..=to).contains(&it.time.from));
+        let is_renewed = renewals().any(|renewal| (from..=to).contains(&renewal.time.from));
         expiry > from && (expiry > to || is_renewed)
     }
 }
 
 /// Returns the holds of all locks.
 pub(super) fn holds<'a>(accesses: &Accesses<'a>) -> Vec<Hold<'a>> {
-    let (history, mut holds, mut by_token) = (accesses.history, Vec::new(), BTreeMap::new());
+    let history = accesses.history;
+    let mut holds = Vec::new();
+    let mut by_token = BTreeMap::new();
     for &access in &accesses.all {
         let granted = |name| reply_field(history, &access.call, name).and_then(ValueRef::as_int);
         let sent = || split(history, access.call.invocation()).1.as_map()?.get("token")?.as_int();
@@ -68,8 +70,9 @@ pub(super) fn locks(
     window: &FaultWindow<'_>,
 ) -> Challenged {
     let answered = accesses.pending_in(Interval { from: window.back(), to: window.end });
-    let mut requests = answered
-        .filter(|it| it.function == Some(Function::Acquire) && it.answer != Answer::Unserved);
+    let mut requests = answered.filter(|request| {
+        request.function == Some(Function::Acquire) && request.answer != Answer::Unserved
+    });
     if window.fault.is_none() {
         let missing = "fewer than two requests for a lock were answered";
         return require(requests.nth(1).is_some(), missing);
@@ -116,7 +119,8 @@ pub(super) fn one_leader(
     let asks_old_leader = |write: &Access<'_>| {
         let mut changes = failovers.iter().map(|failover| &failover.change);
         !write.is_read()
-            && changes.any(|it| write.node == it.from.node && write.time.from >= it.earliest)
+            && changes
+                .any(|change| write.node == change.from.node && write.time.from >= change.earliest)
             && accesses.reached(write, window)
     };
     let is_asked = accesses.pending_in(window.and_after()).any(asks_old_leader);

@@ -13,7 +13,7 @@ use crate::{Assessment, Gap, Interval};
 /// A store can crash on a fault, or serve what it has damaged, only if it works on afterwards.
 pub(super) fn served_since(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
     let mut later = accesses.pending_in(Interval { from: window.during.from, to: u64::MAX });
-    require(later.any(|it| it.succeeded()), "no operation succeeded")
+    require(later.any(|access| access.succeeded()), "no operation succeeded")
 }
 
 /// A fault challenges convergence if the replicas agreed at the checkpoint after it.
@@ -33,8 +33,9 @@ pub(super) fn recovery(
         return recovery_from(assessment, fault).map(drop);
     }
     let start = final_phase(accesses.history).unwrap_or(Position::NEVER);
-    let mut finals = accesses.all.iter().rev().take_while(|it| it.call.invocation() > start);
-    require(finals.any(|it| it.succeeded()), "no operation succeeded in the final phase")
+    let mut finals =
+        accesses.all.iter().rev().take_while(|access| access.call.invocation() > start);
+    require(finals.any(|access| access.succeeded()), "no operation succeeded in the final phase")
 }
 
 /// Progress is challenged if a fault kept the leader out, and the healthy majority served a write
@@ -58,7 +59,8 @@ pub(super) fn progress(
     let is_outage = window.state != State::Serving && absent > 0 && 2 * absent < nodes;
     require(is_outage, "it did not take a minority entirely out of the cluster")?;
     let mut writes = accesses.acknowledged_in(window.during);
-    let is_served = writes.any(|it| it.time.from >= window.during.from && !window.hits(it.server));
+    let is_served =
+        writes.any(|write| write.time.from >= window.during.from && !window.hits(write.server));
     require(is_served, "the other nodes served no write while it lasted")
 }
 

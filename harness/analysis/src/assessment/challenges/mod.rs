@@ -72,7 +72,7 @@ impl<'a> Scene<'a> {
         }
         let checks = self.assessment.analyses();
         let supplied =
-            Vec::from_iter(checks.filter_map(|it| it.figures.challenges.get(&guarantee)));
+            Vec::from_iter(checks.filter_map(|figures| figures.figures.challenges.get(&guarantee)));
         let accesses = self.accesses_of(guarantee);
         let definition = self.definition(guarantee, &accesses);
         if let Err(missing) = definition(&FaultWindow::WHOLE_RUN)
@@ -123,70 +123,77 @@ impl<'a> Scene<'a> {
         match guarantee {
             Guarantee::Durability | Guarantee::Fifo => {
                 let reads = ReadBack::new(accesses, has_log);
-                Box::new(move |it| reads.durability(it))
+                Box::new(move |window| reads.durability(window))
             }
             // A write that a fault interrupts may be applied again, or in another place.
             Guarantee::WritesOnce | Guarantee::LogOrder => {
                 let reads = ReadBack::new(accesses, has_log);
-                Box::new(move |it| reads.writes_once(it))
+                Box::new(move |window| reads.writes_once(window))
             }
             // The reads of a stream may lag. A transaction that a fault interrupts may be torn.
             Guarantee::Isolation if streams::are_all_sends(accesses) => {
                 let reads = ReadBack::new(accesses, has_log);
-                Box::new(move |it| reads.writes_once(it))
+                Box::new(move |window| reads.writes_once(window))
             }
             Guarantee::Delivery => {
                 let last_deliveries = streams::last_deliveries(assessment.run.history, until);
-                Box::new(move |it| streams::delivery(accesses, &last_deliveries, it))
+                Box::new(move |window| streams::delivery(accesses, &last_deliveries, window))
             }
             Guarantee::ZombieFencing => {
                 let mut commits = streams::zombie_commits(assessment.run.history);
                 commits.retain(|time| time.to <= until);
-                Box::new(move |it| streams::zombie_fencing(&commits, it))
+                Box::new(move |window| streams::zombie_fencing(&commits, window))
             }
             Guarantee::LinearizableReads
             | Guarantee::Linearizability
             | Guarantee::Isolation
-            | Guarantee::CounterBounds => Box::new(|it| data::fresh_reads(accesses, it)),
-            Guarantee::Integrity => Box::new(|it| data::integrity(accesses, it)),
+            | Guarantee::CounterBounds => Box::new(|window| data::fresh_reads(accesses, window)),
+            Guarantee::Integrity => Box::new(|window| data::integrity(accesses, window)),
             Guarantee::ChangeEvents => {
                 let open = data::subscriptions(accesses, assessment.run.plan.load.concurrency);
-                Box::new(move |it| data::watches(accesses, &open, it))
+                Box::new(move |window| data::watches(accesses, &open, window))
             }
             Guarantee::MutualExclusion => {
                 let holds = exclusion::holds(accesses);
-                Box::new(move |it| exclusion::locks(accesses, &holds, it))
+                Box::new(move |window| exclusion::locks(accesses, &holds, window))
             }
             Guarantee::Fencing => {
                 let history = assessment.run.history;
                 let writes = stale_writes(history).into_iter();
                 let mut times =
-                    Vec::from_iter(writes.map(|it| Interval::of_operation(history, it)));
+                    Vec::from_iter(writes.map(|write| Interval::of_operation(history, write)));
                 times.retain(|time| time.to <= until);
-                Box::new(move |it| exclusion::fencing(&times, it))
+                Box::new(move |window| exclusion::fencing(&times, window))
             }
             Guarantee::OneLeader => {
-                Box::new(|it| exclusion::one_leader(accesses, &assessment.timeline, it))
+                Box::new(|window| exclusion::one_leader(accesses, &assessment.timeline, window))
             }
             // A replica that has missed nothing has no reason to differ.
-            Guarantee::Convergence => Box::new(|it| {
-                require(accesses.changes(it).next().is_some(), data::NO_CHANGE)?;
-                liveness::convergence(assessment, it)
+            Guarantee::Convergence => Box::new(|window| {
+                require(accesses.changes(window).next().is_some(), data::NO_CHANGE)?;
+                liveness::convergence(assessment, window)
             }),
-            Guarantee::Recovery => Box::new(|it| liveness::recovery(assessment, accesses, it)),
-            Guarantee::Progress => Box::new(|it| liveness::progress(assessment, accesses, it)),
-            Guarantee::NoCrash => Box::new(|it| liveness::served_since(accesses, it)),
-            Guarantee::Damage => Box::new(|it| {
+            Guarantee::Recovery => {
+                Box::new(|window| liveness::recovery(assessment, accesses, window))
+            }
+            Guarantee::Progress => {
+                Box::new(|window| liveness::progress(assessment, accesses, window))
+            }
+            Guarantee::NoCrash => Box::new(|window| liveness::served_since(accesses, window)),
+            Guarantee::Damage => Box::new(|window| {
                 let is_corrupted = |disturbance: Disturbance| disturbance.disk == Disk::Corrupted;
                 require(
-                    it.fault.is_none_or(|fault| fault.has(is_corrupted)),
+                    window.fault.is_none_or(|fault| fault.has(is_corrupted)),
                     "it left no damaged data to serve",
                 )?;
-                liveness::served_since(accesses, it)
+                liveness::served_since(accesses, window)
             }),
-            Guarantee::LeaseExpiry | Guarantee::Other => Box::new(|it| {
-                liveness::served_since(accesses, it)?;
-                require(it.fault.is_none(), "its checker does not say which faults challenge it")
+            Guarantee::LeaseExpiry | Guarantee::Other => Box::new(|window| {
+                liveness::served_since(accesses, window)?;
+                require(
+                    window.fault.is_none(),
+                    "its checker does not say which faults challenge it",
+                )
             }),
         }
     }
@@ -247,8 +254,8 @@ impl<'a> Scene<'a> {
 
     /// Returns the accesses of the workloads that exist to test a guarantee, or else all.
     fn accesses_of(&self, guarantee: Guarantee) -> Accesses<'_> {
-        let (history, workloads) =
-            (self.assessment.run.history, &self.assessment.run.plan.workload);
+        let history = self.assessment.run.history;
+        let workloads = &self.assessment.run.plan.workload;
         // The final reads overlap no other transaction, and never go to a replica.
         let end = final_phase(history).filter(|_| guarantee == Guarantee::Isolation);
         let waivers = &self.assessment.waivers;
@@ -286,7 +293,8 @@ impl<'a> Scene<'a> {
 
     /// Returns whether the plan was meant to produce operations that test a guarantee.
     fn is_required(&self, guarantee: Guarantee) -> bool {
-        let (run, timeline) = (self.assessment.run, &self.assessment.timeline);
+        let run = self.assessment.run;
+        let timeline = &self.assessment.timeline;
         let sends_stale_tokens = if run.plan.workload.tests_failover {
             // A primary that a lease or a power switch stops in time never sends one.
             !timeline.failovers.is_empty() && !data::has_resource_log(run.history)
@@ -326,7 +334,7 @@ impl<'a> Scene<'a> {
 
 /// Returns whether any checker lists an injection among its challenges.
 fn lists<'c>(supplied: &[&'c Challenges], fault: &Injection) -> Result<(), &'c str> {
-    if supplied.iter().any(|it| it.injections.contains(&fault.id)) {
+    if supplied.iter().any(|challenge| challenge.injections.contains(&fault.id)) {
         return Ok(());
     }
     Err(&supplied[0].missing)

@@ -33,7 +33,10 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
 /// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
 fn history(script: &str) -> History {
-    let (mut ops, mut now, mut active, mut waiting) = (Vec::new(), 0, Vec::new(), None);
+    let mut ops = Vec::new();
+    let mut now = 0;
+    let mut active = Vec::new();
+    let mut waiting = None;
     let mut place = Place { part: ExperimentPart::Strike, ..Place::default() };
     let mut first_faults = std::collections::BTreeMap::new();
     for word in script.split_whitespace() {
@@ -98,12 +101,13 @@ fn history(script: &str) -> History {
             }
             "final" => vec![LogEvent::FinalPhase.to_op()],
             "heal" => {
-                let is_meant = |it: &mut FaultEvent| nodes.is_empty() || it.nodes == nodes;
+                let is_meant = |event: &mut FaultEvent| nodes.is_empty() || event.nodes == nodes;
                 let healed = active.extract_if(.., is_meant);
-                healed.flat_map(|it| fault(&it, FaultAction::Heal)).collect()
+                healed.flat_map(|event| fault(&event, FaultAction::Heal)).collect()
             }
             "compare" => {
-                let (query, position) = (ops.len() as u64, 7);
+                let query = ops.len() as u64;
+                let position = 7;
                 let digest = |node: &String| ReplicaState {
                     query,
                     node: node.clone(),
@@ -111,7 +115,10 @@ fn history(script: &str) -> History {
                     digest: Some("a".into()),
                 };
                 let question = StateQuery { id: query, linearizable: false }.to_op();
-                [question].into_iter().chain(nodes.iter().map(|it| digest(it).to_op())).collect()
+                [question]
+                    .into_iter()
+                    .chain(nodes.iter().map(|name| digest(name).to_op()))
+                    .collect()
             }
             ")" => Vec::from_iter(waiting.take()),
             family @ ("partition" | "pause" | "crash" | "power-loss" | "disk-full" | "clock"
@@ -162,7 +169,7 @@ fn history(script: &str) -> History {
 fn operation(f: &str, node: &str, detail: Option<&str>, outcome: &str) -> [Op; 2] {
     let value = match detail.and_then(|range| range.split_once('-')) {
         Some((after, last)) => {
-            let [after, last] = [after, last].map(|it| it.parse::<i64>().unwrap());
+            let [after, last] = [after, last].map(|number| number.parse::<i64>().unwrap());
             let events = Vec::from_iter((after + 1..=last).map(|revision| [revision, revision]));
             json!(["k", { "after": after, "events": events }])
         }
@@ -193,7 +200,8 @@ fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, G
     let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
     let history =
         &history(&format!("lead:1 {calm} wait:9 begin: {script} end: wait:9 final: {calm}"));
-    let (record, checks) = (&RunRecord::default(), &[Check { analysis, elapsed_ms: 0 }]);
+    let record = &RunRecord::default();
+    let checks = &[Check { analysis, elapsed_ms: 0 }];
     let assessment =
         Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
     // The gaps that these short scripts leave elsewhere are not under test.
@@ -440,11 +448,12 @@ fn an_undecided_check_in_a_mix_concerns_the_guarantees_of_its_own_workload() {
     let undecided = vec![Undecided { key: None, window, reason: "in doubt".into(), known: None }];
     let analysis = Analysis::from_findings("total-queue", "", Vec::new(), undecided);
     let analysis = Analysis { workload: Some("queue".into()), ..analysis };
-    let (record, checks) = (&RunRecord::default(), &[Check { analysis, elapsed_ms: 0 }]);
+    let record = &RunRecord::default();
+    let checks = &[Check { analysis, elapsed_ms: 0 }];
     let mut assessment =
         Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
     assessment.gaps.clear();
     let mut table = crate::assessment::guarantees::table(&assessment);
-    table.retain(|it| matches!(&it.status, GuaranteeStatus::NotTested { reason, .. } if reason.contains("in doubt")));
-    assert_eq!(Vec::from_iter(table.iter().map(|it| it.guarantee)), [Durability]);
+    table.retain(|row| matches!(&row.status, GuaranteeStatus::NotTested { reason, .. } if reason.contains("in doubt")));
+    assert_eq!(Vec::from_iter(table.iter().map(|row| row.guarantee)), [Durability]);
 }

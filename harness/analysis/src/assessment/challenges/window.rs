@@ -88,7 +88,8 @@ impl<'a> FaultWindow<'a> {
         let plan = assessment.run.plan;
         let family = FaultFamily::of_injection(fault);
         // A store on a failing disk may end too, but it need not.
-        let stops = fault.has(|it| it.restarts_store() && it.disk != Disk::Failing);
+        let stops = fault
+            .has(|disturbance| disturbance.restarts_store() && disturbance.disk != Disk::Failing);
         let state = match (stops, family) {
             (_, Storm) => State::InStorm,
             (true, _) => State::Stopped,
@@ -120,7 +121,7 @@ impl<'a> FaultWindow<'a> {
         let terms = &assessment.timeline.terms;
         let knows_leader = !plan.system.failed_instruments.contains(&Instrument::Primaries);
         let hit_leader = knows_leader
-            && terms.iter().any(|it| it.time.overlaps(before) && hit.contains(&&*it.node));
+            && terms.iter().any(|term| term.time.overlaps(before) && hit.contains(&&*term.node));
         // These change the cluster as a whole or concern its clients, whichever node they begin with.
         let is_general =
             matches!(family, Membership | Damage | Operation | Upgrade | Clients | Other);

@@ -53,7 +53,8 @@ mod tests {
             let crash = Crash { message: Some(message.into()), ..Crash::on("n1") };
             assert_eq!(crash.kind, AnomalyKind::Crash);
             let crashes = &Crashes { found: vec![crash], ..Crashes::default() };
-            let (plan, history) = (&plan(), &history(&format!("ok:n1 ok:n2 {script}")));
+            let plan = &plan();
+            let history = &history(&format!("ok:n1 ok:n2 {script}"));
             let analysis = crashes.check(history, &Budget::unlimited());
             let checks = &[Check { analysis, elapsed_ms: 0 }];
             let record = &RunRecord { full_disks, ..RunRecord::default() };

@@ -36,7 +36,9 @@ mod tests {
 
     #[test]
     fn a_failed_setup_is_the_only_gap() {
-        let (plan, history, crashes) = (&plan(), &history(""), &Crashes::default());
+        let plan = &plan();
+        let history = &history("");
+        let crashes = &Crashes::default();
         for record in &[
             RunRecord { ending: Ending::CrashedInSetup, ..RunRecord::default() },
             RunRecord { missing: vec!["the setup failed".into()], ..RunRecord::default() },

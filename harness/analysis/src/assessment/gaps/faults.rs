@@ -20,7 +20,8 @@ pub(super) fn unhealed(assessment: &Assessment<'_>) -> Vec<Gap> {
 
 /// Reports a fault that may still be active. Only the store can end a removal.
 fn not_healed(injection: &Injection) -> Gap {
-    let (fault, nodes) = (&injection.fault, injection.nodes.join(" "));
+    let fault = &injection.fault;
+    let nodes = injection.nodes.join(" ");
     match &injection.healing {
         Some(healing) if injection.has(|disturbance| disturbance.is_removed) => {
             Gap::new(format!("{nodes} was not seen to rejoin after {fault}: {}", healing.summary))
@@ -54,7 +55,8 @@ fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
 /// Reports faults that were cut short to fit into the run. Timing that the user chose is taken
 /// to be intended.
 fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
-    let (plan, time) = (assessment.run.plan, assessment.unreached_failover_time()?);
+    let plan = assessment.run.plan;
+    let time = assessment.unreached_failover_time()?;
     let FaultPlan { interval: None, duration: None, scenario: None, .. } = &plan.faults else {
         return None;
     };

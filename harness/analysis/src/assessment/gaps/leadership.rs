@@ -84,7 +84,8 @@ fn missing_failover(assessment: &Assessment<'_>) -> Option<Gap> {
 /// Reports a store that declares a failover time, and yet stood still for as long as its leader was
 /// out. That is a violation only if it recurs.
 fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
-    let (plan, timeline) = (assessment.run.plan, &assessment.timeline);
+    let plan = assessment.run.plan;
+    let timeline = &assessment.timeline;
     let is_expected = plan.required.failovers != Some(0) && plan.system.guarantees.progress;
     if !is_expected || !timeline.failovers.is_empty() {
         return None;
@@ -174,7 +175,8 @@ mod tests {
     #[track_caller]
     fn assert_gaps(plan: &Plan, cases: &[(&str, &str)]) {
         for (script, expected) in cases {
-            let (history, record) = (history(script), RunRecord::default());
+            let history = history(script);
+            let record = RunRecord::default();
             let run =
                 Run { plan, record: &record, history: &history, crashes: &NO_CRASHES, checks: &[] };
             let assessment = Assessment::new(run);

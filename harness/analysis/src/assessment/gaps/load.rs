@@ -42,7 +42,8 @@ pub(super) fn unparsed_replies(
 fn only_after_healing(Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Gap> {
     let history = run.history;
     let failover_ns = run.plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
-    let (start, calls) = (final_phase(history)?, history.calls());
+    let start = final_phase(history)?;
+    let calls = history.calls();
     let (load, finals) = calls.split_at(calls.partition_point(|call| call.invocation() < start));
     let f = |call: &Call| history.op(call.invocation()).f();
     let written = |calls: &[Call]| -> BTreeSet<&str> {
@@ -67,8 +68,9 @@ fn only_after_healing(Assessment { run, faults, .. }: &Assessment<'_>) -> Option
 /// Reports the nodes on which no operation succeeded.
 fn unserved_nodes(Run { plan, history, .. }: Run<'_>) -> Vec<Gap> {
     let leadership = leadership(history);
-    let (mut served, mut refused, mut last_error) =
-        (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
+    let mut served = BTreeSet::new();
+    let mut refused = BTreeSet::new();
+    let mut last_error = BTreeMap::new();
     for op in
         history.ops().filter(|op| op.process().client_id().is_some() && op.kind() != OpType::Invoke)
     {

@@ -77,7 +77,8 @@ impl Assessment<'_> {
     /// that had something to check and stayed undecided.
     pub fn unjudged(&self) -> Vec<Gap> {
         // A store that cannot start makes the healing of a fault fail, and with it the run.
-        let is_down = self.findings.iter().any(|it| *it.kind == AnomalyKind::CannotRestart);
+        let is_down =
+            self.findings.iter().any(|finding| *finding.kind == AnomalyKind::CannotRestart);
         let was_cut_short = !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness);
         let casts_doubt = |gap: &&Gap| match gap.cause {
             GapCause::Suspicious => true,
@@ -126,9 +127,11 @@ mod tests {
     #[test]
     fn an_early_end_explains_what_is_missing_but_not_what_the_store_did() {
         let ending = crate::Ending::Infrastructure { reason: "n2 went away".into() };
-        let (plan, record) = (&plan(), &RunRecord { ending, ..RunRecord::default() });
+        let plan = &plan();
+        let record = &RunRecord { ending, ..RunRecord::default() };
         for (script, doubts) in [("ok:n1 refuse:n2", 0), ("ok:n1 unparsed:n1 refuse:n2", 1)] {
-            let (history, crashes) = (&history(script), &Crashes::default());
+            let history = &history(script);
+            let crashes = &Crashes::default();
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!(assessment.unjudged().len(), doubts, "{script}");
         }
@@ -140,7 +143,9 @@ mod tests {
             [("kill:n1 refuse-write:n1 heal:n1", 0), ("kill:n1 heal:n1 refuse-write:n1", 1)]
         {
             let history = &history(&format!("ok:n1 ok:n2 {load} final: ok-write:n1 ok:n1 ok:n2"));
-            let (plan, record, crashes) = (&plan(), &RunRecord::default(), &Crashes::default());
+            let plan = &plan();
+            let record = &RunRecord::default();
+            let crashes = &Crashes::default();
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!(assessment.unjudged().len(), doubts, "{load}");
         }
@@ -149,14 +154,15 @@ mod tests {
     #[test]
     fn a_healing_that_failed_is_made_up_for_unless_the_store_could_not_start() {
         let impacts = |found| {
-            let (plan, history) = (&plan(), &history("ok-write:n1 ok:n2 kill:n1"));
-            let (crashes, record) =
-                (&Crashes { found, ..Crashes::default() }, &RunRecord::default());
+            let plan = &plan();
+            let history = &history("ok-write:n1 ok:n2 kill:n1");
+            let crashes = &Crashes { found, ..Crashes::default() };
+            let record = &RunRecord::default();
             let analysis = crashes.check(history, &Budget::unlimited());
             let checks = &[Check { analysis, elapsed_ms: 0 }];
             let unjudged =
                 Assessment::new(Run { plan, record, history, crashes, checks }).unjudged();
-            Vec::from_iter(unjudged.iter().map(|it| it.impact))
+            Vec::from_iter(unjudged.iter().map(|check| check.impact))
         };
         assert_eq!(impacts(Vec::new()), []);
         let refusal = Crash { kind: AnomalyKind::CannotRestart, ..Crash::on("n1") };

@@ -30,7 +30,8 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
                 ("the controller could not reach a node by SSH", "check the link to the nodes")
             }
         };
-        let (lost, at) = (total.as_secs(), longest.from / SECOND);
+        let lost = total.as_secs();
+        let at = longest.from / SECOND;
         let reason = format!(
             "{lost} of {} s tested nothing: {cause} from {at} s on, which says nothing about the store",
             planned.as_secs()
@@ -59,7 +60,9 @@ mod tests {
                 .to_op(),
         );
         let history = &History::from_ops(Header::default(), &ops);
-        let (plan, record, crashes) = (&plan(), &RunRecord::default(), &Default::default());
+        let plan = &plan();
+        let record = &RunRecord::default();
+        let crashes = &Default::default();
         let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
         assert!(assessment.gaps[0].reason.contains("could not reach a node by SSH"));
         assert!(assessment.gaps.len() > 1 && assessment.unjudged().is_empty());
@@ -72,11 +75,13 @@ mod tests {
             let script = history("ok-write:n1 ok-write:n2 ok-write:n1");
             let mut ops: Vec<Op> = script.ops().map(|op| op.to_op()).collect();
             ops.iter_mut().for_each(|op| op.time = op.index.div_ceil(2) * SECOND / 2);
-            let (from, to) = (ops[4].time, ops[4].time + seconds * SECOND);
+            let from = ops[4].time;
+            let to = ops[4].time + seconds * SECOND;
             ops[5].time = to;
             ops.insert(5, HarnessStall { cause: StallCause::Controller, from, to }.to_op());
             let history = &History::from_ops(Header::default(), &ops);
-            let (plan, record) = (&plan(), &RunRecord::default());
+            let plan = &plan();
+            let record = &RunRecord::default();
             let crashes = &Default::default();
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!((assessment.metrics.availability, assessment.gaps.len()), (Some(1.0), gaps));

@@ -18,7 +18,8 @@ use crate::SECOND;
 /// | `fail:a@k`       | a write that fails                                               |
 /// | `pause:a heal:a` | a proven pause                                                   |
 pub(crate) fn history(script: &str) -> History {
-    let (mut ops, mut id) = (Vec::new(), 0);
+    let mut ops = Vec::new();
+    let mut id = 0;
     for (word, rest) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let (rest, key) = rest.split_once('@').unwrap_or((rest, "k"));
         let claims = rest.split_terminator('+').map(|claim| {
@@ -40,7 +41,9 @@ pub(crate) fn history(script: &str) -> History {
             let proven =
                 Evidence { effect: Effect::Proven, summary: String::new(), figures: Value::Nil };
             ops.extend([None, Some(proven)].map(|evidence| {
-                let (fault, spec, nodes) = ("pause".into(), "pause".into(), vec![node.clone()]);
+                let fault = "pause".into();
+                let spec = "pause".into();
+                let nodes = vec![node.clone()];
                 FaultEvent {
                     disturbances: Default::default(),
                     fault,

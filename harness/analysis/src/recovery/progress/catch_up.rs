@@ -20,14 +20,15 @@ impl Progress<'_> {
         let samples = state_samples(self.calls.history).unwrap_or_default();
         let mut stalls = Vec::new();
         for node in &plan.cluster.nodes {
-            let own = Vec::from_iter(samples.iter().filter(|it| *it.state.node == *node.name));
+            let own =
+                Vec::from_iter(samples.iter().filter(|sample| *sample.state.node == *node.name));
             for unchanged in own.chunk_by(|a, b| a.state.position == b.state.position) {
                 // A replica may follow a particular node, so all must be there.
                 let periods = self.periods.iter().filter(|period| {
                     period.absent.is_empty() && !period.unhealthy.contains(&*node.name)
                 });
                 let found = periods.filter_map(|period| self.lag(period, unchanged, &samples));
-                stalls.extend(found.max_by_key(|it| (it.doubt.is_none(), it.lasted_ns)));
+                stalls.extend(found.max_by_key(|stall| (stall.doubt.is_none(), stall.lasted_ns)));
             }
         }
         stalls.sort_by_key(|stall| stall.from_ns);
@@ -50,12 +51,15 @@ impl Progress<'_> {
         let is_within = |sample: &&StateSample| {
             period.contains(Interval { from: time(sample.asked), to: time(sample.answered) })
         };
-        let (node, position) = (&unchanged[0].state.node, unchanged[0].state.position);
-        let higher = || all.iter().filter(is_within).filter(|it| it.state.position > position);
+        let node = &unchanged[0].state.node;
+        let position = unchanged[0].state.position;
+        let higher =
+            || all.iter().filter(is_within).filter(|other| other.state.position > position);
         let ahead = higher().find(|sample| sample.state.node != *node)?;
         let behind = unchanged.iter().copied().filter(is_within);
         let behind = Vec::from_iter(behind.filter(|sample| sample.asked > ahead.answered));
-        let (first, last) = (*behind.first()?, *behind.last()?);
+        let first = *behind.first()?;
+        let last = *behind.last()?;
         let further = higher().rfind(|sample| {
             sample.state.node == ahead.state.node
                 && sample.state.position > ahead.state.position
@@ -71,12 +75,15 @@ impl Progress<'_> {
         witness.sort_by_key(|sample| sample.answered);
         let mut sentences = Vec::new();
         for (number, sample) in (1..).zip(witness) {
-            let (state, index) = (&sample.state, history.op(sample.answered).index());
-            let (node, position) = (&state.node, state.position);
+            let state = &sample.state;
+            let index = history.op(sample.answered).index();
+            let node = &state.node;
+            let position = state.position;
             sentences
                 .push(format!("Let T{number} = {node} reported position {position} (op {index})."));
         }
-        let (seconds, count) = (lasted_ns / SECOND, behind.len());
+        let seconds = lasted_ns / SECOND;
+        let count = behind.len();
         sentences.push(format!("{node} gave that same position {count} times in {seconds} s."));
         let before = Interval { from: time(unchanged[0].asked), to: from_ns };
         Some(Stall {

@@ -108,7 +108,7 @@ pub(super) fn results(calls: &Calls<'_>, failed_checkpoints: &[Interval]) -> Vec
             let time = Interval { from: stall.from_ns, to: stall.from_ns + stall.lasted_ns };
             !failed_checkpoints.iter().any(|failed| failed.overlaps(time))
         });
-        let unexcused = Vec::from_iter(stalls.iter_mut().filter(|it| it.doubt.is_none()));
+        let unexcused = Vec::from_iter(stalls.iter_mut().filter(|stall| stall.doubt.is_none()));
         if unexcused.len() < STALLS_MIN {
             unexcused.into_iter().for_each(|stall| stall.doubt = Some(Doubt::Once));
         }

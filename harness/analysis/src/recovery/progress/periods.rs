@@ -23,7 +23,8 @@ pub(super) struct Period<'a> {
 impl Period<'_> {
     /// Returns the part of an interval that lies in the period, if there is one.
     pub(super) fn clip(&self, time: Interval) -> Option<Interval> {
-        let (from, to) = (time.from.max(self.time.from), time.to.min(self.time.to));
+        let from = time.from.max(self.time.from);
+        let to = time.to.min(self.time.to);
         (from < to).then_some(Interval { from, to })
     }
 
@@ -34,8 +35,11 @@ impl Period<'_> {
 
 /// Returns the periods of a run, in order.
 pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
-    let (faults, nodes) = (injections(calls.history), &calls.plan.cluster.nodes);
-    let moments = faults.iter().flat_map(|it| [Some(it.begin), it.applied, it.heal, it.healed]);
+    let faults = injections(calls.history);
+    let nodes = &calls.plan.cluster.nodes;
+    let moments = faults
+        .iter()
+        .flat_map(|fault| [Some(fault.begin), fault.applied, fault.heal, fault.healed]);
     let mut changes = BTreeSet::from_iter(moments.flatten().map(|moment| moment.time));
     changes.extend(calls.record.deaths.iter().map(|death| death.at.from_ns.max(0) as u64));
     changes.extend([0, calls.final_start]);
@@ -43,7 +47,9 @@ pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
     let period = |ends: &[u64]| {
         let time = Interval { from: ends[0], to: ends[1] };
         let mut absent = BTreeSet::new();
-        for fault in faults.iter().filter(|it| it.begin.time < time.to && time.from < end(it)) {
+        for fault in
+            faults.iter().filter(|fault| fault.begin.time < time.to && time.from < end(fault))
+        {
             let is_in_effect = fault.effect() == Effect::Proven
                 && fault.applied.is_some_and(|applied| applied.time <= time.from)
                 && fault.heal.is_none_or(|heal| time.to <= heal.time);

@@ -15,7 +15,8 @@ const SLICE_NS: u64 = QUIET_TIME.as_nanos() as u64;
 impl Progress<'_> {
     /// Returns the stalls, in order. Each lies in a different pause of the clients.
     pub(super) fn busy_idle_times(&self) -> Vec<Stall> {
-        let (calls, logs) = (self.calls, &self.calls.record.logs);
+        let calls = self.calls;
+        let logs = &self.calls.record.logs;
         let pending = calls.load.iter().map(|call| match call.completion() {
             Some(_) => calls.time(call),
             None => Interval { to: calls.final_start, ..calls.time(call) },
@@ -36,7 +37,8 @@ impl Progress<'_> {
             let time = Interval { from: run.first()?.0.from, to: run.last()?.0.to };
             let loudest = logs.iter().max_by_key(|log| lines(log, time))?;
             let last_call = calls.load.iter().rfind(|call| calls.time(call).from <= time.from)?;
-            let (seconds, total) = (time.length() / SECOND, run.iter().map(|it| it.1).sum::<u64>());
+            let seconds = time.length() / SECOND;
+            let total = run.iter().map(|slice| slice.1).sum::<u64>();
             let index = calls.history.op(last_call.invocation()).index();
             let sentences = vec![
                 format!("Let T1 = the last operation before the clients paused (op {index})."),
@@ -70,7 +72,7 @@ impl Progress<'_> {
         let longest_stall = |pause: &[(Interval, u64)]| {
             let runs = pause.split(|slice| !is_noisy(slice.1, least));
             let long = runs.filter(|run| run.len() as u64 * SLICE_NS >= self.bound);
-            long.filter_map(stall).max_by_key(|it| (it.doubt.is_none(), it.lasted_ns))
+            long.filter_map(stall).max_by_key(|stall| (stall.doubt.is_none(), stall.lasted_ns))
         };
         slices.chunk_by(|a, b| a.0.to == b.0.from).filter_map(longest_stall).collect()
     }
@@ -79,7 +81,8 @@ impl Progress<'_> {
 /// Estimates the lines that were added to a log in an interval. Those of one batch are taken to be
 /// evenly spread over it.
 fn lines(log: &CollectedLog, time: Interval) -> u64 {
-    let (mut previous, mut total) = (0, 0.0);
+    let mut previous = 0;
+    let mut total = 0.0;
     for &Batch { last_line, written } in &log.batches {
         let overlap = written.to_ns.min(time.to as i64) - written.from_ns.max(time.from as i64);
         if overlap > 0 {

@@ -25,7 +25,8 @@ impl<'a> Progress<'a> {
     /// period into the next has had one stall.
     pub(super) fn writes(&self) -> Vec<Stall> {
         let writes = self.attempts("write", |call| is_write(self.calls.history, call));
-        let mut answers = Vec::from_iter(writes.served.iter().map(|it| self.calls.time(it).to));
+        let mut answers =
+            Vec::from_iter(writes.served.iter().map(|write| self.calls.time(write).to));
         answers.push(self.calls.final_start);
         answers.sort_unstable();
         let gaps = answers.windows(2).map(|two| Interval { from: two[0], to: two[1] });
@@ -44,7 +45,10 @@ impl<'a> Progress<'a> {
         let gaps = answers.windows(2).filter(|two| two[1].length() <= quick);
         let gaps = gaps.map(|two| Interval { from: two[0].to, to: two[1].to });
         let is_own = |gap: &Interval| {
-            let time = |it: &Stall| Interval { from: it.from_ns, to: it.from_ns + it.lasted_ns };
+            let time = |stall: &Stall| Interval {
+                from: stall.from_ns,
+                to: stall.from_ns + stall.lasted_ns,
+            };
             !of_writes.iter().any(|stall| time(stall).overlaps(*gap))
         };
         self.stalls(&reads, gaps.filter(is_own))
@@ -68,7 +72,8 @@ impl<'a> Progress<'a> {
     /// Judges the part of a period that lies in such a gap.
     fn stall(&self, period: &Period<'_>, gap: Interval, all: &Attempts<'_>) -> Option<Stall> {
         let Attempts { noun, failed, .. } = all;
-        let (calls, within) = (self.calls, period.clip(gap)?);
+        let calls = self.calls;
+        let within = period.clip(gap)?;
         let is_attempt = |call: &&Call| {
             let time = calls.time(call);
             (call.completion().is_some() && within.from <= time.from && time.to <= within.to)
@@ -80,7 +85,8 @@ impl<'a> Progress<'a> {
         // A short pause between two attempts counts as trying. In a longer one, the load was idle.
         let trying = attempts.iter().map(|call| calls.time(call));
         let trying = trying.map(|time| Interval { to: (time.to + IDLE_MIN).min(to), ..time });
-        let lasted_ns: u64 = Interval::union(trying).into_iter().map(|it| self.tested(it)).sum();
+        let lasted_ns: u64 =
+            Interval::union(trying).into_iter().map(|interval| self.tested(interval)).sum();
         if lasted_ns < self.bound {
             return None;
         }
@@ -89,23 +95,28 @@ impl<'a> Progress<'a> {
         for node in &calls.plan.cluster.client_nodes {
             if !period.unhealthy.contains(node.as_str()) {
                 let last = attempts.iter().rfind(|call| calls.node(call) == Some(node.as_str()));
-                last_attempts.push(*last.filter(|it| calls.time(it).from >= from.midpoint(to))?);
+                last_attempts
+                    .push(*last.filter(|attempt| calls.time(attempt).from >= from.midpoint(to))?);
             }
         }
         last_attempts.sort_by_key(|call| call.invocation());
-        let doubt = match last_attempts.iter().any(|it| calls.error(it).starts_with("no client")) {
-            true => Some(Doubt::Harness),
-            false => self.doubt(Interval { to: from, ..gap }, lasted_ns),
-        };
+        let doubt =
+            match last_attempts.iter().any(|attempt| calls.error(attempt).starts_with("no client"))
+            {
+                true => Some(Doubt::Harness),
+                false => self.doubt(Interval { to: from, ..gap }, lasted_ns),
+            };
 
         let witness = [&attempts[..1], &last_attempts[..]].concat();
         let mut sentences = Vec::new();
         for (number, call) in (1..).zip(&witness) {
-            let (f, node) = (calls.kind(call).0, calls.node(call).unwrap_or("a node"));
+            let f = calls.kind(call).0;
+            let node = calls.node(call).unwrap_or("a node");
             let did = format!("tried to {f} through {node}, and got “{}”", calls.error(call));
             sentences.push(introduction(calls.history, number, call.invocation(), &did));
         }
-        let (seconds, count) = (lasted_ns / SECOND, attempts.len());
+        let seconds = lasted_ns / SECOND;
+        let count = attempts.len();
         sentences.push(format!(
             "From T1 on, {count} {noun}s through healthy nodes failed in {seconds} s, and no {noun} \
              through any node was served."

@@ -147,7 +147,8 @@ impl Story {
     /// Lets the clients pause, while `n2` logs so many lines a second.
     fn idle(mut self, seconds: u64, rate: u64) -> Self {
         if self.record.logs.is_empty() {
-            let (node, file) = ("n2".into(), "nodes/n2/store.log".into());
+            let node = "n2".into();
+            let file = "nodes/n2/store.log".into();
             self.record.logs.push(CollectedLog { node, file, ..CollectedLog::default() });
         }
         let batches = &mut self.record.logs[0].batches;
@@ -170,13 +171,17 @@ impl Story {
             story = story.read(OpType::Ok, 1);
         }
         let history = &History::from_ops(Header::default(), &story.ops);
-        let (plan, record, crashes) = (&story.plan, &story.record, &NO_CRASHES);
+        let plan = &story.plan;
+        let record = &story.record;
+        let crashes = &NO_CRASHES;
         let waivers = &deposed_core::Waivers::new(&plan.system.guarantees, history);
         let checkers = crate::checkers(plan, record, history, crashes, waivers).into_iter();
         // The final samples that the other checkers expect are left out.
-        let checkers = checkers.filter(|it| matches!(it.name(), "progress" | "crashes"));
-        let checks = checkers
-            .map(|it| Check { analysis: it.check(history, &Budget::unlimited()), elapsed_ms: 0 });
+        let checkers = checkers.filter(|checker| matches!(checker.name(), "progress" | "crashes"));
+        let checks = checkers.map(|checker| Check {
+            analysis: checker.check(history, &Budget::unlimited()),
+            elapsed_ms: 0,
+        });
         let checks = &Vec::from_iter(checks);
         read(&Assessment::new(Run { plan, record, history, crashes, checks }))
     }
@@ -188,7 +193,9 @@ impl Story {
             let mut words = vec![row.map_or("no row", |row| row.status.as_str()).to_owned()];
             let expected = if words[0] == "violated" { Verdict::Invalid } else { Verdict::Valid };
             assert_eq!(run.verdict(), expected, "{:?}", run.gaps);
-            words.extend(run.findings.iter().map(|it| format!("{} {}", it.count, it.kind)));
+            words.extend(
+                run.findings.iter().map(|finding| format!("{} {}", finding.count, finding.kind)),
+            );
             for caveat in run.caveats() {
                 if let Caveat::Stall(stall) = caveat {
                     words.push(format!("{:?}", stall.doubt.unwrap()));

@@ -13,9 +13,12 @@ pub(super) struct Curve([Point; 4]);
 
 impl Curve {
     fn route(arrow: &Arrow<'_>, bars: &[Rect]) -> Self {
-        let (from, to, kind) = (bars[arrow.from], bars[arrow.to], arrow.edge.kind);
+        let from = bars[arrow.from];
+        let to = bars[arrow.to];
+        let kind = arrow.edge.kind;
         let ((from_x, from_y), (to_x, to_y)) = (from.center(), to.center());
-        let (forward, downward) = (from.right <= to.left, from_y < to_y);
+        let forward = from.right <= to.left;
+        let downward = from_y < to_y;
         let exit_y = if downward { from.bottom } else { from.top };
         if to.right < from.left || forward && kind == EdgeKind::DeadEnd {
             // Backwards in time: pass below both bars.
@@ -23,16 +26,19 @@ impl Curve {
             Self([(from_x, from.bottom), (from_x, low), (to_x, low), (to_x, to.bottom)])
         } else if !forward {
             // Concurrent operations: opposite arrows run side by side.
-            let (left, right) = (from.left.max(to.left), from.right.min(to.right));
+            let left = from.left.max(to.left);
+            let right = from.right.min(to.right);
             let x = left + (right - left) * if downward { 0.2 } else { 0.7 };
-            let (start, end) = ((x, exit_y), (x, if downward { to.top } else { to.bottom }));
+            let start = (x, exit_y);
+            let end = (x, if downward { to.top } else { to.bottom });
             Self([start, start, end, end])
         } else if from_y == to_y || matches!(kind, EdgeKind::RealTime | EdgeKind::Process) {
             let middle = from.right.midpoint(to.left);
             Self([(from.right, from_y), (middle, from_y), (middle, to_y), (to.left, to_y)])
         } else {
             // A data dependency leaves vertically, clear of a real-time arrow between the same bars.
-            let (x, y) = (from.left + 30.0, to_y + 7.0);
+            let x = from.left + 30.0;
+            let y = to_y + 7.0;
             Self([(x, exit_y), (x, y), (x + 20.0, y), (to.left, y)])
         }
     }
@@ -64,7 +70,8 @@ pub(super) fn draw(canvas: &mut Canvas, witness: &Witness<'_>, bars: &[Rect]) ->
         let [a, b, c, d] = curve.0.map(point);
         let class = if arrow.contradictory { "curve contradictory" } else { "curve" };
         canvas.path(class, &format!("M{a}C{b} {c} {d}"));
-        let (tip, near) = (curve.0[3], curve.at(0.95));
+        let tip = curve.0[3];
+        let near = curve.at(0.95);
         let angle = (near.1 - tip.1).atan2(near.0 - tip.0);
         let [left, right] = [angle - 0.42, angle + 0.42]
             .map(|a| point((tip.0 + 11.0 * a.cos(), tip.1 + 11.0 * a.sin())));

@@ -21,7 +21,8 @@ const BAR: f64 = 26.0;
 
 /// Draws a witness with the faults that overlap it.
 pub(crate) fn draw(witness: &Witness<'_>, faults: &[Injection]) -> Canvas {
-    let (history, members) = (witness.history, &witness.members);
+    let history = witness.history;
+    let members = &witness.members;
     let room = (700.0 / members.len() as f64).max(190.0);
     let labels: Vec<_> = (members.iter())
         .map(|member| shorten("", &format!("{}: {}", member.name, member.description), room))
@@ -53,8 +54,9 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Injection]) -> Canvas {
         Canvas::new("The operations of the witness over time", axis.right + 16.0, bottom);
 
     for (injection, row) in faults.into_iter().zip(fault_rows) {
-        let (time, top, name) =
-            (Interval::of_fault(injection), FAULT_ROW * row, fault::name(injection));
+        let time = Interval::of_fault(injection);
+        let top = FAULT_ROW * row;
+        let name = fault::name(injection);
         let strip =
             Rect { left: axis.x(time.from), right: axis.x(time.to), top, bottom: top + 18.0 };
         canvas.rect("band", Rect { bottom, ..strip }, "");
@@ -72,7 +74,8 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Injection]) -> Canvas {
         canvas.label_inside("", strip, &[&fault::nodes(injection), &format!("#{}", injection.id)]);
     }
     for ((member, &bar), label) in members.iter().zip(&bars).zip(&labels) {
-        let (invoke, y) = (history.op(member.op.invocation()), bar.center().1);
+        let invoke = history.op(member.op.invocation());
+        let y = bar.center().1;
         if canvas.label(
             "bold",
             (4.0, y - 7.0),

@@ -200,7 +200,8 @@ mod tests {
     #[test]
     fn clocks_are_readable() {
         let this = RealMachine(());
-        let (first, then) = (this.clocks().unwrap(), this.clocks().unwrap());
+        let first = this.clocks().unwrap();
+        let then = this.clocks().unwrap();
         assert!(then.raw_ns >= first.raw_ns && first.real_ns > 1_600_000_000_000_000_000);
         assert!((0.8..1.2).contains(&this.discipline().unwrap().rate()));
         assert!(RealMachine::same_boot("another boot").unwrap().is_none());

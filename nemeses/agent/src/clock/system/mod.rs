@@ -143,7 +143,8 @@ impl Baseline {
     /// Returns a reading, the requested setting and any discrepancy between them.
     fn check(&self, machine: &impl Machine) -> Result<(Reading, Setting, Option<String>)> {
         let setting: Setting = files::read_json(&self.setting).unwrap_or_default();
-        let (reading, discipline) = (self.read(machine)?, machine.discipline()?);
+        let reading = self.read(machine)?;
+        let discipline = machine.discipline()?;
         let asked = setting.offset_at(reading.at_ns);
         let lasted = (reading.at_ns - self.clocks.real_ns).unsigned_abs();
         let allowed = reading.error_ns + STEP_NS + (lasted as f64 * RATE_ERROR) as u64;
@@ -334,7 +335,8 @@ mod tests {
             [ClockChange::Jump { offset_ms: -600_000 }, ClockChange::Drift { rate_ppm: 50_000.0 }];
         for change in motions {
             let machine = SimulatedClock::new();
-            let (before, dir) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
+            let before = machine.discipline().unwrap();
+            let dir = tempfile::tempdir().unwrap();
             let baseline = Baseline::new(&machine, dir.path().join("wall.json")).unwrap();
             machine.pass(S);
             baseline.change(&machine, &change).unwrap();
@@ -356,7 +358,8 @@ mod tests {
 
     #[test]
     fn outside_changes_are_detected() {
-        let (machine, dir) = (SimulatedClock::new(), tempfile::tempdir().unwrap());
+        let machine = SimulatedClock::new();
+        let dir = tempfile::tempdir().unwrap();
         let baseline = Baseline::new(&machine, dir.path().join("wall.json")).unwrap();
         let drift = ClockChange::Drift { rate_ppm: -100_000.0 + 500.0 };
         baseline.change(&machine, &drift).unwrap();

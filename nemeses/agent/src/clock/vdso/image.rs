@@ -78,14 +78,15 @@ impl Image {
     /// Lists the dynamic symbols. Each function has two names.
     pub(super) fn symbols(&self) -> Option<Vec<Symbol<'_>>> {
         let headers = self.number(32, 8)?;
-        let (mut bias, mut dynamic) = (None, None);
+        let mut bias = None;
+        let mut dynamic = None;
         for index in 0..self.number(56, 2)? {
             let header = headers + 56 * index;
             match self.number(header, 4)? {
                 // Where the linker placed the first byte of the file.
                 PT_LOAD => {
-                    let (offset, address) =
-                        (self.number(header + 8, 8)?, self.number(header + 16, 8)?);
+                    let offset = self.number(header + 8, 8)?;
+                    let address = self.number(header + 16, 8)?;
                     bias.get_or_insert(address.wrapping_sub(offset));
                 }
                 PT_DYNAMIC => dynamic = Some(self.number(header + 8, 8)?),
@@ -105,7 +106,8 @@ impl Image {
                 }
             }
         };
-        let (symbols, strings) = (tag(DT_SYMTAB)?, tag(DT_STRTAB)?);
+        let symbols = tag(DT_SYMTAB)?;
+        let strings = tag(DT_STRTAB)?;
         let count = match tag(DT_HASH) {
             Some(hash) => self.number(hash + 4, 4)?,
             // Linkers put the names right behind the symbols.

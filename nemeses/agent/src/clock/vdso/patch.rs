@@ -164,7 +164,8 @@ fn redirect(tid: Tid, image: &Image, pairs: &[(u64, u64)]) -> Result<(), Error> 
 /// Returns the memory that holds the global variables of programs and libraries: the parts of their
 /// files that the process has written to, and the zeroed memory that follows.
 fn variables(mappings: &[Mapping]) -> Vec<Range<u64>> {
-    let (mut ranges, mut end_of_file) = (Vec::new(), 0);
+    let mut ranges = Vec::new();
+    let mut end_of_file = 0;
     for Mapping { range, permissions, path, is_modified } in mappings {
         let is_file = path.starts_with('/');
         if *is_modified && permissions.ends_with("-p") && (is_file || range.start == end_of_file) {
@@ -185,7 +186,8 @@ fn map(
     flags: i32,
     file: Option<u64>,
 ) -> Result<u64, Error> {
-    let (length, file) = (range.end - range.start, file.unwrap_or(u64::MAX));
+    let length = range.end - range.start;
+    let file = file.unwrap_or(u64::MAX);
     let arguments = [range.start, length, protection as u64, flags as u64, file, 0];
     thread.system_call("mmap", libc::SYS_mmap, &arguments)
 }

@@ -217,7 +217,8 @@ impl Borrowed {
         number: libc::c_long,
         arguments: &[u64],
     ) -> Result<u64, Error> {
-        let (pid, mut registers) = (self.pid, self.saved);
+        let pid = self.pid;
+        let mut registers = self.saved;
         arch::prepare_system_call(&mut registers, self.instruction, number);
         for (position, argument) in arguments.iter().enumerate() {
             *arch::argument(&mut registers, position) = *argument;

@@ -115,7 +115,9 @@ pub(super) mod tests {
 
     #[test]
     fn only_bytes_and_the_end_of_a_connection_are_data() {
-        let (syn, ack, fin) = (0x02, 0x10, 0x11);
+        let syn = 0x02;
+        let ack = 0x10;
+        let fin = 0x11;
         for (flags, length, has_data) in
             [(syn, 40, false), (ack, 40, false), (ack, 41, true), (fin, 40, true)]
         {

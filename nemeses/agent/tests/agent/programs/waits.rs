@@ -3,7 +3,9 @@ use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 fn main() {
-    let (start, wait, mutex) = (Instant::now(), Duration::from_millis(50), Mutex::new(()));
+    let start = Instant::now();
+    let wait = Duration::from_millis(50);
+    let mutex = Mutex::new(());
     for round in 0_u64.. {
         let before = start.elapsed();
         if round % 2 == 0 {

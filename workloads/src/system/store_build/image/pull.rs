@@ -117,7 +117,8 @@ fn decompress_archive(
         return Ok(None);
     }
     let mut compressed = BufReader::new(File::open(archive)?);
-    let (head, plain) = (compressed.fill_buf()?, NamedTempFile::new_in(dir)?);
+    let head = compressed.fill_buf()?;
+    let plain = NamedTempFile::new_in(dir)?;
     if let Some((_, program)) = DECOMPRESSORS.iter().find(|(magic, _)| head.starts_with(magic)) {
         let mut command = Command::new(program);
         let output =

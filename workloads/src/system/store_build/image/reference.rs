@@ -73,7 +73,8 @@ impl ImageReference {
                  path of an archive such as ./store.tar"
             )));
         }
-        let (tag, digest) = (tag.map(Into::into), digest.map(Into::into));
+        let tag = tag.map(Into::into);
+        let digest = digest.map(Into::into);
         Ok(Self::Registry { repository: repository.into(), tag, digest })
     }
 
