@@ -69,6 +69,8 @@ pub mod interrupt;
 mod lookup;
 mod panic;
 pub mod plan;
+#[cfg(test)]
+mod records;
 pub mod redact;
 mod registry;
 mod replay;

@@ -143,7 +143,7 @@ impl Witness<'_> {
             Claim::Conflicting([one, other]) => {
                 self.saw(one);
                 self.saw(other);
-                let summary = format!("{} and {one} have the same offset", other.record.value);
+                let summary = format!("{one} shares that offset with {}", other.record.value);
                 (summary, "An offset has one record".into())
             }
             Claim::Reordered { first, second, evidence, is_one_txn } => {

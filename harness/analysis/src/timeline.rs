@@ -128,7 +128,7 @@ impl Timeline {
             }
         };
         let writes = acknowledged_writes(history);
-        let groups = groups(&polls);
+        let groups = Vec::from_iter(groups(&polls));
         let last_write = writes.iter().map(|write| write.time.to).fold(last, u64::max);
         let double_claims = double_claims(&polls, &writes, last_write);
         let both_writing = double_claims.iter().filter_map(|claim| claim.both_writing);
@@ -150,7 +150,7 @@ impl Timeline {
         let changes = failovers(history);
         for (index, change) in changes.iter().cloned().enumerate() {
             let next = changes[index + 1..].iter().find(|next| next.to.group == change.to.group);
-            let through_successor = writes_through_successor(&change, faults, &writes);
+            let through_successor = writes_through_successor(&change, faults, &writes, &groups);
             if groups.len() == 1 {
                 timeline.add_failover(
                     change,

@@ -80,3 +80,16 @@ fn a_history_of_another_shape_is_refused_by_every_model() {
     }
     check("counter-bounds", "nil", "[1 2 3]").exits(64).prints(&["no read returns a number"]);
 }
+
+#[test]
+fn the_runs_of_earlier_versions_get_their_verdict_again() {
+    let records = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/records");
+    for version in std::fs::read_dir(records).unwrap() {
+        let sandbox = Sandbox::new();
+        // A check writes into the run's directory.
+        let mut copy = std::process::Command::new("cp");
+        copy.arg("-r").arg(version.unwrap().path().join("run")).arg(sandbox.dir.path());
+        assert!(copy.status().unwrap().success());
+        sandbox.run("check ./run").exits(1);
+    }
+}

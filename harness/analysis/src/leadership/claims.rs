@@ -33,7 +33,11 @@ pub(crate) fn double_claims(
     end: u64,
 ) -> Vec<DoubleClaim> {
     let mut claims = Vec::new();
-    for group in groups(polls) {
+    let groups = Vec::from_iter(groups(polls));
+    for &group in &groups {
+        let writes = &Vec::from_iter(
+            writes.iter().copied().filter(|write| write.may_belong_to(group, &groups)),
+        );
         let nodes = |poll: &Leadership| -> Vec<String> {
             poll.of_group(group).iter().map(|leader| leader.node.clone()).collect()
         };
@@ -78,5 +82,27 @@ impl DoubleClaim {
         let longest = overlaps.max_by_key(|overlap| overlap.length());
         let both_writing = longest.filter(|overlap| is_named && overlap.length() > 0);
         Self { group: group.map(Into::into), nodes, time, writes: counts, is_named, both_writing }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::{leadership, read_str};
+
+    use super::super::acknowledged_writes;
+    use super::*;
+
+    #[test]
+    fn a_send_counts_only_for_the_leaders_of_its_partition() {
+        let text = r#"{"schema":1}
+            {"time":1,"process":"nemesis","type":"info","f":"leaders","value":{"leaders":[{"node":"n1","group":"a"},{"node":"n2","group":"a"},{"node":"n1","group":"b"}]}}
+            {"time":2,"process":1,"type":"invoke","f":"send","value":[["send","b",1]]}
+            {"time":3,"process":1,"type":"ok","f":"send","value":[["send","b",[0,1]]],"server":{"node":"n1"}}
+            {"time":4,"process":1,"type":"invoke","f":"send","value":[["send","a",2]]}
+            {"time":5,"process":1,"type":"ok","f":"send","value":[["send","a",[0,2]]],"server":{"node":"n2"}}
+        "#;
+        let history = read_str(text).unwrap().history;
+        let claims = double_claims(&leadership(&history), &acknowledged_writes(&history), 9);
+        assert_eq!(claims[0].writes, [("n2".to_owned(), 1)]);
     }
 }

@@ -1,7 +1,7 @@
 //! The writes that the store acknowledged, and the nodes that they went through.
 
 use deposed_core::Function;
-use deposed_history::{Call, Effect, Failover, History, Injection, Server};
+use deposed_history::{Call, Effect, Failover, History, Injection, Server, ValueRef};
 
 use crate::{Interval, is_progress, is_write, split};
 
@@ -16,9 +16,16 @@ pub(crate) struct AcknowledgedWrite<'h> {
     pub(crate) node: &'h str,
     /// Whether it only extends a lease, which a leader may do without its peers.
     pub(crate) is_renewal: bool,
+    /// The partition of its last send, whose leader the reply names, if it writes to a stream.
+    partition: Option<&'h str>,
 }
 
 impl AcknowledgedWrite<'_> {
+    /// Returns false if it is known to have gone to another of the store's `groups`. One node may lead several.
+    pub(crate) fn may_belong_to(&self, group: Option<&str>, groups: &[Option<&str>]) -> bool {
+        self.partition.is_none() || self.partition == group || !groups.contains(&self.partition)
+    }
+
     /// Returns the key as text, if the history has keys.
     pub(crate) fn key(&self, history: &History) -> Option<String> {
         key_of(history, &self.call)
@@ -31,6 +38,17 @@ pub(super) fn key_of(history: &History, call: &Call) -> Option<String> {
         .map(|key| key.as_str().map_or_else(|| key.to_string(), Into::into))
 }
 
+fn last_partition<'h>(history: &'h History, call: &Call) -> Option<&'h str> {
+    let request = history.op(call.invocation()).value();
+    let steps = match Function::of(history, call) {
+        Some(Function::Begin | Function::End) => request.as_pair()?.1,
+        _ => request,
+    };
+    let steps = steps.as_list()?.iter().filter_map(ValueRef::as_list);
+    let mut sends = steps.filter(|step| step.get(0).and_then(ValueRef::as_str) == Some("send"));
+    sends.next_back()?.get(1)?.as_str()
+}
+
 /// Returns the acknowledged writes in order of invocation.
 pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_>> {
     let write = |call: &Call| {
@@ -39,7 +57,14 @@ pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_
         let time = Interval::of_operation(history, call);
         let node = node.unwrap_or_default();
         let is_renewal = Function::of(history, call) == Some(Function::Renew);
-        Some(AcknowledgedWrite { call: *call, time, primary, node, is_renewal })
+        Some(AcknowledgedWrite {
+            call: *call,
+            time,
+            primary,
+            node,
+            is_renewal,
+            partition: last_partition(history, call),
+        })
     };
     let calls = history.calls().iter();
     calls
@@ -56,6 +81,7 @@ pub(crate) fn writes_through_successor(
     change: &Failover,
     faults: &[Injection],
     writes: &[AcknowledgedWrite<'_>],
+    groups: &[Option<&str>],
 ) -> u64 {
     let on_old_leader = faults.iter().filter(|fault| {
         fault.effect() == Effect::Proven
@@ -72,6 +98,7 @@ pub(crate) fn writes_through_successor(
             Some(primary) => primary.node == change.to.node && write.time.to >= change.earliest,
             None => write.node != change.from.node && write.time.from >= change.earliest,
         };
+        let during = during.filter(|write| write.may_belong_to(change.to.group.as_deref(), groups));
         during.filter(|write| write.time.to <= held.to).filter(through_successor).count() as u64
     };
     held.filter(|held| held.to >= change.earliest).map(count).max().unwrap_or(0)

@@ -1,6 +1,6 @@
 //! The summary of the latest night, for a terminal and as Markdown.
 
-use deposed_analysis::nightly::{CellResult, FindingState, TrackedFinding, Triage};
+use deposed_analysis::nightly::{CellResult, TrackedFinding, Triage};
 
 use super::wording;
 

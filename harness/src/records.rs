@@ -1,0 +1,56 @@
+//! Every version reads the records of the earlier ones, of which `tests/records/VERSION/` has samples.
+//!
+//! A sample is never recorded again. If one fails, make the reader accept it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use deposed_analysis::nightly::CellStatus;
+use deposed_checkers::Verdict;
+
+use crate::run_dir::RunDir;
+use crate::suite::attempt::summarize;
+use crate::suite::dir::{SUITES_DIR, SuiteDir};
+use crate::validate::dir::ValidationDir;
+
+fn versions() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/records");
+    let versions = Vec::from_iter(fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path()));
+    assert!(!versions.is_empty());
+    versions
+}
+
+#[test]
+fn every_sample_is_read_with_its_finding() {
+    for version in versions() {
+        let run = RunDir::open(&version.join("run")).unwrap();
+        run.plan().unwrap();
+        run.record().unwrap();
+        assert_eq!(run.results().unwrap().verdict, Verdict::Invalid);
+
+        let mut validation = ValidationDir::open(&version.join("validation")).unwrap();
+        validation.refresh().unwrap();
+        assert!(validation.records.iter().any(|trial| trial.verdict() == Some(Verdict::Invalid)));
+        assert!(!summarize(&validation.path).unwrap().1.findings.is_empty());
+
+        let nights = SuiteDir::all(&version.join(SUITES_DIR), &|warning| panic!("{warning}"));
+        let night = nights[0].night();
+        assert_eq!(night.status(), CellStatus::Failed);
+        assert!(!night.cells[0].unexpected.is_empty());
+    }
+}
+
+#[test]
+fn a_night_that_is_too_new_or_too_old_is_named_and_red() {
+    for (manifest, reason) in
+        [(r#"{"schema":999}"#, "needs a newer version"), ("{}", "may be too old")]
+    {
+        let suites = tempfile::tempdir().unwrap();
+        let dir = suites.path().join("sample/2030-01-01T00-00-00Z-abcdef");
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("suite.json"), manifest).unwrap();
+        let night = SuiteDir::all(suites.path(), &|_| {})[0].night();
+        assert_eq!(night.status(), CellStatus::Error);
+        assert!(night.problem.unwrap().contains(reason));
+    }
+}
