@@ -39,7 +39,7 @@ pub(crate) struct SuiteDir {
     pub(crate) path: PathBuf,
     pub(crate) manifest: Manifest,
     /// The reason why its manifest cannot be read. It then has no cells, and is a night with this problem.
-    unreadable: Option<String>,
+    pub(crate) unreadable: Option<String>,
 }
 
 impl SuiteDir {

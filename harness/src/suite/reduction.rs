@@ -6,6 +6,7 @@ use std::time::Duration;
 use chrono::Utc;
 use deposed_analysis::nightly::{FindingState, Night, TrackedFinding, Triage};
 
+use super::manifest::{expand_variables, secret_flags};
 use super::worker::Worker;
 use crate::child::{self, ChildExit};
 use crate::exit;
@@ -42,6 +43,7 @@ pub(crate) fn reduce_new_findings(worker: &Worker<'_>, nights: &[Night]) {
             worker.settings.clusters.first().map(|file| format!("--cluster={}", file.display())),
         );
         args.extend(worker.settings.run_flags.iter().cloned());
+        args.extend(secret_settings(worker, &finding.last.cell.name));
         let log = run.with_extension("shrink.log");
         let ended =
             child::run(&args, &log, left, worker.settings.holds.claimant(), || worker.level());
@@ -62,4 +64,15 @@ fn run_to_reduce(worker: &Worker<'_>, finding: &TrackedFinding<'_>) -> Option<Pa
     }
     let run = worker.dir.results().join(seen.cell.link.as_ref()?).parent()?.to_owned();
     run.starts_with(&worker.dir.path).then_some(run)
+}
+
+/// Returns the flags for the settings of a cell that come from variables, since its plan has them redacted.
+fn secret_settings(worker: &Worker<'_>, name: &str) -> Vec<String> {
+    let cells = worker.dir.manifest.cells.iter().filter(|cell| cell.name == name);
+    let mut settings = Vec::from_iter(cells.flat_map(|cell| cell.args.clone()));
+    settings.retain(|arg| arg.starts_with("--set=") && arg.contains("${"));
+    // The cell has run, so its variables are set.
+    let mut flags = expand_variables(&settings).unwrap_or_default();
+    flags.extend(secret_flags(&settings));
+    flags
 }

@@ -110,7 +110,7 @@ fn a_fixed_finding_that_returns_is_new_and_a_false_one_fails_nothing() {
         ("a", &hit, &[]),
         ("a", &[], &fixed),
         ("a", &hit, &fixed),
-        ("a", &hit, &fixed),
+        ("a", &hit, &[KnownIssue { reason: "reworded".into(), ..fixed[0].clone() }]),
         ("a", &hit, &marked(Mark::False)),
     ]);
     let state = |count| Triage::new(&nights[..count]).unwrap().findings[0].state;

@@ -190,8 +190,8 @@ struct Replay<'a> {
     earlier: Vec<&'a FindingRecord>,
     /// Whether its latest news is still to be told.
     is_untold: bool,
-    /// The entries that mark it as fixed. Each counts once, on the first night that has it.
-    fixes: Vec<&'a KnownIssue>,
+    /// The entries of the night before that mark any finding as fixed, without their links and reasons.
+    fixes: Vec<KnownIssue>,
 }
 
 impl<'a> Replay<'a> {
@@ -276,14 +276,20 @@ impl<'a> Replay<'a> {
 
     /// Returns whether a night is the first to have an entry that marks the finding as fixed.
     fn note_fixes(&mut self, night: &'a Night) -> bool {
-        let known = self.fixes.len();
-        for issue in &night.known_issues {
-            let is_fix = issue.mark == Mark::Fixed && issue.describes(self.finding.last.occurrence);
-            if is_fix && !self.fixes.contains(&issue) {
-                self.fixes.push(issue);
-            }
+        // A night that could not be planned has no entries.
+        if night.cells.is_empty() {
+            return false;
         }
-        self.fixes.len() > known
+        let without_wording = |issue: &KnownIssue| KnownIssue {
+            link: String::new(),
+            reason: String::new(),
+            ..issue.clone()
+        };
+        let fixes = night.known_issues.iter().filter(|issue| issue.mark == Mark::Fixed);
+        let earlier = std::mem::replace(&mut self.fixes, fixes.map(without_wording).collect());
+        self.fixes
+            .iter()
+            .any(|fix| !earlier.contains(fix) && fix.describes(self.finding.last.occurrence))
     }
 }
 

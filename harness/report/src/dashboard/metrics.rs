@@ -53,11 +53,15 @@ pub fn metrics(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
 
 /// Returns false for the latest night of a suite that is retired, or of a selection whose whole suite has run since.
 fn still_runs(night: &Night, suites: &[Triage<'_>], now: DateTime<Utc>) -> bool {
-    let supersedes = |other: &Triage<'_>| {
-        Some(&other.latest.suite) == night.selection_of.as_ref()
-            && other.latest.started > night.started
+    let supersedes = |other: &Night| {
+        let has_run = !other.in_progress && other.problem.is_none();
+        has_run
+            && Some(&other.suite) == night.selection_of.as_ref()
+            && other.started > night.started
     };
-    night.in_progress || now - night.started < RETIREMENT && !suites.iter().any(supersedes)
+    night.in_progress
+        || now - night.started < RETIREMENT
+            && !suites.iter().flat_map(|suite| suite.nights).any(supersedes)
 }
 
 /// A gauge, its label besides the suite's name, and its value.

@@ -71,7 +71,11 @@ impl ExecuteArgs {
             // An execution that cannot be resumed keeps the results that it has.
             Err(failure) if self.resume => return Err(self.publish.alert("suite run", failure)),
             Err(failure) => {
-                let manifest = Manifest { label: self.label.clone(), ..Manifest::new(&name) };
+                let manifest = Manifest {
+                    label: self.label.clone(),
+                    selection_of: self.selection_of(locator),
+                    ..Manifest::new(&name)
+                };
                 return Err(self.publish.record_failure(manifest, failure));
             }
         };
@@ -106,7 +110,7 @@ impl ExecuteArgs {
         let mut manifest = Manifest {
             label: self.label.clone(),
             fail_on: self.fail_on,
-            selection_of: (!self.select.only.is_empty()).then(|| SuiteFile::name_of(locator)),
+            selection_of: self.selection_of(locator),
             ..self.select.plan(file, &pool, registry)?
         };
         let results = &self.publish.results.results;
@@ -120,10 +124,14 @@ impl ExecuteArgs {
     /// Returns it with its cluster files.
     fn reopen(&self, name: &str, registry: &Registry) -> Result<(SuiteDir, Vec<PathBuf>), Failure> {
         let root = self.publish.results.results.join(SUITES_DIR).join(name);
-        let was_planned = |dir: &SuiteDir| !dir.manifest.cells.is_empty();
+        let was_planned =
+            |dir: &SuiteDir| !dir.manifest.cells.is_empty() || dir.unreadable.is_some();
         let dir = SuiteDir::all(&root, &note).into_iter().rfind(was_planned).ok_or_else(|| {
             Failure::nothing_selected(anyhow!("nothing to resume in {}", root.display()))
         })?;
+        if let Some(problem) = &dir.unreadable {
+            return Err(Failure::usage(anyhow!("cannot resume: {problem}")));
+        }
         let earlier = dir.manifest.cluster.as_deref().or(Some(ClusterPlan::EMBEDDED));
         let clusters = Hosts::files(&Hosts::choose_pool(&self.select.cluster, None, earlier)?);
         self.executor.check(&clusters)?;
@@ -184,9 +192,7 @@ impl ExecuteArgs {
         let out_of_time = pending.iter().all(|cell| !worker.has_time_for(cell.estimate()));
         let nights = || load_suite(&self.publish.results.results, &dir.manifest.name, &|_| {}).1;
         match interrupt.by() {
-            // Under Slurm, this machine is not one for tests.
-            _ if pending.is_empty() && self.executor.is_slurm() => {}
-            _ if pending.is_empty() => reduce_new_findings(&worker, &nights()),
+            _ if pending.is_empty() => {}
             None if out_of_time => {
                 note(&format!("stopped by the time budget; {advice}"));
                 dir.defer(&rotation::deferred(&pending, budget.unwrap_or_default(), &nights()))?;
@@ -196,7 +202,16 @@ impl ExecuteArgs {
                 return Err(Failure::infrastructure(anyhow!("stopped by {cause}; {advice}")));
             }
         }
+        // Under Slurm, this machine is not one for tests.
+        if !self.executor.is_slurm() {
+            reduce_new_findings(&worker, &nights());
+        }
         Ok(())
+    }
+
+    /// Returns the name of the whole suite, if only some of its cells are selected.
+    fn selection_of(&self, locator: &str) -> Option<String> {
+        (!self.select.only.is_empty()).then(|| SuiteFile::name_of(locator))
     }
 }
 

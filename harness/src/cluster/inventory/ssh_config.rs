@@ -70,15 +70,16 @@ impl HostConfig {
     }
 }
 
-/// Splits a list of files. `ssh -G` joins them with spaces and drops their quotes, so after an absolute path, a word
+/// Splits a list of files. `ssh -G` joins them with spaces and drops their quotes, so after an absolute path that is no file, a word
 /// that does not begin another is taken to continue it.
 pub(super) fn split_paths(list: &str) -> Vec<&str> {
     let is_absolute = |text: &str| text.starts_with(['/', '~', '%']);
     let mut paths = Vec::new();
     let mut start = 0;
     for (space, _) in list.match_indices(' ') {
-        if !is_absolute(&list[start..]) || is_absolute(&list[space + 1..]) {
-            paths.push(&list[start..space]);
+        let so_far = &list[start..space];
+        if !is_absolute(so_far) || Path::new(so_far).is_file() || is_absolute(&list[space + 1..]) {
+            paths.push(so_far);
             start = space + 1;
         }
     }

@@ -47,7 +47,12 @@ impl CachedBuild {
 
     /// Returns whether this user may delete the entry. On a shared machine, it may be root's.
     pub fn is_deletable(&self) -> bool {
-        self.dir.parent().is_some_and(|cache| tempfile::tempfile_in(cache).is_ok())
+        // On a full disk the probe fails for another reason, and deleting is what helps.
+        let is_denied = |dir: &Path| {
+            tempfile::tempfile_in(dir)
+                .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+        };
+        !self.dir.parent().is_some_and(is_denied)
     }
 
     /// Deletes the entry.
