@@ -77,7 +77,7 @@ fn check_increasing(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut Sweep
         let Some(newer) = newer.map(|at| events[at]) else { continue };
         findings.note(TokenGrantOrder, facts.guarantees.fencing, None, || {
             let [(earlier, greatest), (later, token)] =
-                [newer, *stale].map(|event| (event.during.0, event.token));
+                [newer, *stale].map(|event| (event.begin, event.token));
             let summary =
                 format!("token {token} of {} was granted after token {greatest}", lock.name);
             let because = format!("token {token} is smaller than token {greatest}");

@@ -73,11 +73,11 @@ fn accepted_by_clients(facts: &Facts<'_>, resource: &Resource<'_>) -> Vec<Accept
         // A retried write may have taken effect on an earlier attempt. If those had other tokens, it
         // is compared with no other write.
         let begin = write.first_possible_attempt.unwrap_or(attempt.span.invocation);
-        let during = match write.token {
+        let (begin, end) = match write.token {
             Some(_) => (begin, attempt.span.completion),
             None => (Position::FIRST, Position::NEVER),
         };
-        events.push(Event { token, during, leader: None });
+        events.push(Event { token, begin, end, leader: None });
         accepted.push(Accepted {
             position: attempt.span.invocation,
             token,

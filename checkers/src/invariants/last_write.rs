@@ -69,7 +69,8 @@ enum State {
 fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
     // For each key and value, when its changes began, each with the last acknowledgement so far.
     let mut sources = FxHashMap::<_, Vec<(Position, Position)>>::default();
-    let (mut unacknowledged, mut latest) = (BTreeMap::new(), FxHashMap::<_, Change<'_>>::default());
+    let mut unacknowledged = BTreeMap::new();
+    let mut latest = FxHashMap::<_, Change<'_>>::default();
     let mut reads = Vec::new();
     let mut changes = 0;
     for call in history.calls() {

@@ -434,7 +434,8 @@ fn explain_miss(
 }
 
 fn explain_duplicate(history: &History, read: Success, value: ValueRef<'_>) -> Anomaly {
-    let (read, process) = (read.invocation, history.op(read.invocation).process());
+    let process = history.op(read.invocation).process();
+    let read = read.invocation;
     let summary = format!("a read of process {process} contains {value} more than once");
     let sentences = vec![
         introduction(history, 1, read, &format!("read {value} twice in one read of a set")),
@@ -444,7 +445,8 @@ fn explain_duplicate(history: &History, read: Success, value: ValueRef<'_>) -> A
 }
 
 fn explain_unexpected(history: &History, read: Success, value: ValueRef<'_>) -> Anomaly {
-    let (read, process) = (read.invocation, history.op(read.invocation).process());
+    let process = history.op(read.invocation).process();
+    let read = read.invocation;
     let summary = format!("process {process} read {value}, which no add can have added");
     let sentences = vec![
         introduction(history, 1, read, &format!("read a set with {value}")),

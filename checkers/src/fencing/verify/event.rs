@@ -52,6 +52,11 @@ impl<'h> Event<'h> {
         matches!(self.f, "acquire" | "renew").then(|| self.reply().and_then(Grant::parse))?
     }
 
+    /// Returns the length of the lease, if the event grants one.
+    pub(super) fn lease_ms(&self) -> Option<u64> {
+        self.grant()?.lease_ms
+    }
+
     pub(super) fn token(&self) -> Option<i64> {
         match (&self.log, self.f) {
             (Some(LogEvent::Write { token, .. }), _) => *token,

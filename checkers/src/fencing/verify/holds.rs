@@ -1,4 +1,14 @@
 //! Verification of lock and lease anomalies.
+//!
+//! A *grant* is a successful acquire or renewal. Two grants overlap if they have different holders, and
+//! nothing can have ended either of them when the second completed. So most of this file lists the ways in
+//! which a grant may end, and rejects the anomaly if any of them is possible:
+//!
+//! - it was released, or a renewal of it failed;
+//! - its holder acquired the lock again;
+//! - it has no lease, and its holder was disconnected;
+//! - the store logged that it was revoked;
+//! - its lease ran out.
 
 use deposed_history::fencing::{FencedWrite, LogEvent};
 use deposed_history::{Outcome, Position, Process};
@@ -8,172 +18,233 @@ use super::index::Verifier;
 use super::rejection::{Rejection, require};
 use crate::AnomalyKind as Kind;
 
+/// The client for which a grant holds the lock.
+struct Holder {
+    process: Process,
+    /// The completion of its acquire.
+    since: Position,
+}
+
+/// A client's belief that its lease was still valid.
+struct Belief {
+    /// Only grants that were requested before this position can support it.
+    formed_at: Position,
+    /// The time at which the lease was believed to be valid.
+    valid_at_ns: u64,
+}
+
 impl Verifier<'_> {
-    /// Returns whether `acquire` gave the lock to another client after the grant that `renewal`
-    /// renews.
-    pub(super) fn is_superseded(&self, acquire: &Event<'_>, renewal: &Event<'_>) -> bool {
-        let mut own = self.events_of_token(renewal).into_iter().filter(|event| {
-            event.f == "acquire" && event.happened() && event.completion() < Some(renewal.position)
-        });
-        let (owner, acquired_at) = self.holder(renewal);
-        acquire.f == "acquire"
-            && !self.may_continue(acquire.process(), owner, acquired_at.unwrap_or(Position::FIRST))
-            && acquire.token().is_some_and(|token| Some(token) != renewal.token())
-            && ![owner, renewal.process()].contains(&acquire.process())
-            && own.clone().next().is_some()
-            && own.all(|event| event.completion() < Some(acquire.position))
-    }
-
-    /// Returns whether `process` may be `other`, reconnected after position `after`.
-    pub(super) fn may_continue(&self, process: Process, other: Process, after: Position) -> bool {
-        let mut calls = self.history.calls().iter().map(|call| call.invocation());
-        let begins = calls.find(|&invocation| self.history.op(invocation).process() == process);
-        self.disconnected.iter().filter(|&&(process, at)| process == other && at > after).any(
-            |&(_, at)| {
-                let end = self.history.call_at(at).and_then(|call| call.completion());
-                end.is_some() && end < begins
-            },
-        )
-    }
-
-    /// Returns the holder of a grant and the completion of its acquire. A renewal acts on behalf of
-    /// the token's last acquirer, unless the renewer may be that client reconnected.
-    pub(super) fn holder(&self, grant: &Event<'_>) -> (Process, Option<Position>) {
-        let acquired = self.events_of_token(grant).into_iter().filter(|event| {
-            event.f == "acquire"
-                && event.grant().is_some()
-                && event.completion().is_some_and(|completion| completion < grant.position)
-        });
-        let last = acquired.filter(|_| grant.f == "renew").max_by_key(|event| event.completion());
-        let last = last.map(|event| (event.process(), event.completion()));
-        let is_another = |&(owner, acquired_at): &(Process, Option<Position>)| {
-            !self.may_continue(grant.process(), owner, acquired_at.unwrap_or(Position::FIRST))
-        };
-        last.filter(is_another).unwrap_or((grant.process(), grant.completion()))
-    }
-
-    /// Verifies that nothing but expiry can have ended a grant before position `to`.
-    pub(super) fn verify_held(&self, grant: &Event<'_>, to: Position) -> Result<(), Rejection> {
-        let from = grant.completion().ok_or(Rejection::WrongEvents)?;
-        let (owner, acquired_at) = self.holder(grant);
-        let is_leased = grant.grant().is_some_and(|grant| grant.lease_ms.is_some());
-        // A grant may be ended by a later or indeterminate operation, or one concurrent with a
-        // renewal.
-        let is_renewal = grant.f == "renew";
-        let ends = |event: &Event<'_>| {
-            let under_way = is_renewal && event.completion() > Some(grant.position);
-            event.position < to
-                && (event.position > from || event.outcome() == Some(Outcome::Info) || under_way)
-        };
-        let acquired = self.acquires(grant.resource);
-        let is_stranger = |process: Process| {
-            let own = || acquired.iter().filter(|event| event.process() == process);
-            let mut tokens = own().filter_map(Event::token).peekable();
-            tokens.peek().is_some() && tokens.all(|token| Some(token) != grant.token())
-        };
-        let released = self.events_of_token(grant).into_iter().any(|event| {
-            let is_over = match event.f {
-                "release" => event.outcome() != Some(Outcome::Fail),
-                "renew" => !event.happened() && !is_leased && !is_stranger(event.process()),
-                _ => false,
-            };
-            is_over && ends(&event)
-        });
-        require(!released, Rejection::Released)?;
-        let known = if is_renewal { grant.position } else { from };
-        let another = acquired.iter().any(|event| {
-            event.process() == owner
-                && event.token().is_some_and(|token| Some(token) != grant.token())
-                && event.completion() > Some(known)
-                && event.position < to
-        });
-        require(!another, Rejection::Reacquired)?;
-        let is_disconnected = self.disconnected.iter().any(|&(process, at)| {
-            at < to
-                && (process == owner && Some(at) > acquired_at
-                    || process == grant.process() && at > from)
-        });
-        require(is_leased || !is_disconnected, Rejection::Disconnected)
-    }
-
+    /// Verifies that the two grants of a witness held one lock at the same time.
     pub(super) fn verify_overlap(
         &self,
         kind: &Kind,
         witness: &[Event<'_>],
     ) -> Result<(), Rejection> {
-        let mut grants: Vec<&Event<'_>> = witness.iter().filter(|e| e.grant().is_some()).collect();
-        grants.sort_by_key(|event| event.completion());
+        let mut grants = Vec::from_iter(witness.iter().filter(|event| event.grant().is_some()));
+        grants.sort_by_key(|grant| grant.completion());
         let [first, second] = grants[..] else {
             return Err(Rejection::UnknownShape);
         };
-        let Some(to) = second.completion() else {
-            return Err(Rejection::WrongEvents);
-        };
+        let both_granted = second.completion().ok_or(Rejection::WrongEvents)?;
         require(first.resource == second.resource, Rejection::DifferentResources)?;
-        require(self.holder(first).0 != self.holder(second).0, Rejection::SameHolder)?;
-        require(second.f != "renew" || first.token() != second.token(), Rejection::SameHolder)?;
-        let leased = |event: &Event<'_>| event.grant().and_then(|grant| grant.lease_ms);
-        require(
-            leased(first).is_some() == (*kind == Kind::LeaseOverlap),
-            Rejection::LeaseMismatch,
-        )?;
-        self.verify_held(first, to)?;
-        self.verify_held(second, to)?;
-        let is_revoked = |event: &Event<'_>| {
-            self.events_of_token(event).into_iter().any(|line| match line.log {
-                Some(LogEvent::Ended { revoked: true, at, .. }) => at.is_none_or(|at| {
-                    !self.history.is_timed()
-                        || at.latest_ns() >= event.begin_ns() && at.earliest_ns() <= second.end_ns()
-                }),
-                _ => false,
-            })
-        };
-        // A lease renewal that omits its length guarantees no additional time.
-        let omits_lease = |event: &Event<'_>| {
-            event.f == "renew"
-                && self.events_of_token(event).iter().any(|other| leased(other).is_some())
-        };
-        let in_force = |event: &Event<'_>| match leased(event) {
-            _ if is_revoked(event) => false,
-            None if omits_lease(event) => false,
-            Some(ms) => self.guarantees.earliest_expiry_ns(event.begin_ns(), ms) > second.end_ns(),
-            None => true,
-        };
-        require(in_force(first) && in_force(second), Rejection::MayHaveExpired)
+
+        let is_same_client = self.holder(first).process == self.holder(second).process;
+        let renews_first = second.f == "renew" && first.token() == second.token();
+        require(!is_same_client && !renews_first, Rejection::SameHolder)?;
+
+        let is_about_lease = *kind == Kind::LeaseOverlap;
+        require(first.lease_ms().is_some() == is_about_lease, Rejection::LeaseMismatch)?;
+
+        self.verify_held(first, both_granted)?;
+        self.verify_held(second, both_granted)?;
+        for grant in [first, second] {
+            require(!self.may_be_revoked(grant, second.end_ns()), Rejection::MayHaveExpired)?;
+            require(!self.may_have_expired(grant, second.end_ns()), Rejection::MayHaveExpired)?;
+        }
+        Ok(())
     }
 
+    /// Verifies that a client believed in its lease after every grant of its token must have expired.
     pub(super) fn verify_overclaimed(&self, event: &Event<'_>) -> Result<(), Rejection> {
-        let write = || event.request().and_then(FencedWrite::parse);
-        let (until, believed) = match (event.grant(), event.f) {
-            (Some(grant), _) => (event.completion(), grant.valid_until_ns),
-            (None, "fenced-write") => {
-                let believed = write().is_some_and(|write| write.believed_valid);
-                (Some(event.position), believed.then(|| event.begin_ns()))
-            }
-            _ => (None, None),
-        };
-        let (Some(until), Some(believed)) = (until, believed) else {
-            return Err(Rejection::NoBelief);
-        };
-        let events_of_token = self.events_of_token(event);
-        let mut grants = events_of_token
-            .iter()
-            .filter(|other| matches!(other.f, "acquire" | "renew") && other.position < until)
-            .filter(|other| other.outcome() != Some(Outcome::Fail))
-            .peekable();
-        require(grants.peek().is_some(), Rejection::NoLease)?;
-        let is_over = |grant: &Event<'_>| {
-            let from = grant.begin_ns();
-            let to = grant.end_ns();
-            let stamps = events_of_token.iter().filter_map(|event| match event.log {
-                Some(LogEvent::Granted { at, .. }) => at,
-                _ => None,
-            });
-            let stamps = stamps.filter(|at| at.latest_ns() >= from && at.earliest_ns() <= to);
-            let granted = stamps.map(|at| at.latest_ns()).max().map_or(to, |ns| ns.min(to));
-            let lease_ms = grant.grant().and_then(|grant| grant.lease_ms);
-            lease_ms.is_some_and(|ms| self.guarantees.latest_expiry_ns(granted, ms) < believed)
-        };
-        require(grants.all(is_over), Rejection::MayBeValid)
+        let belief = belief_in(event).ok_or(Rejection::NoBelief)?;
+        let mut grants = self.events_of_token(event);
+        grants.retain(|other| {
+            matches!(other.f, "acquire" | "renew")
+                && other.position < belief.formed_at
+                && other.outcome() != Some(Outcome::Fail)
+        });
+        require(!grants.is_empty(), Rejection::NoLease)?;
+        for grant in &grants {
+            let lease_ms = grant.lease_ms().ok_or(Rejection::MayBeValid)?;
+            let expiry_ns = self.guarantees.latest_expiry_ns(self.latest_start_ns(grant), lease_ms);
+            require(expiry_ns < belief.valid_at_ns, Rejection::MayBeValid)?;
+        }
+        Ok(())
     }
+
+    /// Returns whether `acquire` gave the lock to another client after the grant that `renewal` renews.
+    pub(super) fn is_superseded(&self, acquire: &Event<'_>, renewal: &Event<'_>) -> bool {
+        let holder = self.holder(renewal);
+        let is_by_another = acquire.process() != holder.process
+            && acquire.process() != renewal.process()
+            && !self.may_continue(acquire.process(), holder.process, holder.since);
+        let follows_own_acquire = self
+            .last_acquire_before(renewal)
+            .is_some_and(|own| own.completion() < Some(acquire.position));
+        acquire.f == "acquire"
+            && has_other_token(acquire, renewal)
+            && is_by_another
+            && follows_own_acquire
+    }
+
+    /// Returns whether `process` may be the client of `other`, reconnected after position `after`.
+    pub(super) fn may_continue(&self, process: Process, other: Process, after: Position) -> bool {
+        let mut invocations = self.history.calls().iter().map(|call| call.invocation());
+        let Some(start) = invocations.find(|&at| self.history.op(at).process() == process) else {
+            return false;
+        };
+        self.disconnections_of(other).any(|at| {
+            let end = self.history.call_at(at).and_then(|call| call.completion());
+            at > after && end.is_some_and(|end| end < start)
+        })
+    }
+
+    /// Returns the positions of the operations in which a process lost its connection.
+    fn disconnections_of(&self, process: Process) -> impl Iterator<Item = Position> {
+        self.disconnected.iter().filter(move |&&(other, _)| other == process).map(|&(_, at)| at)
+    }
+
+    /// Returns the holder of a grant. A renewal acts on behalf of the token's last acquirer, unless the
+    /// renewer may be that client reconnected.
+    fn holder(&self, grant: &Event<'_>) -> Holder {
+        let as_holder = |event: &Event<'_>| Holder {
+            process: event.process(),
+            since: event.completion().unwrap_or(Position::FIRST),
+        };
+        if grant.f == "renew"
+            && let Some(acquire) = self.last_acquire_before(grant)
+        {
+            let acquirer = as_holder(&acquire);
+            if !self.may_continue(grant.process(), acquirer.process, acquirer.since) {
+                return acquirer;
+            }
+        }
+        as_holder(grant)
+    }
+
+    /// Returns the last acquire of an event's token that succeeded before the event began.
+    fn last_acquire_before(&self, event: &Event<'_>) -> Option<Event<'_>> {
+        let mut acquires = self.events_of_token(event);
+        acquires.retain(|other| {
+            other.f == "acquire"
+                && other.grant().is_some()
+                && other.completion() < Some(event.position)
+        });
+        acquires.into_iter().max_by_key(Event::completion)
+    }
+
+    /// Verifies that no client can have ended a grant before position `until`.
+    fn verify_held(&self, grant: &Event<'_>, until: Position) -> Result<(), Rejection> {
+        let granted = grant.completion().ok_or(Rejection::WrongEvents)?;
+        let holder = self.holder(grant);
+        let is_renewal = grant.f == "renew";
+
+        for event in self.events_of_token(grant) {
+            let is_later = event.position > granted;
+            let may_be_delayed = event.outcome() == Some(Outcome::Info);
+            let races_renewal = is_renewal && event.completion() > Some(grant.position);
+            let may_follow =
+                event.position < until && (is_later || may_be_delayed || races_renewal);
+            require(!(may_follow && self.gives_up(&event, grant)), Rejection::Released)?;
+        }
+
+        // A renewal may have taken effect as soon as it was invoked.
+        let held_from = if is_renewal { grant.position } else { granted };
+        let is_reacquired = self.acquires(grant.resource).iter().any(|acquire| {
+            acquire.process() == holder.process
+                && has_other_token(acquire, grant)
+                && acquire.completion() > Some(held_from)
+                && acquire.position < until
+        });
+        require(!is_reacquired, Rejection::Reacquired)?;
+
+        // A lock without a lease lasts as long as its session.
+        let disconnects =
+            |process, after| self.disconnections_of(process).any(|at| after < at && at < until);
+        let is_disconnected =
+            disconnects(holder.process, holder.since) || disconnects(grant.process(), granted);
+        require(grant.lease_ms().is_some() || !is_disconnected, Rejection::Disconnected)
+    }
+
+    /// Returns whether an operation with the token of a grant may end the grant, or tell that it has ended.
+    fn gives_up(&self, event: &Event<'_>, grant: &Event<'_>) -> bool {
+        match event.f {
+            "release" => event.outcome() != Some(Outcome::Fail),
+            // A lease runs its course whether or not it is renewed.
+            "renew" if grant.lease_ms().is_none() => {
+                !event.happened() && !self.has_only_other_tokens(event.process(), grant)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether a process has acquired the lock of a grant, but never with the grant's token.
+    fn has_only_other_tokens(&self, process: Process, grant: &Event<'_>) -> bool {
+        let mut own = self.acquires(grant.resource);
+        own.retain(|acquire| acquire.process() == process && acquire.token().is_some());
+        !own.is_empty() && own.iter().all(|acquire| has_other_token(acquire, grant))
+    }
+
+    /// Returns whether the store's log has a revocation that may have hit a grant by some time.
+    fn may_be_revoked(&self, grant: &Event<'_>, by_ns: u64) -> bool {
+        self.events_of_token(grant).iter().any(|event| match event.log {
+            Some(LogEvent::Ended { revoked: true, at: Some(at), .. })
+                if self.history.is_timed() =>
+            {
+                grant.begin_ns() <= at.latest_ns() && at.earliest_ns() <= by_ns
+            }
+            Some(LogEvent::Ended { revoked, .. }) => revoked,
+            _ => false,
+        })
+    }
+
+    /// Returns whether the lease of a grant may have run out by some time.
+    fn may_have_expired(&self, grant: &Event<'_>, by_ns: u64) -> bool {
+        if let Some(lease_ms) = grant.lease_ms() {
+            return self.guarantees.earliest_expiry_ns(grant.begin_ns(), lease_ms) <= by_ns;
+        }
+        // The renewal of a lease that omits its length guarantees no additional time.
+        grant.f == "renew"
+            && self.events_of_token(grant).iter().any(|other| other.lease_ms().is_some())
+    }
+
+    /// Returns the latest time at which the lease of a grant can have begun: when the store logged the
+    /// grant, or else when the client was answered.
+    fn latest_start_ns(&self, grant: &Event<'_>) -> u64 {
+        let mut logged_ns = None;
+        for event in self.events_of_token(grant) {
+            if let Some(LogEvent::Granted { at: Some(at), .. }) = event.log
+                && grant.begin_ns() <= at.latest_ns()
+                && at.earliest_ns() <= grant.end_ns()
+            {
+                logged_ns = logged_ns.max(Some(at.latest_ns()));
+            }
+        }
+        logged_ns.unwrap_or(u64::MAX).min(grant.end_ns())
+    }
+}
+
+fn has_other_token(acquire: &Event<'_>, grant: &Event<'_>) -> bool {
+    acquire.token().is_some() && acquire.token() != grant.token()
+}
+
+/// Returns the belief that a grant or a fenced write records, if it records one.
+fn belief_in(event: &Event<'_>) -> Option<Belief> {
+    if let Some(grant) = event.grant() {
+        return Some(Belief { formed_at: event.completion()?, valid_at_ns: grant.valid_until_ns? });
+    }
+    if event.f != "fenced-write" || !FencedWrite::parse(event.request()?)?.believed_valid {
+        return None;
+    }
+    Some(Belief { formed_at: event.position, valid_at_ns: event.begin_ns() })
 }

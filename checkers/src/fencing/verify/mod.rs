@@ -62,6 +62,26 @@ impl Verifier<'_> {
     }
 }
 
+/// A time in which a node certainly led, by its own log.
+struct Term<'h> {
+    node: &'h str,
+    epoch: i64,
+    from_ns: u64,
+    to_ns: u64,
+}
+
+impl<'h> Term<'h> {
+    fn of(event: &Event<'h>) -> Option<Self> {
+        let Some(LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns }) = event.log
+        else {
+            return None;
+        };
+        let from_ns = from_ns.saturating_add(error_ns);
+        let to_ns = to_ns.saturating_sub(error_ns);
+        Some(Self { node, epoch, from_ns, to_ns })
+    }
+}
+
 /// Returns whether an event is an accepted write with a token.
 fn is_accepted(event: &Event<'_>) -> bool {
     matches!(event.f, "fenced-write" | "resource-write")
@@ -292,23 +312,17 @@ impl<'h> Verifier<'h> {
 
     fn verify_two_leaders(&self, first: &Event<'h>, second: &Event<'h>) -> Result<(), Rejection> {
         require(first.resource == second.resource, Rejection::DifferentResources)?;
-        let term = |event: &Event<'h>| match event.log {
-            Some(LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns }) => {
-                let from = from_ns.saturating_add(error_ns);
-                let to = to_ns.saturating_sub(error_ns);
-                Some((node, epoch, from, to))
-            }
-            _ => None,
-        };
-        if let (Some(a), Some(b)) = (term(first), term(second)) {
-            require(a.0 != b.0, Rejection::SameNode)?;
-            return require(a.1 == b.1 || a.2.max(b.2) < a.3.min(b.3), Rejection::NoOverlap);
+        if let Some(one) = Term::of(first)
+            && let Some(other) = Term::of(second)
+        {
+            require(one.node != other.node, Rejection::SameNode)?;
+            let overlap = one.from_ns.max(other.from_ns) < one.to_ns.min(other.to_ns);
+            return require(one.epoch == other.epoch || overlap, Rejection::NoOverlap);
         }
-        let (Some(a), Some(b)) = (first.served(), second.served()) else {
-            return Err(Rejection::WrongEvents);
-        };
-        require(a.node != b.node, Rejection::SameNode)?;
-        require(a.epoch == b.epoch, Rejection::DifferentEpochs)
+        let one = first.served().ok_or(Rejection::WrongEvents)?;
+        let other = second.served().ok_or(Rejection::WrongEvents)?;
+        require(one.node != other.node, Rejection::SameNode)?;
+        require(one.epoch == other.epoch, Rejection::DifferentEpochs)
     }
 
     fn verify_duplicate(&self, first: &Event<'_>, second: &Event<'_>) -> Result<(), Rejection> {

@@ -163,7 +163,8 @@ impl Prover<'_> {
         let real_time = (0..cycle.len()).filter(is_real_time).max_by_key(leads_to_read);
         cycle.rotate_left(real_time.map_or(0, |at| at + 1));
         for &Edge { from, to, relation } in &cycle {
-            let (from, to) = (OpId::from(from), OpId::from(to));
+            let from = OpId::from(from);
+            let to = OpId::from(to);
             self.keep_as_write(from);
             if relation == Relation::Order {
                 self.step(from, to, EdgeKind::RealTime);

@@ -155,7 +155,8 @@ fn stale_reads_after_writes_that_crashed() {
 #[test]
 fn a_read_of_an_unwritten_value() {
     let op = |kind, at: u32| {
-        let (from, to) = (i64::from(at % 5), i64::from(at * 7 % 4));
+        let from = i64::from(at % 5);
+        let to = i64::from(at * 7 % 4);
         let (f, value) = if at.is_multiple_of(2) {
             ("write", from.into())
         } else {

@@ -17,68 +17,94 @@ pub(crate) fn classify(
     stuck: EntryId,
     fork: Option<AnomalyKind>,
 ) -> AnomalyKind {
-    let all_changes = |holds: fn(Properties) -> bool| {
-        let mut all = entries.iter().map(|entry| automaton.properties(entry.kind));
-        all.all(|properties| properties.read_only || holds(properties))
-    };
-    let kind = if all_changes(|properties| properties.produces.is_some()) {
-        among_overwrites(automaton, entries, &entries[stuck], fork)
-    } else if all_changes(|properties| properties.grows) {
-        misses_an_addition(automaton, entries, &entries[stuck]).then_some(AnomalyKind::StaleRead)
-    } else {
-        None
-    };
-    kind.unwrap_or(AnomalyKind::NotLinearizable)
+    let mut changes = Vec::from_iter(entries.iter().map(|entry| automaton.properties(entry.kind)));
+    changes.retain(|properties| !properties.read_only);
+    let stuck = &entries[stuck];
+    if changes.iter().all(|change| change.produces.is_some()) {
+        let object = Overwritten { automaton, entries };
+        return object.classify(stuck, fork).unwrap_or(AnomalyKind::NotLinearizable);
+    }
+    if changes.iter().all(|change| change.grows) && misses_an_addition(automaton, entries, stuck) {
+        return AnomalyKind::StaleRead;
+    }
+    AnomalyKind::NotLinearizable
 }
 
-/// Classifies a violation on an object such as a register or a lock, where every change sets a
-/// fixed state.
-fn among_overwrites(
-    automaton: &dyn Automaton,
-    entries: &Entries,
-    stuck: &Entry,
-    fork: Option<AnomalyKind>,
-) -> Option<AnomalyKind> {
-    let properties = |entry: &Entry| automaton.properties(entry.kind);
-    let needed = properties(stuck).requires?;
-    let is_read = properties(stuck).read_only;
-    let is_initial = needed == StateId::INITIAL;
-    let written =
-        |entry: &Entry| properties(entry).produces.filter(|_| !properties(entry).read_only);
-    let replaces = |entry: &Entry| written(entry).is_some_and(|state| state != needed);
-    let mut writers: Vec<&Entry> =
-        entries.iter().filter(|entry| written(entry) == Some(needed)).collect();
-    // A cas observes the value too.
-    let observes = is_read || automaton.relaxed(stuck.kind).is_some();
-    if observes && !is_initial && writers.is_empty() {
-        return Some(AnomalyKind::ReadOfUnwrittenValue);
+/// The history of an object such as a register or a lock, where every change sets a fixed state.
+struct Overwritten<'a> {
+    automaton: &'a dyn Automaton,
+    entries: &'a Entries,
+}
+
+impl Overwritten<'_> {
+    fn classify(&self, stuck: &Entry, fork: Option<AnomalyKind>) -> Option<AnomalyKind> {
+        let needed = self.properties(stuck).requires?;
+        let is_read = self.properties(stuck).read_only;
+        let is_initial = needed == StateId::INITIAL;
+        let mut writers = Vec::from_iter(self.entries.iter());
+        writers.retain(|entry| self.written(entry) == Some(needed));
+
+        // A cas observes the value too.
+        let observes = is_read || self.automaton.relaxed(stuck.kind).is_some();
+        if observes && !is_initial && writers.is_empty() {
+            return Some(AnomalyKind::ReadOfUnwrittenValue);
+        }
+        if !is_read {
+            let occurrences = writers.len() + usize::from(is_initial);
+            let is_fork = occurrences == 1 && self.consumers(needed) > 1;
+            return if is_fork { fork } else { None };
+        }
+
+        writers.retain(|writer| writer.invoked < stuck.returned);
+        if !is_initial && writers.is_empty() {
+            return Some(AnomalyKind::FutureRead);
+        }
+        let is_overwritten = self.entries.iter().any(|entry| {
+            entry.returned < stuck.invoked
+                && self.replaces(entry, needed)
+                && writers.iter().all(|writer| writer.returned < entry.invoked)
+        });
+        is_overwritten.then_some(AnomalyKind::StaleRead)
     }
-    if !is_read {
+
+    /// Counts the operations that certainly found a state and left another.
+    fn consumers(&self, state: StateId) -> usize {
         let consumes = |entry: &&Entry| {
-            !entry.is_optional() && properties(entry).requires == Some(needed) && replaces(entry)
+            !entry.is_optional()
+                && self.properties(entry).requires == Some(state)
+                && self.replaces(entry, state)
         };
-        let occurred_once = writers.len() + usize::from(is_initial) == 1;
-        return fork.filter(|_| occurred_once && entries.iter().filter(consumes).count() > 1);
+        self.entries.iter().filter(consumes).count()
     }
-    writers.retain(|writer| writer.invoked < stuck.returned);
-    if !is_initial && writers.is_empty() {
-        return Some(AnomalyKind::FutureRead);
+
+    fn replaces(&self, entry: &Entry, state: StateId) -> bool {
+        self.written(entry).is_some_and(|written| written != state)
     }
-    let overwrote = |entry: &Entry| {
-        entry.returned < stuck.invoked
-            && replaces(entry)
-            && writers.iter().all(|writer| writer.returned < entry.invoked)
-    };
-    entries.iter().any(overwrote).then_some(AnomalyKind::StaleRead)
+
+    /// Returns the state that an operation sets, unless it is a read.
+    fn written(&self, entry: &Entry) -> Option<StateId> {
+        let properties = self.properties(entry);
+        if properties.read_only { None } else { properties.produces }
+    }
+
+    fn properties(&self, entry: &Entry) -> Properties {
+        self.automaton.properties(entry.kind)
+    }
 }
 
-/// Whether `stuck` is a read of a grow-only object that lacks something added before it began.
+/// Returns whether `stuck` is a read of a grow-only object that lacks something added before it began.
 fn misses_an_addition(automaton: &mut dyn Automaton, entries: &Entries, stuck: &Entry) -> bool {
     let Some(unknown) = automaton.unknown_state() else { return false };
-    automaton.properties(stuck.kind).read_only
-        && entries.iter().filter(|entry| entry.returned < stuck.invoked).any(|entry| {
-            !automaton.properties(entry.kind).read_only
-                && (automaton.step(unknown, entry.kind))
-                    .is_some_and(|with_it| automaton.rules_out(with_it, stuck.kind))
-        })
+    if !automaton.properties(stuck.kind).read_only {
+        return false;
+    }
+    for earlier in entries.iter().filter(|entry| entry.returned < stuck.invoked) {
+        if !automaton.properties(earlier.kind).read_only
+            && let Some(with_addition) = automaton.step(unknown, earlier.kind)
+            && automaton.rules_out(with_addition, stuck.kind)
+        {
+            return true;
+        }
+    }
+    false
 }

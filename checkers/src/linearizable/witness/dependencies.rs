@@ -4,7 +4,7 @@
 //! `dequeue 2` is possible after some order, but after none without `enqueue 2`, so it depends on
 //! that.
 
-use index_vec::IndexVec;
+use index_vec::{IndexVec, index_vec};
 use rustc_hash::FxHashSet;
 
 use super::{Label, Start, Witness};
@@ -28,43 +28,80 @@ pub(super) fn dependencies<M: Reductions>(
     model: &M,
     witness: &Witness<M::Op>,
 ) -> Vec<(Label, Label)> {
-    let ops = &witness.ops;
-    let Some(start) = witness.start.state(model).filter(|_| ops.len() <= OPS_MAX) else {
+    if witness.ops.len() > OPS_MAX {
         return Vec::new();
-    };
-    // An unknown start state allows everything at first, so real-time order must be respected.
-    let precedes = |one: Label, other: Label| {
-        witness.start != Start::Initial && ops[one].returned < ops[other].invoked
-    };
-    let predecessors: IndexVec<Label, LabelSet> = ops
-        .indices()
-        .map(|op| ops.indices().filter(|&other| precedes(other, op)).map(bit).sum())
-        .collect();
-    // The answer is also true if the search is cut short.
-    let is_possible_without = |op: Label, left_out: Label| {
-        let is_ready = |op: Label, placed: LabelSet| predecessors[op] & !placed == 0;
-        let mut seen = FxHashSet::default();
-        // Counting both as placed excludes them from the order without blocking their successors.
-        let mut stack = vec![(bit(op) | bit(left_out), start.clone())];
-        while let Some((placed, state)) = stack.pop() {
-            let step = |op: Label| model.step(&state, &ops[op].op).filter(|_| is_ready(op, placed));
-            if step(op).is_some() || seen.len() > STATES_MAX {
-                return true;
+    }
+    let Some(start) = witness.start.state(model) else { return Vec::new() };
+    let orders = Orders::new(model, witness, start);
+
+    let mut pairs = Vec::new();
+    for effect in witness.ops.indices().filter(|&op| orders.is_possible(op, 0)) {
+        for cause in witness.ops.indices().filter(|&op| op != effect) {
+            if !orders.is_possible(effect, bit(cause)) {
+                pairs.push((cause, effect));
             }
-            let others = ops.indices().filter(|&other| placed & bit(other) == 0);
-            let next = others.filter_map(|other| Some((placed | bit(other), step(other)?)));
-            stack.extend(next.filter(|next| seen.insert(next.clone())));
         }
-        false
-    };
-    let possible = ops.indices().filter(|&op| is_possible_without(op, op));
-    let pairs: Vec<(Label, Label)> = possible
-        .flat_map(|effect| ops.indices().map(move |cause| (cause, effect)))
-        .filter(|&(cause, effect)| cause != effect && !is_possible_without(effect, cause))
-        .collect();
-    // Drop dependencies that follow from another dependency and real-time order.
+    }
+    // If A enables B, and B returned before C began, then an arrow from A to C adds nothing.
     let is_implied = |&(cause, effect): &(Label, Label)| {
-        pairs.iter().any(|&(other, between)| other == cause && precedes(between, effect))
+        pairs.iter().any(|&(other, between)| other == cause && orders.precedes(between, effect))
     };
     pairs.iter().copied().filter(|pair| !is_implied(pair)).collect()
+}
+
+/// The orders in which the operations of a witness can take effect.
+struct Orders<'a, M: Reductions> {
+    model: &'a M,
+    witness: &'a Witness<M::Op>,
+    start: M::State,
+    /// For each operation, those that must come before it.
+    predecessors: IndexVec<Label, LabelSet>,
+}
+
+impl<'a, M: Reductions> Orders<'a, M> {
+    fn new(model: &'a M, witness: &'a Witness<M::Op>, start: M::State) -> Self {
+        let ops = &witness.ops;
+        let mut predecessors = index_vec![0; ops.len()];
+        // An unknown start state allows everything at first, so real-time order must be respected.
+        if witness.start != Start::Initial {
+            for op in ops.indices() {
+                let earlier = ops.indices().filter(|&other| ops[other].returned < ops[op].invoked);
+                predecessors[op] = earlier.map(bit).sum();
+            }
+        }
+        Self { model, witness, start, predecessors }
+    }
+
+    fn precedes(&self, one: Label, other: Label) -> bool {
+        self.predecessors[other] & bit(one) != 0
+    }
+
+    /// Returns whether `op` can follow some order of the others that are not `left_out`. The answer is also
+    /// true if the search is cut short.
+    fn is_possible(&self, op: Label, left_out: LabelSet) -> bool {
+        let mut seen = FxHashSet::default();
+        // Counting these as placed excludes them from the order without blocking their successors.
+        let mut stack = vec![(bit(op) | left_out, self.start.clone())];
+        while let Some((placed, state)) = stack.pop() {
+            if self.step(&state, placed, op).is_some() || seen.len() > STATES_MAX {
+                return true;
+            }
+            for other in self.witness.ops.indices().filter(|&other| placed & bit(other) == 0) {
+                let Some(after) = self.step(&state, placed, other) else { continue };
+                let next = (placed | bit(other), after);
+                if seen.insert(next.clone()) {
+                    stack.push(next);
+                }
+            }
+        }
+        false
+    }
+
+    /// Returns the state after `op`, if its predecessors are placed and the model allows it.
+    fn step(&self, state: &M::State, placed: LabelSet, op: Label) -> Option<M::State> {
+        if self.predecessors[op] & !placed != 0 {
+            return None;
+        }
+        self.model.step(state, &self.witness.ops[op].op)
+    }
 }

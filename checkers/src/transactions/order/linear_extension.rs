@@ -1,4 +1,4 @@
-//! Depth-first search for a serial or snapshot order that respects real time (PROOFS.md, S9).
+//! Depth-first search for a serial or snapshot order that respects real time (PROOFS.md, S11).
 //!
 //! Events are scheduled one at a time, each after its predecessors in the graph. A write may go
 //! next only if everyone who read the version that it overwrites is already scheduled. Let A and B

@@ -54,7 +54,7 @@ pub(crate) fn exists(
         return exists(&facts.for_cursor_stability(), Isolation::Serial, order, budget);
     }
     let in_real_time = match order {
-        // Replicas often serve read-only transactions from an older state (PROOFS.md, S10).
+        // Replicas often serve read-only transactions from an older state (PROOFS.md, S12).
         OrderKind::Data => exists_in_real_time(&facts.with_lagging_reads(), isolation, budget),
         OrderKind::Process | OrderKind::RealTime => exists_in_real_time(facts, isolation, budget),
     };
