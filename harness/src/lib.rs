@@ -46,7 +46,8 @@
 //!
 //!     // Only threads that start after the lab can reach its nodes.
 //!     let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
-//!     let (events, interrupt) = (Events::new(drop), Interrupt::new());
+//!     let events = Events::new(drop);
+//!     let interrupt = Interrupt::new();
 //!     let run = runner::run(&test, &nodes, &dir, &events, &interrupt);
 //!     let result = tokio::runtime::Runtime::new()?.block_on(run);
 //!     println!("{:?}: see {}", result.verdict, dir.file("report.html").display());

@@ -7,10 +7,10 @@ use deposed_analysis::Signature;
 use deposed_report::scorecard::ScorecardFinding;
 
 use crate::Failure;
-use crate::run_dir::{RunDir, resolve_inside};
+use crate::run_dir::{RunDir, passed_over, resolve_inside};
 use crate::suite::prune::StoredRun;
 use crate::suite::publish::Archive;
-use crate::validate::dir::find_finding;
+use crate::validate::dir::{find_finding, unreadable_scorecards};
 
 /// The number of hexadecimal digits in the id of a finding.
 const ID_DIGITS: usize = 8;
@@ -46,8 +46,20 @@ pub(crate) fn find_run(
             return Ok((run, Some(signature)));
         }
     }
+    let remark = passed_over(&unreadable_records(results));
     let results = results.display();
-    Err(Failure::nothing_selected(anyhow!("no run below {results} shows the finding {wanted}")))
+    Err(Failure::nothing_selected(anyhow!(
+        "no run below {results} shows the finding {wanted}{remark}"
+    )))
+}
+
+/// Returns the errors of the scorecards and runs in which a finding could not be looked for.
+fn unreadable_records(results: &Path) -> Vec<Failure> {
+    let mut errors = unreadable_scorecards(results);
+    for run in RunDir::all(results).iter().filter(|run| run.file("results.json").exists()) {
+        errors.extend(run.plan().and_then(|_| run.results()).err());
+    }
+    errors
 }
 
 /// Returns the simplest trial of a validation that shows one of its findings.

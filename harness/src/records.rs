@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use deposed_analysis::nightly::CellStatus;
 use deposed_checkers::Verdict;
 
+use crate::lookup::find_run;
 use crate::run_dir::RunDir;
 use crate::suite::attempt::summarize;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
@@ -52,5 +53,20 @@ fn a_night_that_is_too_new_or_too_old_is_named_and_red() {
         let night = SuiteDir::all(suites.path(), &|_| {})[0].night();
         assert_eq!(night.status(), CellStatus::Error);
         assert!(night.problem.unwrap().contains(reason));
+    }
+}
+
+#[test]
+fn a_run_that_is_too_new_or_too_old_is_named_when_a_finding_is_not_found() {
+    for (text, reason) in
+        [(r#"{"schema":999}"#, "needs a newer version"), (r#"{"schema":4}"#, "may be too old")]
+    {
+        let results = tempfile::tempdir().unwrap();
+        let path = results.path().join("run");
+        fs::create_dir(&path).unwrap();
+        fs::copy(versions()[0].join("run/plan.json"), path.join("plan.json")).unwrap();
+        fs::write(path.join("results.json"), text).unwrap();
+        let error = find_run(results.path(), "0123abcd").unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
     }
 }

@@ -145,7 +145,8 @@ impl Registry {
     ///             return Err(ClientOperation::unsupported(op));
     ///         };
     ///         let request = async {
-    ///             let (line, mut reply) = (format!("INCR {amount}\n"), String::new());
+    ///             let line = format!("INCR {amount}\n");
+    ///             let mut reply = String::new();
     ///             self.0.write_all(line.as_bytes()).await.map_err(unknown)?;
     ///             self.0.read_line(&mut reply).await.map_err(unknown)?;
     ///             match reply.trim() {
@@ -162,7 +163,8 @@ impl Registry {
     ///
     /// # tokio::runtime::Runtime::new()?.block_on(async {
     /// # let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    /// # let (addr, timeout) = (listener.local_addr()?, std::time::Duration::from_secs(30));
+    /// # let addr = listener.local_addr()?;
+    /// # let timeout = std::time::Duration::from_secs(30);
     /// # let config = EndpointConfig { addr, settings: Default::default(), timeout };
     /// // This server accepts one request, refuses the next, and then hangs up.
     /// let mut client = (TALLY.endpoint)(config)?.connect(0).await?;

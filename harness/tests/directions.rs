@@ -145,7 +145,8 @@ fn module_imports(src: &Path) -> BTreeMap<String, BTreeSet<String>> {
         });
         origins.extend(names.map(|name| (name, module)));
     }
-    let (mut files, mut imports) = (Vec::new(), BTreeMap::<_, BTreeSet<_>>::new());
+    let mut files = Vec::new();
+    let mut imports = BTreeMap::<_, BTreeSet<_>>::new();
     sources(src, &mut files);
     for file in files {
         let place = file.strip_prefix(src).expect("it is in the crate").with_extension("");

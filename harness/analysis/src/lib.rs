@@ -64,7 +64,7 @@ pub use interval::{Interval, SECOND};
 pub use leadership::{DoubleClaim, EpochRegression};
 pub use logs::{Folder, LogExcerpt, LogLine, LogReader, Milestone};
 pub use metrics::Metrics;
-pub use record::{CpuWait, Ending, FAIL_FAST, RunRecord};
+pub use record::{CpuWait, Ending, FAIL_FAST, RUN_SCHEMA, RunRecord};
 pub use recovery::{Doubt, Failure, Recovery, RecoveryResult, RecoveryState, Stall, Subject};
 pub use recurrence::Recurrence;
 pub use reply::{reply_field, split};

@@ -11,6 +11,9 @@ use crate::Interval;
 /// The cause of a run's early end when the online checker has found a violation.
 pub const FAIL_FAST: &str = "a violation";
 
+/// The schema version of `run.json` that this build writes.
+pub const RUN_SCHEMA: u32 = 1;
+
 /// The runner's account of a run, written after the logs are collected.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunRecord {
@@ -55,6 +58,17 @@ pub struct RunRecord {
 }
 
 impl RunRecord {
+    /// Returns the contents of `run.json`: the record and its schema version.
+    pub fn versioned(&self) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Versioned<'a> {
+            schema: u32,
+            #[serde(flatten)]
+            record: &'a RunRecord,
+        }
+        Versioned { schema: RUN_SCHEMA, record: self }
+    }
+
     /// Returns the fraction of an interval, up to 1, in which neither the store nor the clients waited
     /// for a processor, on the machine where they waited most. It is 0 if that was not measured.
     pub(crate) fn processor_share(&self, during: Interval) -> f64 {

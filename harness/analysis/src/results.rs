@@ -25,7 +25,7 @@ use crate::signature::short_digest;
 use crate::upgrade::{Upgrade, UpgradeRecord};
 
 /// The schema version of `results.json` that this build writes.
-pub const RESULTS_SCHEMA: u32 = 4;
+pub const RESULTS_SCHEMA: u32 = 5;
 
 /// The content of `results.json`. With the plan and the history, it suffices to render the reports.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use deposed_core::plan::Plan;
 use deposed_core::{Answer, Function};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, Outcome, Position, injections, stalls};
+use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef, injections, stalls};
 
 use crate::checker_result::Check;
 use crate::interval::{Interval, SECOND};
@@ -177,6 +177,12 @@ pub fn is_progress(history: &History, op: &Call) -> bool {
 pub fn is_write(history: &History, op: &Call) -> bool {
     Function::of(history, op)
         .is_some_and(|f| f.writes(&history.op(op.invocation()).value().to_value()))
+}
+
+/// Returns the steps with one name in the value of an operation on a stream.
+pub(crate) fn steps<'h>(value: ValueRef<'h>, name: &'h str) -> impl Iterator<Item = ListRef<'h>> {
+    let all = value.as_list().into_iter().flat_map(ListRef::iter).filter_map(ValueRef::as_list);
+    all.filter(move |step| step.get(0).and_then(ValueRef::as_str) == Some(name))
 }
 
 #[cfg(test)]

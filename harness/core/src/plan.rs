@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The schema version of `plan.json` that this build writes.
-pub const PLAN_SCHEMA: u32 = 3;
+pub const PLAN_SCHEMA: u32 = 4;
 
 /// The complete configuration of one run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

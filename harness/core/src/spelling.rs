@@ -19,7 +19,9 @@ pub fn check_anomaly_name(name: &str) -> Result<(), InputError> {
         return Ok(());
     }
     let guess = closest(name, AnomalyKind::NAMES.iter().copied());
-    let guess = guess.map(|guess| format!(" (did you mean `{guess}`?)")).unwrap_or_default();
-    Err(format!("unknown anomaly `{name}`{guess}; the names are in harness/docs/anomalies.md")
-        .into())
+    let advice = match guess {
+        Some(guess) => format!(" (did you mean `{guess}`?)"),
+        None => format!("; the names are {}", AnomalyKind::NAMES.join(", ")),
+    };
+    Err(format!("unknown anomaly `{name}`{advice}").into())
 }

@@ -53,7 +53,8 @@ pub struct Analyzed {
 /// use deposed::run_dir::{HISTORY, RunDir};
 /// use deposed::{Plan, Registry};
 ///
-/// let (registry, results) = (Registry::builtin(), tempfile::tempdir()?);
+/// let registry = Registry::builtin();
+/// let results = tempfile::tempdir()?;
 /// let plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new("standby", 7) };
 /// let plan = plan::validate(plan, &registry, Consent::default())?.plan;
 ///
@@ -121,7 +122,9 @@ pub fn analyze(
     let checks = Vec::from_iter(
         all.into_iter().map(|checker| run_checker(checked, &*checker, &plan.limits, events)),
     );
-    let (dir, logs, shrink) = (dir.clone(), Vec::new(), read_shrink(dir, events));
+    let logs = Vec::new();
+    let shrink = read_shrink(dir, events);
+    let dir = dir.clone();
     let mut analyzed =
         Analyzed { dir, plan, history, checks, record, crashes, logs, shrink, subject: None };
     if analyzed.checks.iter().any(has_finding) {
@@ -257,7 +260,7 @@ fn load_run_history(dir: &RunDir, events: &Events) -> Result<History, Failure> {
     let lacks_effects = |fault: &Injection| fault.disturbances.len() < fault.nodes.len();
     if injections(&history).iter().any(lacks_effects) {
         return Err(Failure::usage(anyhow::anyhow!(
-            "{} does not record the effects of its faults: check it with the deposed that recorded it",
+            "{} is too old to record the effects of its faults: check it with the deposed that recorded it",
             dir.path().display()
         )));
     }

@@ -204,8 +204,9 @@ impl Args {
             earlier.filter(|dir| dir.manifest.plan.cluster.origin == plan.cluster.origin);
         in_same_place.ok_or_else(|| {
             Failure::nothing_selected(anyhow!(
-                "nothing to resume: {} has no comparison with these designs, experiments and hosts",
-                results.display()
+                "nothing to resume: {} has no comparison with these designs, experiments and hosts{}",
+                results.display(),
+                ValidationDir::remark_on_unreadable_comparisons(results, &plan)
             ))
         })
     }

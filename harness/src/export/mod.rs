@@ -282,7 +282,7 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
             log.bytes = log.bytes.min(archive.add_text(&format!("run/{}", log.file), text) as u64);
         }
     }
-    archive.add_text("run/run.json", format!("{:#}\n", serde_json::json!(record)));
+    archive.add_text("run/run.json", format!("{:#}\n", serde_json::json!(record.versioned())));
     archive.add_text("run/plan.json", format!("{:#}\n", serde_json::json!(analyzed.plan)));
     for file in analyzed.report().files() {
         archive.add_text(&format!("run/{}", file.name), file.text);

@@ -185,7 +185,8 @@ pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
 /// use deposed::plan::{self, Consent};
 /// use deposed::{Plan, Registry, exit};
 ///
-/// let (registry, consent) = (Registry::builtin(), Consent::default());
+/// let registry = Registry::builtin();
+/// let consent = Consent::default();
 /// let mut plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new("standby", 7) };
 /// plan.faults.faults = vec!["kill:primaries".parse().unwrap()];
 /// let test = plan::validate(plan.clone(), &registry, consent)?;

@@ -17,7 +17,7 @@ use super::atomic_write::write_atomically;
 use super::compress::compress;
 use super::confine::resolve_inside;
 use super::ownership::{self, note_own_file};
-use super::read::{read_json, read_plan, read_record};
+use super::read::{read_plan, read_record};
 use crate::Failure;
 
 /// The default directory for runs.
@@ -228,9 +228,13 @@ impl RunDir {
     /// Reads `run.json`.
     ///
     /// # Errors
-    /// If the file is missing, as after a killed controller, or malformed.
+    /// If the file is missing, as after a killed controller, malformed, or of a newer schema.
     pub fn record(&self) -> Result<RunRecord, Failure> {
-        read_json(&self.input("run.json")?)
+        read_record(&self.input("run.json")?, deposed_analysis::RUN_SCHEMA)
+    }
+
+    pub(crate) fn write_record(&self, record: &RunRecord) -> Result<(), Failure> {
+        self.write_json("run.json", &record.versioned())
     }
 
     /// Reads `results.json`.

@@ -16,6 +16,6 @@ pub use deposed_analysis::RunRecord;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};
 pub(crate) use ownership::{foreign_files, note_own_file};
-pub(crate) use read::{read_json, read_record};
+pub(crate) use read::{passed_over, read_json, read_record};
 pub use read::{read_plan, read_scenario};
 pub(crate) use system_files::{SYSTEM_DIR, SystemFiles, used_files};

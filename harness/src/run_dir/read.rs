@@ -34,15 +34,29 @@ pub(crate) fn read_record<T: DeserializeOwned>(path: &Path, current: u32) -> Res
             path.display()
         )));
     }
-    read_json(path).map_err(|error| {
-        if schema == current {
-            return error;
+    read_json(path).map_err(|error| blame_age(error, schema, current))
+}
+
+/// Adds to the error of a reader that the record may be too old, if its schema is not the `current` one.
+fn blame_age(error: Failure, schema: u32, current: u32) -> Failure {
+    if schema == current {
+        return error;
+    }
+    Failure::usage(anyhow!(
+        "{error}; the record has schema {schema}, not {current}, and may be too old: read it with the version of \
+         deposed that wrote it"
+    ))
+}
+
+/// Returns a remark for a search that found nothing, given the errors of the records that it could not read.
+pub(crate) fn passed_over(errors: &[Failure]) -> String {
+    match errors {
+        [] => String::new(),
+        [only] => format!(", but one record could not be read: {only}"),
+        [first, ..] => {
+            format!(", but {} records could not be read. The first: {first}", errors.len())
         }
-        Failure::usage(anyhow!(
-            "{error}; the file has schema {schema}, not {current}, and may be too old: read it with the version \
-             of deposed that wrote it"
-        ))
-    })
+    }
 }
 
 /// Reads a plan.

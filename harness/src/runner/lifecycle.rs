@@ -119,10 +119,8 @@ pub async fn run(
         let recorded = dir.history().is_file();
         // These writes are best effort: a full disk may be the reason for getting here.
         if dir.record().is_err() {
-            let _ = dir.write_json(
-                "run.json",
-                &RunRecord { ending: result.ending.clone(), ..RunRecord::default() },
-            );
+            let _ = dir
+                .write_record(&RunRecord { ending: result.ending.clone(), ..RunRecord::default() });
         }
         let _ = dir.set_status(if recorded { RunStatus::Recorded } else { RunStatus::Crashed });
         let advice = match dir.record().is_ok_and(|record| record.has_lost_claim) {
@@ -601,9 +599,7 @@ impl Runner<'_> {
         ));
         let record =
             RunRecord { ending: ending.clone(), has_lost_claim: true, ..self.record.clone() };
-        self.dir
-            .write_json("run.json", &record)
-            .unwrap_or_else(|error| self.events.warn(error.to_string()));
+        self.dir.write_record(&record).unwrap_or_else(|error| self.events.warn(error.to_string()));
         RunResult { ending, ..RunResult::default() }
     }
 
@@ -701,7 +697,7 @@ impl Runner<'_> {
         let record = self.record.clone();
         let events = self.events.clone();
         let analysis = spawn_blocking(move || {
-            checked.dir.write_json("run.json", &record)?;
+            checked.dir.write_record(&record)?;
             checked.dir.compress_history().unwrap_or_else(|error| events.warn(error.to_string()));
             checked.check(record.ending, &events)
         });

@@ -48,7 +48,7 @@ impl CheckedRun {
         events: &Events,
     ) -> Result<RunResult, Failure> {
         let record = RunRecord { stacks, ..self.dir.record()? };
-        self.dir.write_json("run.json", &record)?;
+        self.dir.write_record(&record)?;
         self.check(record.ending, events)
     }
 }
@@ -99,7 +99,7 @@ async fn stop_and_record(
     let mut after = RunRecord { logs: observed.logs, ..before.clone() };
     let new = observed.deaths.into_iter().filter(|death| !before.deaths.contains(death));
     after.deaths.extend(new.filter(is_program_error));
-    dir.write_json("run.json", &after)?;
+    dir.write_record(&after)?;
     Ok(adds_crash(test, dir, &before, &after).then_some(after.ending))
 }
 

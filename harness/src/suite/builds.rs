@@ -1,4 +1,8 @@
 //! Detects that a store has changed between the start of an execution and its resumption.
+//!
+//! A night that tested half of its cells before an upgrade and half after it says nothing about either build. What
+//! this machine can see is compared before the night is resumed ([`change`]). What is installed on other hosts shows
+//! only in the new runs, so it is compared afterwards ([`mixture`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -32,58 +36,92 @@ pub(crate) fn change(dir: &SuiteDir, registry: &Registry, local_labs: bool) -> O
     if dir.night().problem.is_some_and(|problem| problem.starts_with(MIXED)) {
         return Some("the store".into());
     }
-    let mut plans = BTreeMap::new();
-    for cell in &dir.manifest.cells {
-        let runs = dir.run_dirs(cell);
-        let recorded = runs.iter().filter_map(|path| RunDir::open(path)?.plan().ok());
-        plans.extend(recorded.filter(|plan| plan.environment.is_some()).map(|p| (store(cell), p)));
+    for plan in last_plans(dir) {
+        if local_labs && let Some(package) = changed_package(&plan) {
+            return Some(package);
+        }
+        if let Some(file) = changed_file(plan, registry) {
+            return Some(file);
+        }
     }
-    plans.into_values().find_map(|plan| {
-        let packages = local_labs.then(|| changed_package(&plan)).flatten();
-        packages.or_else(|| changed_files(plan, registry))
-    })
+    None
+}
+
+/// Returns for each store the plan of the last run that got as far as to record its environment.
+fn last_plans(dir: &SuiteDir) -> Vec<Plan> {
+    let mut by_store = BTreeMap::new();
+    for cell in &dir.manifest.cells {
+        for path in dir.run_dirs(cell) {
+            if let Some(run) = RunDir::open(&path)
+                && let Ok(plan) = run.plan()
+                && plan.environment.is_some()
+            {
+                by_store.insert(store(cell), plan);
+            }
+        }
+    }
+    by_store.into_values().collect()
 }
 
 fn changed_package(plan: &Plan) -> Option<String> {
     let node = plan.environment.as_ref()?.nodes.values().next()?;
-    node.packages.iter().find_map(|(name, before)| {
-        let query = Command::new("dpkg-query").args(["-W", "-f", "${Version}", name]).output();
-        let now = String::from_utf8(query.ok()?.stdout).ok()?;
-        (now != *before).then(|| format!("the package {name} ({before}, now {now})"))
-    })
+    for (name, before) in &node.packages {
+        if let Some(now) = installed_version(name)
+            && now != *before
+        {
+            return Some(format!("the package {name} ({before}, now {now})"));
+        }
+    }
+    None
 }
 
-fn changed_files(mut plan: Plan, registry: &Registry) -> Option<String> {
+fn installed_version(package: &str) -> Option<String> {
+    let query = Command::new("dpkg-query").args(["-W", "-f", "${Version}", package]).output();
+    String::from_utf8(query.ok()?.stdout).ok()
+}
+
+/// Compares the description, the local builds and the uploaded files with those that a plan has recorded.
+fn changed_file(mut plan: Plan, registry: &Registry) -> Option<String> {
     let before = plan.system.clone();
     let RegisteredSystem::Described(source) = registry.system(&before.locator).ok()? else {
         return None;
     };
-    let stored = before.source.filter(|stored| !stored.text.contains(REDACTED));
-    if stored.is_some_and(|stored| stored.text != source.text) {
+    // A text with secrets was not stored as it is.
+    if let Some(stored) = &before.source
+        && !stored.text.contains(REDACTED)
+        && stored.text != source.text
+    {
         return Some(source.label);
     }
-    let second =
-        before.upgrade.as_ref().and_then(|upgrade| upgrade.to.path().zip(upgrade.build.as_ref()));
-    for (path, build) in before.path.as_deref().zip(before.build.as_ref()).into_iter().chain(second)
-    {
-        if local_store(&source, path).ok().is_none_or(|now| now.sha256 != build.sha256) {
+
+    let mut local_builds = Vec::from_iter(before.path.as_deref().zip(before.build.as_ref()));
+    if let Some(upgrade) = &before.upgrade {
+        local_builds.extend(upgrade.to.path().zip(upgrade.build.as_ref()));
+    }
+    for (path, build) in local_builds {
+        let is_same = local_store(&source, path).is_ok_and(|now| now.sha256 == build.sha256);
+        if !is_same {
             return Some(format!("the build in {}", path.display()));
         }
     }
+
     // This plan is never run, so it needs neither its secrets nor anybody's consent.
     plan.system.set.retain(|_, value| !value.contains(REDACTED));
     let test = plan::validate(plan, registry, Consent { install: true, data_loss: true }).ok()?;
-    (plan::uploads_checksum(&*test.system) != before.uploads_sha256)
-        .then(|| format!("a file that {} uploads", source.label))
+    if plan::uploads_checksum(&*test.system) != before.uploads_sha256 {
+        return Some(format!("a file that {} uploads", source.label));
+    }
+    None
 }
 
 /// Lists what the execution's runs have tested so far.
 pub(crate) fn tested(dir: &SuiteDir) -> Tested {
     let mut tested = Tested::new();
     for cell in &dir.manifest.cells {
-        let runs = dir.run_dirs(cell);
-        let builds = runs.iter().filter_map(|run| summarize(run)?.1.tested());
-        tested.entry(store(cell)).or_default().extend(builds);
+        let builds = tested.entry(store(cell)).or_default();
+        for (_, run) in dir.run_dirs(cell).iter().filter_map(|path| summarize(path)) {
+            builds.extend(run.tested());
+        }
     }
     tested
 }

@@ -222,7 +222,7 @@ impl SuiteDir {
             let subject = &cell.subject;
             let run = Some(run);
             let occurrence = Occurrence { found, subject, run, date: started.date_naive() };
-            if known_issues.iter().any(|issue| issue.covers(occurrence)) {
+            if occurrence.is_tolerated_by(known_issues) {
                 CellStatus::Known
             } else if fail_on.includes(found.impact) {
                 CellStatus::Failed

@@ -61,6 +61,52 @@ pub(crate) struct Evaluation {
     pub(crate) failures: u32,
 }
 
+impl Evaluation {
+    fn set(&mut self, status: CellStatus, detail: impl Into<String>) {
+        self.status = status;
+        self.detail = detail.into();
+    }
+}
+
+/// The way in which an attempt ended, which decides whether another may follow.
+enum AttemptEnd<'a> {
+    /// The run completed its plan and was checked.
+    Complete(&'a RunSummary),
+    /// The suite stopped it, or its worker died.
+    CutOff,
+    /// It ended early, with the verdict `unknown`.
+    Inconclusive,
+    /// The cell is wrong, or deposed has a bug. A retry would end the same way.
+    Refused { code: u8 },
+    /// The infrastructure failed, in this way.
+    Failed(&'a str),
+}
+
+impl<'a> AttemptEnd<'a> {
+    fn of(attempt: &'a Attempt) -> Self {
+        let may_have_verdict = matches!(
+            attempt.exit,
+            None | Some(ChildExit::Stopped | ChildExit::Code(..=exit::UNKNOWN))
+        );
+        if let Some(run) = &attempt.run
+            && run.complete
+            && may_have_verdict
+        {
+            return Self::Complete(run);
+        }
+        match attempt.exit {
+            None | Some(ChildExit::Stopped) => Self::CutOff,
+            Some(ChildExit::Code(exit::UNKNOWN)) => Self::Inconclusive,
+            Some(ChildExit::Code(code @ exit::NOTHING_SELECTED..exit::INTERRUPTED)) => {
+                Self::Refused { code }
+            }
+            Some(ChildExit::TimedOut) => Self::Failed("exceeded its timeout"),
+            Some(ChildExit::Killed) => Self::Failed("killed by a signal"),
+            Some(_) => Self::Failed(&attempt.error),
+        }
+    }
+}
+
 impl Expectation {
     /// Describes a contradiction between the fields, if there is one.
     pub(super) fn error(&self) -> Option<&'static str> {
@@ -147,8 +193,28 @@ impl Expectation {
 
     /// A failover that never happens has no duration, and shows only as an outage. Returns its seconds.
     fn outage_beyond_failover_bound(&self, run: &RunSummary) -> Option<f64> {
-        let ([_, outage], bound) = (OUTAGE_WINDOWS, self.failover_max?.as_secs_f64());
+        let [_, outage] = OUTAGE_WINDOWS;
+        let bound = self.failover_max?.as_secs_f64();
         run.longest.get(outage).copied().filter(|&seconds| seconds > bound)
+    }
+
+    /// Describes the first bound of which a run cannot tell whether it was kept.
+    fn unchecked_bound(&self, run: &RunSummary) -> Option<String> {
+        if self.window_max.is_some() && self.longest_window(run).is_none() {
+            return Some("`expect.window` was not measured, so its bound is unchecked".into());
+        }
+        for (figure, _) in self.bounds() {
+            if !run.figures.contains_key(&figure) {
+                let title = figure.title();
+                return Some(format!(
+                    "the run did not measure the {title}, so that bound is unchecked"
+                ));
+            }
+        }
+        let outage = Figure::Failover.format(self.outage_beyond_failover_bound(run)?);
+        Some(format!(
+            "writes stopped for {outage} without a failover, which may have failed to happen"
+        ))
     }
 
     pub(crate) fn trials_max(&self) -> u32 {
@@ -169,57 +235,65 @@ impl Expectation {
     ) -> Evaluation {
         let mut state = Evaluation { detail: "never started".into(), ..Evaluation::default() };
         let mut cut_off = 0;
-        for (index, Attempt { exit, error, run }) in attempts.iter().enumerate() {
+        for (index, attempt) in attempts.iter().enumerate() {
             // Trying another seed after a miss is no retry.
             if index > 0 && state.status != CellStatus::Missed {
                 state.retries.push(state.detail.clone());
             }
-            state.unexpected = run.iter().flat_map(|run| self.unexpected(run)).collect();
-            let worst = run
-                .iter()
-                .flat_map(|run| state.unexpected.iter().map(|finding| status_of(finding, run)));
-            let worst = worst.max().unwrap_or(CellStatus::Passed);
+
             // A violation or a broken bound stands however the run ended, and no retry may replace it.
-            let violations = (worst == CellStatus::Failed).then(|| counts(&state.unexpected));
-            if let Some(detail) = violations.or_else(|| self.broken_bound(run.as_ref()?)) {
-                return Evaluation { status: CellStatus::Failed, detail, finished: true, ..state };
-            }
-            (state.status, state.detail, state.finished) = match (run, exit) {
-                (
-                    Some(run),
-                    None | Some(ChildExit::Stopped | ChildExit::Code(..=exit::UNKNOWN)),
-                ) if run.complete => {
-                    state.trials += 1;
-                    let (mut status, mut detail) = self.compare(run, &state.unexpected);
-                    if status == CellStatus::Known {
-                        status = worst;
-                    }
-                    if state.trials > 1 {
-                        detail += &format!(" (run {} of {})", state.trials, self.trials_max());
-                    }
-                    let searching = matches!(status, CellStatus::Missed | CellStatus::Unknown);
-                    (status, detail, !searching || state.trials >= self.trials_max())
-                }
-                (_, None | Some(ChildExit::Stopped)) => {
-                    cut_off += 1;
-                    (CellStatus::NotRun, "cut off before its end".into(), cut_off >= CUT_OFF_MAX)
-                }
-                (_, Some(ChildExit::Code(exit::UNKNOWN))) => {
-                    (CellStatus::Unknown, error.clone(), true)
-                }
-                (_, Some(ChildExit::Code(code @ exit::NOTHING_SELECTED..exit::INTERRUPTED))) => {
-                    (CellStatus::Error, format!("exit code {code}: {error}"), true)
-                }
-                (_, Some(exit)) => {
-                    state.failures += 1;
-                    let detail = match exit {
-                        ChildExit::TimedOut => "exceeded its timeout",
-                        ChildExit::Killed => "killed by a signal",
-                        _ => error,
+            let mut worst = CellStatus::Passed;
+            state.unexpected.clear();
+            if let Some(run) = &attempt.run {
+                state.unexpected = self.unexpected(run);
+                let statuses = state.unexpected.iter().map(|finding| status_of(finding, run));
+                worst = statuses.max().unwrap_or(CellStatus::Passed);
+                let failure = match worst {
+                    CellStatus::Failed => Some(counts(&state.unexpected)),
+                    _ => self.broken_bound(run),
+                };
+                if let Some(detail) = failure {
+                    return Evaluation {
+                        status: CellStatus::Failed,
+                        detail,
+                        finished: true,
+                        ..state
                     };
-                    (CellStatus::Error, detail.into(), state.failures > retries)
                 }
-            };
+            }
+
+            match AttemptEnd::of(attempt) {
+                AttemptEnd::Complete(run) => {
+                    state.trials += 1;
+                    let (status, detail) = self.compare(run, &state.unexpected);
+                    state.set(if status == CellStatus::Known { worst } else { status }, detail);
+                    if state.trials > 1 {
+                        state.detail +=
+                            &format!(" (run {} of {})", state.trials, self.trials_max());
+                    }
+                    let is_searching =
+                        matches!(state.status, CellStatus::Missed | CellStatus::Unknown);
+                    state.finished = !is_searching || state.trials >= self.trials_max();
+                }
+                AttemptEnd::CutOff => {
+                    cut_off += 1;
+                    state.set(CellStatus::NotRun, "cut off before its end");
+                    state.finished = cut_off >= CUT_OFF_MAX;
+                }
+                AttemptEnd::Inconclusive => {
+                    state.set(CellStatus::Unknown, &attempt.error);
+                    state.finished = true;
+                }
+                AttemptEnd::Refused { code } => {
+                    state.set(CellStatus::Error, format!("exit code {code}: {}", attempt.error));
+                    state.finished = true;
+                }
+                AttemptEnd::Failed(detail) => {
+                    state.failures += 1;
+                    state.set(CellStatus::Error, detail);
+                    state.finished = state.failures > retries;
+                }
+            }
             if state.finished {
                 break;
             }
@@ -243,34 +317,14 @@ impl Expectation {
     fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (CellStatus, String) {
         let found =
             counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
-        let longest = self.longest_window(run);
         let window = self.describe_window(run);
-        let seconds = longest.unwrap_or_default();
+        let seconds = self.longest_window(run).unwrap_or_default();
         if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
             (CellStatus::Unknown, gap.clone())
         } else if found.is_empty() && !self.finds.is_empty() {
             (CellStatus::Missed, format!("did not find {}", self.describe()))
-        } else if longest.is_none() && self.window_max.is_some() {
-            (
-                CellStatus::Unknown,
-                "`expect.window` was not measured, so its bound is unchecked".into(),
-            )
-        } else if let Some((figure, _)) =
-            self.bounds().find(|bound| !run.figures.contains_key(&bound.0))
-        {
-            let title = figure.title();
-            (
-                CellStatus::Unknown,
-                format!("the run did not measure the {title}, so that bound is unchecked"),
-            )
-        } else if let Some(outage) = self.outage_beyond_failover_bound(run) {
-            let outage = Figure::Failover.format(outage);
-            (
-                CellStatus::Unknown,
-                format!(
-                    "writes stopped for {outage} without a failover, which may have failed to happen"
-                ),
-            )
+        } else if let Some(reason) = self.unchecked_bound(run) {
+            (CellStatus::Unknown, reason)
         } else if let Some(min) = self.window_min.filter(|min| seconds < min.as_secs_f64()) {
             (CellStatus::Missed, format!("the window is below {min:?}{window}"))
         } else if !known.is_empty() {

@@ -1,12 +1,13 @@
 //! Spends the rest of a night's budget on reducing its new findings, as `deposed shrink` does.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chrono::Utc;
+use anyhow::{Context, ensure};
+use chrono::{DateTime, Utc};
 use deposed_analysis::nightly::{FindingState, Night, TrackedFinding, Triage};
 
-use super::manifest::{expand_variables, secret_flags};
+use super::manifest::{Cell, expand_variables, secret_flags};
 use super::worker::Worker;
 use crate::child::{self, ChildExit};
 use crate::exit;
@@ -24,8 +25,7 @@ pub(crate) fn reduce_new_findings(worker: &Worker<'_>, nights: &[Night]) {
     let Some(triage) = Triage::new(nights) else { return };
     let mut reduced_runs = Vec::new();
     for finding in &triage.findings {
-        let left = (deadline - Utc::now()).to_std().unwrap_or_default();
-        if left < TIME_MIN || worker.interrupt.by().is_some() {
+        if time_until(deadline) < TIME_MIN || worker.interrupt.by().is_some() {
             return;
         }
         // A run has one minimal plan.
@@ -35,23 +35,46 @@ pub(crate) fn reduce_new_findings(worker: &Worker<'_>, nights: &[Night]) {
         };
         let id = finding.signature.id();
         (worker.warn)(&format!("reducing the new finding {id}"));
-
-        let mut args =
-            vec!["shrink".to_owned(), run.display().to_string(), format!("--finding={id}")];
-        args.extend([format!("--budget={}s", left.min(TIME_MAX / 2).as_secs()), "--".into()]);
-        args.extend(
-            worker.settings.clusters.first().map(|file| format!("--cluster={}", file.display())),
-        );
-        args.extend(worker.settings.run_flags.iter().cloned());
-        args.extend(secret_settings(worker, &finding.last.cell.name));
-        let log = run.with_extension("shrink.log");
-        let ended =
-            child::run(&args, &log, left, worker.settings.holds.claimant(), || worker.level());
-        if !matches!(ended, Ok(ChildExit::Code(exit::VALID))) {
-            (worker.warn)(&format!("{id} was not reduced; see {}", log.display()));
+        if let Err(error) = reduce(worker, finding, &run, deadline) {
+            (worker.warn)(&format!("the reduction of {id} is incomplete: {error}"));
         }
         reduced_runs.push(run);
     }
+}
+
+fn time_until(deadline: DateTime<Utc>) -> Duration {
+    (deadline - Utc::now()).to_std().unwrap_or_default()
+}
+
+/// Runs `deposed shrink` for a finding, in a lab or on a cluster that is made ready as for a cell.
+fn reduce(
+    worker: &Worker<'_>,
+    finding: &TrackedFinding<'_>,
+    run: &Path,
+    deadline: DateTime<Utc>,
+) -> anyhow::Result<()> {
+    let mut cells = worker.dir.manifest.cells.iter();
+    let cell =
+        cells.find(|cell| cell.name == finding.last.cell.name).context("its cell is gone")?;
+    let cluster = worker.prepare_cluster(cell, &[], Some(deadline))?;
+    // Without `--cluster`, the run of a pool would be repeated somewhere else.
+    ensure!(cluster.is_some() || worker.settings.clusters.is_empty(), "no cluster was free");
+
+    let left = time_until(deadline);
+    let mut args = vec![
+        "shrink".to_owned(),
+        run.display().to_string(),
+        format!("--finding={}", finding.signature.id()),
+        format!("--budget={}s", left.min(TIME_MAX / 2).as_secs()),
+        "--".into(),
+    ];
+    args.extend(cluster.iter().map(|(file, _)| format!("--cluster={}", file.display())));
+    args.extend(worker.settings.run_flags.iter().cloned());
+    args.extend(secret_settings(cell));
+    let log = run.with_extension("shrink.log");
+    let ended = child::run(&args, &log, left, worker.settings.holds.claimant(), || worker.level())?;
+    ensure!(ended == ChildExit::Code(exit::VALID), "see {}", log.display());
+    Ok(())
 }
 
 /// Returns the directory of the run that shows a finding, if that is due. A validation reduces its own.
@@ -67,9 +90,8 @@ fn run_to_reduce(worker: &Worker<'_>, finding: &TrackedFinding<'_>) -> Option<Pa
 }
 
 /// Returns the flags for the settings of a cell that come from variables, since its plan has them redacted.
-fn secret_settings(worker: &Worker<'_>, name: &str) -> Vec<String> {
-    let cells = worker.dir.manifest.cells.iter().filter(|cell| cell.name == name);
-    let mut settings = Vec::from_iter(cells.flat_map(|cell| cell.args.clone()));
+fn secret_settings(cell: &Cell) -> Vec<String> {
+    let mut settings = cell.args.clone();
     settings.retain(|arg| arg.starts_with("--set=") && arg.contains("${"));
     // The cell has run, so its variables are set.
     let mut flags = expand_variables(&settings).unwrap_or_default();

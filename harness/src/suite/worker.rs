@@ -127,13 +127,7 @@ impl Worker<'_> {
             }
             let backoff = Instant::now() + Duration::from_secs(5) * state.failures.min(5).pow(2);
             self.wait_for(|| Ok((Instant::now() >= backoff).then_some(())))?;
-            let cluster = self.lease_cluster(&failed_clusters)?;
-            if let Some((file, _)) = &cluster {
-                self.settings.holds.hold(file, || self.claimant(cell, wait_until));
-                if cell.task != Task::Trials {
-                    self.make_ready(cell, file, wait_until)?;
-                }
-            }
+            let cluster = self.prepare_cluster(cell, &failed_clusters, wait_until)?;
             if !self.may_start(cell) || cluster.is_none() != self.settings.clusters.is_empty() {
                 return Ok(());
             }
@@ -156,6 +150,24 @@ impl Worker<'_> {
                 failed_clusters.extend(cluster.map(|(file, _)| file));
             }
         }
+    }
+
+    /// Leases a cluster of the pool until the file is closed, claims it, and makes it ready for a cell. Returns `None`
+    /// if there is no pool, or the suite has to stop. Those clusters on which the cell has `failed` are avoided.
+    pub(super) fn prepare_cluster(
+        &self,
+        cell: &Cell,
+        failed: &[&PathBuf],
+        wait_until: Option<DateTime<Utc>>,
+    ) -> Result<Option<(&PathBuf, File)>, Failure> {
+        let cluster = self.lease_cluster(failed)?;
+        if let Some((file, _)) = &cluster {
+            self.settings.holds.hold(file, || self.claimant(cell, wait_until));
+            if cell.task != Task::Trials {
+                self.make_ready(cell, file, wait_until)?;
+            }
+        }
+        Ok(cluster)
     }
 
     /// Records the attempts that a dead execution left under way, except those whose workers live on.

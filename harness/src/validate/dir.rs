@@ -24,7 +24,8 @@ use super::coverage::Coverage;
 use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
 use crate::Failure;
 use crate::run_dir::{
-    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, read_json, read_record,
+    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, passed_over, read_json,
+    read_record,
 };
 use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
 use crate::suite::manifest::slug;
@@ -223,6 +224,21 @@ impl ValidationDir {
         all.filter(is_same).max_by_key(|dir| dir.manifest.plan.created)
     }
 
+    /// Returns a remark on the validations of a plan's system that [`Self::latest`] cannot read, or nothing.
+    pub(crate) fn remark_on_unreadable(results: &Path, plan: &Plan) -> String {
+        Self::unreadable(results, VALIDATIONS_DIR, plan)
+    }
+
+    /// The same for [`Self::latest_comparison`].
+    pub(crate) fn remark_on_unreadable_comparisons(results: &Path, plan: &Plan) -> String {
+        Self::unreadable(results, COMPARISONS_DIR, plan)
+    }
+
+    fn unreadable(results: &Path, kind: &str, plan: &Plan) -> String {
+        let dirs = children(results.join(kind).join(slug(&plan.system.name)));
+        passed_over(&Vec::from_iter(dirs.filter_map(|path| Self::open(&path).err())))
+    }
+
     /// Opens the directories of one kind for a plan's system, whatever their builds and settings.
     fn all(results: &Path, kind: &str, plan: &Plan) -> impl Iterator<Item = Self> + use<> {
         let entries = fs::read_dir(results.join(kind).join(slug(&plan.system.name)));
@@ -264,7 +280,8 @@ impl ValidationDir {
                 self.records.push(read_json(&path)?);
                 self.lengths.push(length);
             } else if length != self.lengths[index] {
-                (self.records[index], self.lengths[index]) = (read_json(&path)?, length);
+                self.records[index] = read_json(&path)?;
+                self.lengths[index] = length;
             }
         }
         Ok(())
@@ -381,20 +398,38 @@ pub(crate) fn find_finding(
     results: &Path,
     id: &str,
 ) -> Option<(PathBuf, scorecard::ScorecardFinding)> {
-    let entries = |path: PathBuf| {
-        fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
-    };
-    // The links named `latest` lead to directories that are found anyway.
-    let real = |path: PathBuf| entries(path).filter(|path| !path.is_symlink());
-    let own = real(results.join(VALIDATIONS_DIR)).flat_map(real);
-    let nights = real(results.join(SUITES_DIR)).flat_map(real);
-    let attempts = nights.flat_map(|night| real(night.join("cells"))).flat_map(real);
-    let found = own.chain(attempts).filter_map(|path| {
-        let card: Scorecard = read_record(&path.join(SCORECARD_FILE), SCORECARD_SCHEMA).ok()?;
-        let finding = card.findings.into_iter().find(|finding| finding.id() == id)?;
-        Some((card.started, path, finding))
-    });
-    found.max_by_key(|candidate| candidate.0).map(|(_, path, finding)| (path, finding))
+    let mut found = Vec::new();
+    for path in with_scorecards(results) {
+        let Ok(card) = read_scorecard(&path) else { continue };
+        if let Some(finding) = card.findings.into_iter().find(|finding| finding.id() == id) {
+            found.push((card.started, path, finding));
+        }
+    }
+    let (_, path, finding) = found.into_iter().max_by_key(|&(started, ..)| started)?;
+    Some((path, finding))
+}
+
+/// Returns the error of each scorecard that [`find_finding`] passes over.
+pub(crate) fn unreadable_scorecards(results: &Path) -> Vec<Failure> {
+    with_scorecards(results).iter().filter_map(|path| read_scorecard(path).err()).collect()
+}
+
+fn read_scorecard(validation: &Path) -> Result<Scorecard, Failure> {
+    read_record(&validation.join(SCORECARD_FILE), SCORECARD_SCHEMA)
+}
+
+/// Lists the validations below `results` that have a scorecard, on their own or in a suite.
+fn with_scorecards(results: &Path) -> Vec<PathBuf> {
+    let own = children(results.join(VALIDATIONS_DIR)).flat_map(children);
+    let nights = children(results.join(SUITES_DIR)).flat_map(children);
+    let attempts = nights.flat_map(|night| children(night.join("cells"))).flat_map(children);
+    own.chain(attempts).filter(|path| path.join(SCORECARD_FILE).exists()).collect()
+}
+
+/// Lists a directory, without its links, which lead to directories that are found anyway.
+fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| !path.is_symlink())
 }
 
 /// Summarizes a run directory that has results.

@@ -1,14 +1,15 @@
 //! Groups the violations of many trials into findings, one for each likely cause.
 //!
-//! A finding is a [symptom](Violation) together with the faults that it needs. Reduction trials show
-//! which those are; until then, the faults around its first occurrence are suspected. A violation
-//! belongs to a finding if it has that symptom or one that may follow from it, and its trial had such
-//! faults. Any other violation is a finding of its own. Causes are considered before their
-//! consequences, so it does not matter which was seen first.
+//! A store that does not sync lacks set elements and the entries of a log after a power loss, and its registers
+//! return old values. Its maintainers want one bug report about that, not one for each trial and anomaly. But if it
+//! also grants a lock twice under a partition, that must not disappear in the first report.
 //!
-//! Take a store that does not sync. After a power loss it lacks set elements and the entries of a log:
-//! that is one finding. If it also grants a lock twice, that is a second as soon as the simplest trial
-//! of either lacks the other. Until then nothing tells the two apart.
+//! So a finding is a [symptom](Violation) together with the faults that it needs. Reduction trials show which those
+//! are. Until then, the faults around its first occurrence are its *suspects*.
+//!
+//! Every violation starts as a finding of its own. They are visited causes first, and each is merged into the first
+//! finding that [explains](FindingGroup::explains) it. That is done afresh after every trial, so a reduction can split
+//! what was merged before.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +33,7 @@ pub(crate) struct FindingGroup<'a> {
     reduced: Option<&'a Record>,
     /// The injections that came before it in the simplest trial.
     causes: Vec<&'a Injected>,
+    /// The test of whether another run shows it.
     recurrence: Recurrence,
     /// All its violations, each with its trial.
     pub(super) occurrences: Vec<(&'a Record, &'a FindingRecord)>,
@@ -45,17 +47,15 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
             candidates.push(FindingGroup::new(record, position, symptom, records));
         }
     }
-    // Of two that explain each other, the one that has had reduction trials stays, or else the earlier.
-    candidates.sort_by_key(|candidate| {
-        let ended = candidate.first.outcome.as_ref().map(|outcome| outcome.ended_after);
-        let harshness = candidate.reduced.map(|_| Violation::harshness_of(candidate.columns()));
-        (candidate.symptom.rank(), candidate.reduced.is_none(), harshness, ended)
-    });
+    candidates.sort_by_key(FindingGroup::merge_order);
+
     let mut findings: Vec<FindingGroup<'_>> = Vec::new();
     for candidate in candidates {
-        let own = findings.iter().position(|finding| finding.is_repeated_by(&candidate));
-        match own.or_else(|| findings.iter().position(|finding| finding.explains(&candidate))) {
-            Some(position) => findings[position].occurrences.extend(candidate.occurrences),
+        let repeated = findings.iter().position(|finding| finding.is_repeated_by(&candidate));
+        let cause =
+            repeated.or_else(|| findings.iter().position(|finding| finding.explains(&candidate)));
+        match cause {
+            Some(index) => findings[index].occurrences.extend(candidate.occurrences),
             None => findings.push(candidate),
         }
     }
@@ -70,8 +70,110 @@ fn columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
 
 /// Returns the injections of a trial that can have caused one of its violations.
 fn causes_in<'a>(record: &'a Record, violation: &FindingRecord) -> Vec<&'a Injected> {
-    let injections = record.checked_run().into_iter().flat_map(|run| &run.injections);
-    injections.filter(|injection| injection.precedes(violation)).collect()
+    let Some(run) = record.checked_run() else { return Vec::new() };
+    run.injections.iter().filter(|injection| injection.precedes(violation)).collect()
+}
+
+fn recurrence_in(record: &Record, violation: &FindingRecord) -> Recurrence {
+    Recurrence::of(&violation.signature, record.checked_run().expect("it has a violation"))
+}
+
+fn is_reduction(record: &Record) -> bool {
+    matches!(record.trial.purpose, Purpose::Reduction { .. })
+}
+
+/// The rules by which findings are merged.
+impl FindingGroup<'_> {
+    /// Returns a key that puts causes before their consequences. Of two findings that explain each other the first
+    /// stays, so next come those that have been reduced, those that need milder faults, and those seen earlier.
+    fn merge_order(&self) -> impl Ord + use<> {
+        let is_unreduced = self.reduced.is_none();
+        let harshness = self.reduced.map(|_| Violation::harshness_of(self.columns()));
+        let seen_after = self.first.outcome.as_ref().map(|outcome| outcome.ended_after);
+        (self.symptom.rank(), is_unreduced, harshness, seen_after)
+    }
+
+    /// Returns whether the other is just this finding, shown again by one of its reduction trials.
+    fn is_repeated_by(&self, other: &Self) -> bool {
+        self.is_reduced_in(other.first) && self.is_same(other.main, other.first)
+    }
+
+    /// Returns whether this finding can be the cause of another.
+    fn explains(&self, other: &Self) -> bool {
+        // A crash message names the cause by itself, whatever faults led to it.
+        if other.has_crash_message() {
+            return self.is_same(other.main, other.simplest());
+        }
+        self.is_inseparable_from(other)
+            || self.is_indistinguishable_from(other)
+            || self.leads_to(other)
+    }
+
+    /// Returns whether two different symptoms come only together: the simplest trial of each shows the other.
+    ///
+    /// A lost write and a lock that is granted twice after the same power loss are one finding, until a reduction of
+    /// either shows it alone.
+    fn is_inseparable_from(&self, other: &Self) -> bool {
+        let are_different = !self.is_same(other.main, other.simplest());
+        let come_together = self.is_seen_in(other.simplest()) && other.is_seen_in(self.simplest());
+        !self.has_crash_message() && are_different && come_together
+    }
+
+    /// Returns whether two have the same symptom, and their faults do not tell them apart.
+    ///
+    /// A stale read after a pause and one after a partition are one finding, until either is reduced. One without any
+    /// fault is another from the start.
+    fn is_indistinguishable_from(&self, other: &Self) -> bool {
+        if !self.symptom.is_like(other.symptom) {
+            return false;
+        }
+        let own = self.suspects();
+        let others = other.suspects();
+        if self.reduced.is_some() || other.reduced.is_some() {
+            return own == others;
+        }
+        let is_same_anomaly = self.main.signature.anomaly == other.main.signature.anomaly;
+        let both_had_faults = !own.is_empty() && !others.is_empty();
+        own == others || !own.is_disjoint(&others) || is_same_anomaly && both_had_faults
+    }
+
+    /// Returns whether the other's symptom may follow from this one, in a trial in which this one can occur.
+    ///
+    /// A store that loses writes in a power loss also serves old values of its registers after one.
+    fn leads_to(&self, other: &Self) -> bool {
+        // A suspicion does not overrule what reduction trials have shown.
+        if self.reduced.is_none() && other.reduced.is_some() {
+            return false;
+        }
+        let trial = other.simplest();
+        let may_follow = self.symptom.accounts_for(other.symptom, self.is_seen_in(trial));
+        may_follow && (trial.number == self.first.number || self.has_faults_in(other))
+    }
+
+    /// Returns whether the trial of another finding had faults under which this one is known to occur.
+    fn has_faults_in(&self, other: &Self) -> bool {
+        let suspects = self.suspects();
+        if suspects.is_empty() {
+            // This would explain anything, so it counts only where it is known to show by itself.
+            return self.workload() == other.workload() || other.suspects().is_empty();
+        }
+        // One of them is enough, since an unfinished reduction seems to need more than it does.
+        if !suspects.is_disjoint(&other.columns()) {
+            return true;
+        }
+        // A harsher fault may stand in for one. A walk nearly always has some, so only those near the violation count.
+        let nearby = other.suspects();
+        self.symptom.is_like(other.symptom)
+            && suspects.iter().any(|&need| self.symptom.is_met_by(need, &nearby))
+    }
+
+    fn has_crash_message(&self) -> bool {
+        self.main.signature.message.is_some()
+    }
+
+    fn is_seen_in(&self, record: &Record) -> bool {
+        self.recurs_in(record) == Some(true)
+    }
 }
 
 impl<'a> FindingGroup<'a> {
@@ -82,93 +184,36 @@ impl<'a> FindingGroup<'a> {
         symptom: Violation<'a>,
         records: &'a [Record],
     ) -> Self {
-        let key = FindingKey { trial: first.number, position };
         let main = symptom.violation;
-        let recurrence_from = |record: &Record| {
-            Recurrence::of(&main.signature, record.checked_run().expect("it has a violation"))
-        };
         let mut finding = Self {
-            key,
+            key: FindingKey { trial: first.number, position },
             first,
             main,
             symptom,
             reduced: None,
             causes: causes_in(first, main),
-            recurrence: recurrence_from(first),
+            recurrence: recurrence_in(first, main),
             occurrences: vec![(first, main)],
         };
-        let mut hits = Vec::new();
-        for record in records.iter().filter(|record| finding.is_reduction(record)) {
-            let same = finding.violation_in(record);
-            hits.extend(same.map(|violation| (record, causes_in(record, violation))));
+        for record in records {
+            if finding.is_reduced_in(record)
+                && let Some(violation) = finding.violation_in(record)
+            {
+                let causes = causes_in(record, violation);
+                if finding.reduced.is_none() || columns_of(&causes).len() < finding.columns().len()
+                {
+                    finding.reduced = Some(record);
+                    finding.causes = causes;
+                }
+            }
         }
-        if let Some((record, causes)) =
-            hits.into_iter().min_by_key(|(_, causes)| columns_of(causes).len())
-        {
-            finding.reduced = Some(record);
-            finding.causes = causes;
-            finding.recurrence = recurrence_from(record);
-        }
+        finding.recurrence = recurrence_in(finding.simplest(), main);
         finding
     }
 
-    fn is_reduction(&self, record: &Record) -> bool {
+    /// Whether a trial belongs to the reduction of this finding.
+    fn is_reduced_in(&self, record: &Record) -> bool {
         record.trial.purpose == Purpose::Reduction { finding: self.key }
-    }
-
-    /// Whether the other is just this finding, shown again by one of its reduction trials.
-    fn is_repeated_by(&self, other: &Self) -> bool {
-        self.is_reduction(other.first) && self.is_same(other.main, other.first)
-    }
-
-    /// Whether this finding can be the cause of another violation.
-    fn explains(&self, other: &Self) -> bool {
-        // A crash message names the cause by itself.
-        if other.main.signature.message.is_some() {
-            return self.is_same(other.main, other.simplest());
-        }
-        let is_inseparable = self.main.signature.message.is_none()
-            && !self.is_same(other.main, other.simplest())
-            && self.recurs_in(other.simplest()) == Some(true)
-            && other.recurs_in(self.simplest()) == Some(true);
-        if is_inseparable || self.is_indistinguishable_from(other) {
-            return true;
-        }
-        // A suspicion does not overrule what reduction trials have shown.
-        if self.reduced.is_none() && other.reduced.is_some() {
-            return false;
-        }
-        let trial = other.simplest();
-        self.symptom.accounts_for(other.symptom, self.recurs_in(trial) == Some(true))
-            && (trial.number == self.first.number || self.has_faults_in(other))
-    }
-
-    /// Whether two have the same symptom, and no reduction has told them apart. One that needs no fault is
-    /// still told apart from one that has only been seen with some.
-    fn is_indistinguishable_from(&self, other: &Self) -> bool {
-        let are_unreduced = self.reduced.is_none() && other.reduced.is_none();
-        let own = self.suspects();
-        let others = other.suspects();
-        let is_same_anomaly = self.main.signature.anomaly == other.main.signature.anomaly;
-        let may_share_cause =
-            !own.is_disjoint(&others) || is_same_anomaly && own.is_empty() == others.is_empty();
-        self.symptom.is_like(other.symptom) && (own == others || are_unreduced && may_share_cause)
-    }
-
-    /// Whether the trial of another violation had faults under which this finding is known to occur.
-    fn has_faults_in(&self, other: &Self) -> bool {
-        let suspects = self.suspects();
-        if suspects.is_empty() {
-            // This would explain anything, so it counts only where it is known to show by itself.
-            return self.workload() == other.workload() || other.suspects().is_empty();
-        }
-        // One of them is enough, since an unfinished reduction seems to need more than it does. A walk
-        // nearly always has some harsher fault, so only those near the violation count.
-        let is_alike = self.symptom.is_like(other.symptom);
-        suspects.into_iter().any(|need| {
-            other.columns().contains(&need)
-                || is_alike && self.symptom.is_met_by(need, &other.suspects())
-        })
     }
 
     /// Whether a trial has the finding's main symptom, or `None` if it cannot tell.
@@ -199,23 +244,23 @@ impl<'a> FindingGroup<'a> {
         self.key
     }
 
-    /// Its identity. A crash message names the cause by itself.
+    /// Its identity. Once it is reduced, that includes the faults that it needs, unless a crash message names the cause.
     pub(super) fn signature(&self) -> Signature {
-        let signature = self.main.signature.clone().without_crash_point();
-        let reduced = self.reduced.filter(|_| signature.message.is_none());
-        let needs =
-            reduced.map(|_| self.columns().iter().map(|column| column.title().into()).collect());
-        Signature { needs, ..signature }
+        let mut needs = None;
+        if self.reduced.is_some() && !self.has_crash_message() {
+            needs = Some(self.columns().iter().map(|column| column.title().into()).collect());
+        }
+        Signature { needs, ..self.main.signature.clone().without_crash_point() }
     }
 
     /// The worst impact of its violations. A cluster smaller than the user's stops serving when any
     /// node does, which says nothing about the availability of theirs.
     pub(super) fn impact(&self, store: &Store) -> Impact {
         let impacts = self.occurrences.iter().map(|(record, violation)| {
-            match record.trial.config.nodes < store.clusters[0].nodes {
-                true => Impact::of_kind(&violation.signature.anomaly.as_str().into()),
-                false => violation.impact,
+            if record.trial.config.nodes < store.clusters[0].nodes {
+                return Impact::of_kind(&violation.signature.anomaly.as_str().into());
             }
+            violation.impact
         });
         impacts.min().unwrap_or_default()
     }
@@ -225,7 +270,7 @@ impl<'a> FindingGroup<'a> {
         self.reduced.unwrap_or(self.first)
     }
 
-    /// What it takes at most. A bulk load is no fault.
+    /// The faults of the simplest trial up to the round that showed it. A bulk load is no fault.
     pub(super) fn faults_needed(&self, store: &Store) -> FaultsNeeded {
         let mut injections = self.causes.clone();
         let (round, _) = self.simplest().round();
@@ -242,12 +287,10 @@ impl<'a> FindingGroup<'a> {
 
     /// The injections that it needs or, until that is known, those around its first occurrence.
     pub(super) fn suspect_injections(&self) -> Vec<&'a Injected> {
-        match self.reduced {
-            Some(_) => self.causes.clone(),
-            None => {
-                self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default()
-            }
+        if self.reduced.is_some() {
+            return self.causes.clone();
         }
+        self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default()
     }
 
     /// The families of the suspect injections.
@@ -266,7 +309,7 @@ impl<'a> FindingGroup<'a> {
     ) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
         self.occurrences.iter().copied().filter(|(record, violation)| {
             record.number != self.key.trial
-                && !matches!(record.trial.purpose, Purpose::Reduction { .. })
+                && !is_reduction(record)
                 && self.main.signature.has_symptom_of(&violation.signature)
         })
     }
@@ -274,8 +317,7 @@ impl<'a> FindingGroup<'a> {
     /// The number of trials that showed it without being meant to.
     pub(super) fn occurrences_in_search(&self) -> usize {
         let trials = self.occurrences.iter().map(|(record, _)| record);
-        let searching =
-            trials.filter(|record| !matches!(record.trial.purpose, Purpose::Reduction { .. }));
+        let searching = trials.filter(|record| !is_reduction(record));
         BTreeSet::from_iter(searching.map(|record| record.number)).len()
     }
 }

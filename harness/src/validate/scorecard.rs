@@ -8,6 +8,7 @@ use std::time::Duration;
 use deposed_analysis::validation::{Column, GuaranteeTable, Judgement, Scope, TrialResult};
 use deposed_analysis::{FindingRecord, RunSummary, percentile};
 use deposed_checkers::{AnomalyKind, Verdict};
+use deposed_core::scenario::Scenario;
 use deposed_core::{Effect, FaultFamily, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{
@@ -46,26 +47,36 @@ impl Validation<'_> {
             self.records.iter().filter_map(|record| result(self.store, record, &groups, &findings));
         let trials = Vec::from_iter(trials);
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
-        for (group, finding) in groups.iter().zip(&findings).filter(|(_, finding)| !finding.reduced)
-        {
-            judgement.guarantees.suspect(&finding.id(), &group.columns(), finding.first_trial);
+        for (group, finding) in groups.iter().zip(&findings) {
+            if !finding.reduced {
+                judgement.guarantees.suspect(&finding.id(), &group.columns(), finding.first_trial);
+            }
         }
-        let outcomes = || self.checked().map(|(_, outcome)| outcome);
+        let mut hosts = Vec::new();
+        if !plan.cluster.is_embedded() {
+            hosts.extend(
+                plan.cluster.nodes.iter().map(|node| format!("{} ({})", node.name, node.addr)),
+            );
+        }
+        let unmet_needs = self.runs().flat_map(|run| run.unsupported.keys());
+        let unsupported_faults =
+            unmet_needs.filter(|need| !need.ends_with(AT_CRASH_POINTS)).cloned().collect();
         Scorecard {
             schema: SCORECARD_SCHEMA,
             system: plan.system.name.clone(),
-            upgrade_to: outcomes().find_map(|o| o.upgraded_to.clone()).or(plan.upgrade_version()),
-            version: outcomes().find_map(|o| o.version.clone()).or(plan.system.version.clone()),
-            build: outcomes().find_map(|o| o.build.clone()),
+            upgrade_to: self
+                .runs()
+                .find_map(|run| run.upgraded_to.clone())
+                .or(plan.upgrade_version()),
+            version: self
+                .runs()
+                .find_map(|run| run.version.clone())
+                .or(plan.system.version.clone()),
+            build: self.runs().find_map(|run| run.build.clone()),
             set: plan.system.set.clone(),
-            hosts: (plan.cluster.nodes.iter().filter(|_| !plan.cluster.is_embedded()))
-                .map(|node| format!("{} ({})", node.name, node.addr))
-                .collect(),
+            hosts,
             regions: plan.regions.clone(),
-            unsupported_faults: (outcomes().flat_map(|outcome| outcome.unsupported.keys()))
-                .filter(|need| !need.ends_with(AT_CRASH_POINTS))
-                .cloned()
-                .collect(),
+            unsupported_faults,
             deposed: plan.deposed.clone(),
             started: plan.created,
             budget_seconds: self.manifest.budget.as_secs(),
@@ -88,31 +99,24 @@ impl Validation<'_> {
         let investigation = investigate(finding, self.records, self.store);
         let remedy = Remedy::of(finding, &investigation, self.records, self.store);
         let Investigation { simplest: record, reduction, .. } = investigation;
-        let (round, rounds) = record.round();
-        let played = record.played().and_then(|played| {
-            if matches!(record.trial.purpose, Purpose::Reduction { .. }) {
-                return played.within(0..round, finding.violation_in(record));
-            }
-            // Of a whole trial of the search, only the experiment around the violation is worth naming.
-            let violation = finding.violation_in(record).unwrap_or(finding.main);
-            played.within(played.experiments_around(violation, 0), Some(violation))
-        });
-        let played = played.unwrap_or_default();
+        let (_, rounds) = record.round();
+        let played = steps_that_show(finding, record).unwrap_or_default();
         // A bulk load is no fault.
         let family =
             |name: &str| (!self.store.is_bulk_load(name)).then(|| self.store.family_of(name));
-        let mut seen = BTreeSet::new();
-        let faults = played.faults().filter(|spec| family(&spec.kind).is_some());
-        let faults = Vec::from_iter(faults.filter(|spec| seen.insert(*spec)).cloned());
+        let faults = distinct(played.faults().filter(|spec| family(&spec.kind).is_some()));
         // Causes were added before their consequences.
-        let mut seen = BTreeSet::new();
         let symptoms =
-            finding.occurrences.iter().map(|(_, violation)| &violation.signature.anomaly);
-        let symptoms = Vec::from_iter(symptoms.filter(|anomaly| seen.insert(*anomaly)).cloned());
+            distinct(finding.occurrences.iter().map(|(_, violation)| &violation.signature.anomaly));
+        let found_after = finding.first.outcome.as_ref().map(|outcome| outcome.ended_after);
+        let config = &record.trial.config;
+        let workload = match (&finding.main.workload, &config.workloads[..]) {
+            (Some(workload), _) | (None, [workload]) => workload.clone(),
+            _ => "mixed".into(),
+        };
         let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
-        let config = &record.trial.config;
         let described = scorecard::ScorecardFinding {
             signature: finding.signature(),
             title: String::new(),
@@ -122,15 +126,8 @@ impl Validation<'_> {
             occurrence: record.outcome.iter().map(|outcome| outcome.run.title.clone()).collect(),
             first_trial: finding.key().trial,
             position_in_trial: finding.key().position,
-            found_after_seconds: finding
-                .first
-                .outcome
-                .as_ref()
-                .map_or(0, |outcome| outcome.ended_after.as_secs()),
-            workload: finding.main.workload.clone().unwrap_or(match &config.workloads[..] {
-                [only] => only.clone(),
-                _ => "mixed".into(),
-            }),
+            found_after_seconds: found_after.unwrap_or_default().as_secs(),
+            workload,
             nodes: config.nodes,
             faults,
             rounds,
@@ -148,7 +145,7 @@ impl Validation<'_> {
 
     fn waived_anomalies(&self) -> BTreeMap<String, BTreeMap<String, u64>> {
         let mut by_waiver = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for finding in self.checked().flat_map(|(_, outcome)| &outcome.findings) {
+        for finding in self.runs().flat_map(|run| &run.findings) {
             if let Some(waiver) = &finding.waiver {
                 let counts = by_waiver.entry(waiver.clone()).or_default();
                 *counts.entry(finding.signature.anomaly.clone()).or_default() += finding.count;
@@ -229,7 +226,7 @@ impl Validation<'_> {
 
     fn depth(&self) -> Depth {
         let coverage = self.coverage();
-        let all = self.checked().flat_map(|(_, outcome)| &outcome.injections);
+        let all = self.runs().flat_map(|run| &run.injections);
         let moves = self
             .faults()
             .flat_map(|fault| fault.targets.iter().map(|&target| fault.move_name(target)));
@@ -255,79 +252,97 @@ impl Validation<'_> {
         }
     }
 
+    /// Lists what the validation has not tested, and why.
     fn left_out(&self) -> Vec<Omission> {
         let mut omissions =
             Vec::from_iter(self.manifest.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
-        let mut unsupported = BTreeMap::<&String, BTreeSet<String>>::new();
-        for (fault, reason) in self.checked().flat_map(|(_, outcome)| &outcome.unsupported) {
-            if unsupported.values().all(|faults| !faults.contains(fault)) {
-                unsupported.entry(reason).or_default().insert(fault.clone());
-            }
-        }
-        let injections = || self.checked().flat_map(|(_, outcome)| &outcome.injections);
-        let mut unproven = BTreeSet::from_iter(self.faults().map(|fault| fault.name.clone()));
-        unproven.retain(|name| {
-            !injections()
-                .any(|injection| injection.fault == *name && injection.effect == Effect::Proven)
-                && !unsupported.values().any(|faults| faults.contains(name))
-        });
-        let (unproven, untried) = unproven
-            .into_iter()
-            .partition(|name| injections().any(|injection| injection.fault == *name));
-        let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
-        let run =
-            BTreeSet::from_iter(valid.flat_map(|record| record.trial.config.workloads.clone()));
-        let unrun =
-            &BTreeSet::from_iter(self.store.workloads.iter().map(|workload| workload.name.clone()))
-                - &run;
+        omissions.extend(self.faults_left_out());
+        omissions.extend(omission("workload", self.workloads_left_out(), "in no valid trial"));
+        omissions.extend(self.spoiled_trials());
+        omissions.extend(self.blind_spots());
+        omissions
+    }
 
-        let mut omit = |noun, names: BTreeSet<String>, why: &str| {
-            if !names.is_empty() {
-                let why = why.lines().next().unwrap_or_default().into();
-                omissions.push(Omission::of(noun, &Vec::from_iter(names), why));
+    fn faults_left_out(&self) -> Vec<Omission> {
+        let mut unsupported = BTreeSet::new();
+        let mut by_reason = BTreeMap::<_, BTreeSet<_>>::new();
+        for (fault, reason) in self.runs().flat_map(|run| &run.unsupported) {
+            if unsupported.insert(fault) {
+                by_reason.entry(reason).or_default().insert(fault.clone());
             }
-        };
-        unsupported.into_iter().for_each(|(reason, faults)| omit("fault", faults, reason));
-        omit("fault", unproven, "tried, but never seen to take effect");
-        omit("fault", untried, "not reached in the time");
-        omit("workload", unrun, "in no valid trial");
-        let mut spoiled = BTreeMap::<String, BTreeSet<String>>::new();
-        for record in self.records {
-            let is_reduction = matches!(record.trial.purpose, Purpose::Reduction { .. });
-            let reason = match (record.end(), record.checked_run()) {
-                // A reduction tries what may be too little, such as a partition of one node.
-                (Some(End::Unsupported { .. }), _) if is_reduction => continue,
-                (Some(End::Unsupported { reason } | End::Failed { reason }), _) => reason.clone(),
-                (Some(End::Checked { verdict: Verdict::Unknown }), Some(outcome))
-                    if outcome.unjudged.is_empty() =>
-                {
-                    outcome.gaps.first().map_or(outcome.title.clone(), |gap| gap.reason.clone())
-                }
-                _ => continue,
-            };
-            spoiled.entry(reason).or_default().insert(record.number.to_string());
         }
-        spoiled.into_iter().for_each(|(reason, trials)| omit("trial", trials, &reason));
-        let why = "the store showed none; writes through mmap or io_uring are invisible".into();
+        let mut unproven = BTreeSet::new();
+        let mut untried = BTreeSet::new();
+        for fault in self.faults().filter(|fault| !unsupported.contains(&fault.name)) {
+            let all = self.runs().flat_map(|run| &run.injections);
+            let own = Vec::from_iter(all.filter(|injection| injection.fault == fault.name));
+            if own.is_empty() {
+                untried.insert(fault.name.clone());
+            } else if own.iter().all(|injection| injection.effect != Effect::Proven) {
+                unproven.insert(fault.name.clone());
+            }
+        }
+        let mut omissions = Vec::new();
+        for (reason, faults) in by_reason {
+            omissions.extend(omission("fault", faults, reason));
+        }
+        omissions.extend(omission("fault", unproven, "tried, but never seen to take effect"));
+        omissions.extend(omission("fault", untried, "not reached in the time"));
+        omissions
+    }
+
+    fn workloads_left_out(&self) -> BTreeSet<String> {
+        let mut names =
+            BTreeSet::from_iter(self.store.workloads.iter().map(|workload| workload.name.clone()));
+        for record in self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid))
+        {
+            names.retain(|name| !record.trial.config.workloads.contains(name));
+        }
+        names
+    }
+
+    fn spoiled_trials(&self) -> Vec<Omission> {
+        let mut by_reason = BTreeMap::<_, BTreeSet<_>>::new();
+        for record in self.records {
+            if let Some(reason) = why_spoiled(record) {
+                by_reason.entry(reason).or_default().insert(record.number.to_string());
+            }
+        }
+        by_reason
+            .into_iter()
+            .filter_map(|(reason, trials)| omission("trial", trials, reason))
+            .collect()
+    }
+
+    /// Lists what more time would not have tested either.
+    fn blind_spots(&self) -> Vec<Omission> {
+        let mut omissions = Vec::new();
+        let mut omit =
+            |what: &str, why: &str| omissions.push(Omission { what: what.into(), why: why.into() });
+        let unseen = "the store showed none; writes through mmap or io_uring are invisible";
         if self.shows_no_crash_points() {
-            omissions.push(Omission { what: "crash points".into(), why });
+            omit("crash points", unseen);
         } else if self.scope().writes_unseen {
-            omissions.push(Omission { what: "crash points amid clients' writes".into(), why });
+            omit("crash points amid clients' writes", unseen);
         }
         if self.faults().any(|fault| fault.family == FaultFamily::PowerLoss) {
             let why = "the disk model keeps an unsynced directory entry once any file is synced, \
                        and keeps overwritten blocks when their sync fails";
-            omissions.push(Omission { what: "some losses on disk".into(), why: why.into() });
+            omit("some losses on disk", why);
         }
         let waits = Vec::from_iter(self.records.iter().flat_map(Record::snapshot_waits));
         if !waits.is_empty() && !waits.contains(&true) {
             let why = "every wait for enough writes was given up, so perhaps no node needed a \
                        snapshot; lower `snapshot_after` together with the store's `stress` values";
-            omissions
-                .push(Omission { what: "catching up from a snapshot".into(), why: why.into() });
+            omit("catching up from a snapshot", why);
         }
         omissions
+    }
+
+    /// The runs of the trials that have a verdict.
+    fn runs(&self) -> impl Iterator<Item = &RunSummary> {
+        self.checked().map(|(_, run)| run)
     }
 
     fn faults(&self) -> impl Iterator<Item = &UsableFault> {
@@ -337,6 +352,50 @@ impl Validation<'_> {
     /// The trials that have a verdict.
     fn checked(&self) -> impl Iterator<Item = (Verdict, &RunSummary)> {
         self.records.iter().filter_map(|record| Some((record.verdict()?, record.checked_run()?)))
+    }
+}
+
+/// Returns the steps of a trial that are worth naming as the way to a finding.
+fn steps_that_show(finding: &FindingGroup<'_>, record: &Record) -> Option<Scenario> {
+    let played = record.played()?;
+    let violation = finding.violation_in(record);
+    if matches!(record.trial.purpose, Purpose::Reduction { .. }) {
+        let (round, _) = record.round();
+        return played.within(0..round, violation);
+    }
+    // A trial of the search has many experiments, of which only the one around the violation matters.
+    let violation = violation.unwrap_or(finding.main);
+    played.within(played.experiments_around(violation, 0), Some(violation))
+}
+
+/// Returns each item once, in the order of first appearance.
+fn distinct<'a, T: Ord + Clone + 'a>(items: impl Iterator<Item = &'a T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    items.filter(|item| seen.insert(*item)).cloned().collect()
+}
+
+/// Returns the omission of some things of one kind, unless there are none.
+fn omission(noun: &str, names: BTreeSet<String>, why: &str) -> Option<Omission> {
+    if names.is_empty() {
+        return None;
+    }
+    let first_line = why.lines().next().unwrap_or_default();
+    Some(Omission::of(noun, &Vec::from_iter(names), first_line.into()))
+}
+
+/// Says why a trial has told nothing about the store, if that is so.
+fn why_spoiled(record: &Record) -> Option<&str> {
+    match record.end()? {
+        // A reduction tries what may be too little, such as a partition of one node.
+        End::Unsupported { .. } if matches!(record.trial.purpose, Purpose::Reduction { .. }) => {
+            None
+        }
+        End::Unsupported { reason } | End::Failed { reason } => Some(reason),
+        End::Checked { verdict: Verdict::Unknown } => {
+            let run = record.checked_run().filter(|run| run.unjudged.is_empty())?;
+            Some(run.gaps.first().map_or(&run.title, |gap| &gap.reason))
+        }
+        _ => None,
     }
 }
 

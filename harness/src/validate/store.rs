@@ -100,7 +100,8 @@ impl Store {
         let Test { plan, system, registry, .. } = test;
         let info = system.info();
         let nodes = plan.cluster.nodes.len();
-        let (mut workloads, mut no_workloads) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        let mut workloads = Vec::new();
+        let mut no_workloads = BTreeMap::<String, Vec<_>>::new();
         let mut longest = info.longest_timer.unwrap_or_default();
         for (&name, workload) in &registry.workloads {
             let obstacle = if !workload.requires().is_subset(&info.supports) {

@@ -23,13 +23,13 @@ macro_rules! primitives {
         impl Spec {
             /// See [`Primitive::plan`].
             pub(crate) fn plan(&self, state: &StateDir) -> Result<Undo> {
-                match self { $(Self::$name(it) => Ok(Undo::$name(it.plan(state)?)),)* }
+                match self { $(Self::$name(primitive) => Ok(Undo::$name(primitive.plan(state)?)),)* }
             }
 
             /// See [`Primitive::apply`].
             pub(crate) fn apply(&self, undo: &Undo) -> Result<()> {
                 match (self, undo) {
-                    $((Self::$name(it), Undo::$name(undo)) => it.apply(undo),)*
+                    $((Self::$name(primitive), Undo::$name(undo)) => primitive.apply(undo),)*
                     _ => Err(mismatch()),
                 }
             }
@@ -37,7 +37,7 @@ macro_rules! primitives {
             /// See [`Primitive::fire`].
             pub(crate) fn fire(&self, undo: &Undo) -> Result<()> {
                 match (self, undo) {
-                    $((Self::$name(it), Undo::$name(undo)) => it.fire(undo),)*
+                    $((Self::$name(primitive), Undo::$name(undo)) => primitive.fire(undo),)*
                     _ => Err(mismatch()),
                 }
             }
@@ -45,7 +45,7 @@ macro_rules! primitives {
             /// See [`Primitive::hold`].
             pub(crate) fn hold(&self, undo: &Undo, ready: &Path) -> Result<()> {
                 match (self, undo) {
-                    $((Self::$name(it), Undo::$name(undo)) => it.hold(undo, ready),)*
+                    $((Self::$name(primitive), Undo::$name(undo)) => primitive.hold(undo, ready),)*
                     _ => Err(mismatch()),
                 }
             }
@@ -53,7 +53,7 @@ macro_rules! primitives {
             /// See [`Primitive::prove`].
             pub(crate) fn prove(&self, undo: &Undo) -> Result<Observation> {
                 match (self, undo) {
-                    $((Self::$name(it), Undo::$name(undo)) => it.prove(undo),)*
+                    $((Self::$name(primitive), Undo::$name(undo)) => primitive.prove(undo),)*
                     _ => Err(mismatch()),
                 }
             }

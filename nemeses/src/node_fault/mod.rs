@@ -168,7 +168,8 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>) -> Built {
     if uses_data && named.len() > 1 {
         return Err("a disk fault acts on the data of one service; name only one".into());
     }
-    let (mut services, mut known) = (BTreeMap::<String, Vec<Service>>::new(), Vec::new());
+    let mut services = BTreeMap::<String, Vec<Service>>::new();
+    let mut known = Vec::new();
     let mut obstacle = InputError::from("no service matches; name one as in kill@SERVICE");
     for node in args.nodes {
         for service in args.system.services(node) {

@@ -119,7 +119,8 @@ fn lost_transactions_are_found_at_any_level_and_lag_is_not_loss() {
     for name in ["list-append", "rw-register"] {
         // After the main phase, the store is empty for this many seconds.
         for empty_s in [0.0, 3.0, f64::MAX] {
-            let (mut data, mut writers) = (BTreeMap::<Value, Vec<Value>>::new(), 0);
+            let mut data = BTreeMap::<Value, Vec<Value>>::new();
+            let mut writers = 0;
             let ops = run_on_nodes(name, COUNT, |op, request| {
                 let reads = op.value.as_list().unwrap()[0].as_list().unwrap()[2].is_nil();
                 if reads && request.final_s.is_some_and(|s| s < empty_s) {
@@ -411,7 +412,8 @@ async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() 
 
 #[test]
 fn a_loss_on_the_key_in_use_is_not_hidden_by_further_writes() {
-    let (mut registers, mut reads) = (BTreeMap::<Value, Value>::new(), 0);
+    let mut registers = BTreeMap::<Value, Value>::new();
+    let mut reads = 0;
     let ops = run_on_nodes("register", 1500, |op, request| {
         let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
         let value = registers.entry(key.clone()).or_default();
@@ -552,7 +554,8 @@ fn locks_under_a_pause(victim: usize, seed: u64, supports: &[&str]) -> Vec<Op> {
         WorkloadOptions { concurrency: 9, nodes: 3, supports, ..WorkloadOptions::default() };
     let mut main =
         workload("lock").unwrap().generators(&options).main.time_limit(Duration::from_secs(23));
-    let (mut locks, mut tokens) = (BTreeMap::<Value, (i64, u64)>::new(), 0);
+    let mut locks = BTreeMap::<Value, (i64, u64)>::new();
+    let mut tokens = 0;
     simulate(
         &mut main,
         Simulation { threads: 9, seed, ops_max: 100_000 },

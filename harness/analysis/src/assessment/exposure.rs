@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_core::FaultFamily;
-use deposed_history::{Call, Effect, Injection, Server, Value};
+use deposed_history::{Call, Effect, History, Injection, Server, Value};
 
 use crate::service::{is_progress, is_write};
 use crate::{Assessment, acts_as};
@@ -23,19 +23,22 @@ pub struct FailedInjections<'a> {
 impl Assessment<'_> {
     /// Returns the failed injections of each fault that had any.
     pub fn failed_injections(&self) -> Vec<FailedInjections<'_>> {
-        let all = self.faults.iter().chain(&self.skipped_faults);
+        let mut all = Vec::from_iter(self.faults.iter().chain(&self.skipped_faults));
         // A search plans more moves than will turn out to be possible.
-        let is_expected = |injection: &Injection| {
-            self.run.plan.faults.faults_are_optional() && injection.effect() == Effect::Skipped
-        };
-        let all = all.filter(|injection| !is_expected(injection));
-        let failed = all.clone().filter(|injection| injection.effect() != Effect::Proven);
-        let of_fault = |fault: &String| {
-            let mut own = failed.clone().filter(|injection| injection.fault == *fault);
-            let of = all.clone().filter(|injection| injection.fault == *fault).count() as u64;
-            Some(FailedInjections { first: own.next()?, count: 1 + own.count() as u64, of })
-        };
-        self.coverage.keys().filter_map(of_fault).collect()
+        if self.run.plan.faults.faults_are_optional() {
+            all.retain(|injection| injection.effect() != Effect::Skipped);
+        }
+        let mut by_fault = Vec::new();
+        for fault in self.coverage.keys() {
+            let mut own =
+                Vec::from_iter(all.iter().copied().filter(|injection| injection.fault == *fault));
+            let of = own.len() as u64;
+            own.retain(|injection| injection.effect() != Effect::Proven);
+            if let Some(&first) = own.first() {
+                by_fault.push(FailedInjections { first, count: own.len() as u64, of });
+            }
+        }
+        by_fault
     }
 
     /// Counts, by node, the writes that its clients began and committed while a proven partition cut
@@ -52,34 +55,27 @@ impl Assessment<'_> {
     /// Returns those writes, each with the node of its client.
     pub(crate) fn isolated_writes(&self) -> Vec<(&str, &Call)> {
         let history = self.run.history;
-        let mut writes = Vec::new();
-        let is_served_by_own_node = |call: &Call| {
-            let server = Server::of(history.op(call.completion()?))?;
-            Some(server.node == history.op(call.invocation()).node()?)
-        };
         // A client on the controller is not cut off, and may have moved to the new leader. If some
         // did, a reply that names no server may come from any node.
         let clients_move = !self.run.plan.load.on_nodes
-            && history.calls().iter().any(|call| is_served_by_own_node(call) == Some(false));
+            && history
+                .calls()
+                .iter()
+                .any(|call| is_served_by_own_node(history, call) == Some(false));
+        let mut writes = Vec::new();
         for injection in self.proven_faults() {
             let isolated = isolated_nodes(injection);
-            let calls = history.calls();
-            let Some((from, to)) =
-                injection.applied.zip(injection.heal).filter(|_| !isolated.is_empty())
-            else {
+            if isolated.is_empty() {
                 continue;
-            };
-            let later = &calls[calls.partition_point(|call| call.invocation() < from.position)..];
-            for call in later.iter().take_while(|call| call.invocation() < to.position) {
-                if let Some(node) = history.op(call.invocation()).node()
-                    && isolated.contains(&node)
-                    && call.completion().is_some_and(|end| end < to.position)
-                    && is_write(history, call)
-                    && is_progress(history, call)
-                    && (!clients_move || is_served_by_own_node(call) == Some(true))
-                    // A lost write is explained: its node did acknowledge it alone.
-                    && !self.timeline.lost.contains_key(&call.invocation())
-                {
+            }
+            for call in calls_within(history, injection) {
+                let Some(node) = history.op(call.invocation()).node() else { continue };
+                let is_committed = is_write(history, call) && is_progress(history, call);
+                let went_through_node =
+                    !clients_move || is_served_by_own_node(history, call) == Some(true);
+                // A lost write is explained: its node did acknowledge it alone.
+                let is_lost = self.timeline.lost.contains_key(&call.invocation());
+                if isolated.contains(&node) && is_committed && went_through_node && !is_lost {
                     writes.push((node, call));
                 }
             }
@@ -91,22 +87,44 @@ impl Assessment<'_> {
     /// long and without a failover. The rest of the cluster may then not have noticed.
     pub(crate) fn unreached_failover_time(&self) -> Option<Duration> {
         let time = self.run.plan.system.failover_time?;
-        // A node that is only slowed down, or has one thread held, stays in service.
-        let outages = self.proven_faults().filter(|injection| {
-            acts_as(injection, FaultFamily::Partition)
-                || acts_as(injection, FaultFamily::Crash)
-                || !injection.absent_nodes().is_empty()
-        });
-        let longest =
-            outages.filter_map(|e| Some(e.heal?.time.saturating_sub(e.begin.time))).max()?;
-        let replicated = self.run.plan.cluster.nodes.len() > 1;
-        (replicated && self.timeline.failovers.is_empty() && Duration::from_nanos(longest) < time)
-            .then_some(time)
+        let is_replicated = self.run.plan.cluster.nodes.len() > 1;
+        if !is_replicated || !self.timeline.failovers.is_empty() {
+            return None;
+        }
+        let mut longest_ns = None;
+        for outage in self.proven_faults().filter(|injection| is_outage(injection)) {
+            let Some(heal) = outage.heal else { continue };
+            longest_ns = longest_ns.max(Some(heal.time.saturating_sub(outage.begin.time)));
+        }
+        (Duration::from_nanos(longest_ns?) < time).then_some(time)
     }
 
     fn proven_faults(&self) -> impl Iterator<Item = &Injection> {
         self.faults.iter().filter(|injection| injection.effect() == Effect::Proven)
     }
+}
+
+/// Returns whether a fault takes nodes out of service. One that is only slowed down, or has one thread held, stays in it.
+fn is_outage(injection: &Injection) -> bool {
+    acts_as(injection, FaultFamily::Partition)
+        || acts_as(injection, FaultFamily::Crash)
+        || !injection.absent_nodes().is_empty()
+}
+
+/// Returns the calls that began and ended while a fault was in effect.
+fn calls_within<'h>(history: &'h History, injection: &Injection) -> Vec<&'h Call> {
+    let Some(applied) = injection.applied else { return Vec::new() };
+    let Some(heal) = injection.heal else { return Vec::new() };
+    let calls = history.calls();
+    let first = calls.partition_point(|call| call.invocation() < applied.position);
+    let begun = calls[first..].iter().take_while(|call| call.invocation() < heal.position);
+    begun.filter(|call| call.completion().is_some_and(|end| end < heal.position)).collect()
+}
+
+/// Returns whether the client's own node served a call, or `None` if the reply names no server.
+fn is_served_by_own_node(history: &History, call: &Call) -> Option<bool> {
+    let server = Server::of(history.op(call.completion()?))?;
+    Some(server.node == history.op(call.invocation()).node()?)
 }
 
 /// Returns the nodes that a partition cut off from every other node, in both directions.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
+use deposed_history::Disturbance;
 
 use super::challenges::Scene;
 use super::status::{GuaranteeResult, GuaranteeStatus};
@@ -13,19 +14,22 @@ use crate::{Assessment, Finding, Gap, GapCause, Status};
 
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
 pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
-    let findings = assessment.findings.iter().filter(|f| f.status != Status::Permitted);
-    let damage = assessment
-        .faults
-        .iter()
-        .filter(|fault| fault.has(deposed_history::Disturbance::damages_data));
-    let rows: BTreeSet<Guarantee> = (assessment.run.plan.workload.guarantees.iter().copied())
-        .chain([Guarantee::Recovery, Guarantee::NoCrash])
-        .chain(assessment.run.plan.system.failover_time.map(|_| Guarantee::Progress))
-        .chain(damage.map(|_| Guarantee::Damage))
-        .chain(assessment.analyses().filter_map(|analysis| analysis.guarantee))
-        .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
-        .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))
-        .collect();
+    let plan = assessment.run.plan;
+    let mut rows = BTreeSet::from([Guarantee::Recovery, Guarantee::NoCrash]);
+    rows.extend(plan.workload.guarantees.iter().copied());
+    if plan.system.failover_time.is_some() {
+        rows.insert(Guarantee::Progress);
+    }
+    if assessment.faults.iter().any(|fault| fault.has(Disturbance::damages_data)) {
+        rows.insert(Guarantee::Damage);
+    }
+    rows.extend(assessment.analyses().filter_map(|analysis| analysis.guarantee));
+    rows.extend(assessment.gaps.iter().filter_map(|gap| gap.guarantee));
+    for finding in assessment.findings.iter().filter(|finding| finding.status != Status::Permitted)
+    {
+        rows.extend(finding.guarantees.iter().copied());
+    }
+
     let scene = Scene::new(assessment);
     let row =
         |guarantee| GuaranteeResult { guarantee, status: decide(assessment, &scene, guarantee) };
@@ -34,60 +38,80 @@ pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
 
 /// Returns a gap for each guarantee of the workload that no operation put to the test.
 pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let gap = |GuaranteeResult { guarantee, status }: &GuaranteeResult| match status {
-        GuaranteeStatus::NotTested { reason, advice, required: true }
-            if obstacle(assessment, *guarantee).is_none() =>
+    let mut gaps = Vec::new();
+    for GuaranteeResult { guarantee, status } in &assessment.guarantees {
+        // An obstacle is reported already.
+        if let GuaranteeStatus::NotTested { reason, advice, required: true } = status
+            && obstacle(assessment, *guarantee).is_none()
         {
-            Some(Gap {
-                advice: advice.clone(),
-                cause: GapCause::TooLittleTested,
-                ..Gap::new(reason).of(*guarantee)
-            })
+            let gap = Gap::new(reason).of(*guarantee);
+            gaps.push(Gap { advice: advice.clone(), cause: GapCause::TooLittleTested, ..gap });
         }
-        _ => None,
-    };
-    assessment.guarantees.iter().filter_map(gap).collect()
+    }
+    gaps
 }
 
+/// A guarantee is violated, or else waived, or else judged by its challenges.
 fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) -> GuaranteeStatus {
-    let kinds = |select: &dyn Fn(&Finding<'_>) -> bool| -> Vec<AnomalyKind> {
-        let mut seen = BTreeSet::new();
-        let selected = assessment.findings.iter().filter(|f| select(f) && seen.insert(f.kind));
-        selected.map(|finding| finding.kind.clone()).collect()
-    };
-    let anomalies = kinds(&|f| f.status == Status::Violation && f.guarantees.contains(&guarantee));
-    if !anomalies.is_empty() {
-        return GuaranteeStatus::Violated { anomalies };
+    let violations = anomaly_kinds(assessment, |finding| violates(finding, guarantee));
+    if !violations.is_empty() {
+        return GuaranteeStatus::Violated { anomalies: violations };
     }
+
     let is_waived = assessment.waivers.at_end().contains(guarantee);
-    let anomalies = kinds(&|f| match f.status {
-        Status::Violation => is_waived && f.kind.guarantees().contains(&guarantee),
-        Status::Waived(_) => f.guarantees.contains(&guarantee),
+    let waived = anomaly_kinds(assessment, |finding| match finding.status {
+        // It violates another guarantee, and would violate this one too if it were promised.
+        Status::Violation => is_waived && finding.kind.guarantees().contains(&guarantee),
+        Status::Waived(_) => finding.guarantees.contains(&guarantee),
         Status::Permitted => false,
     });
-    let judged = || match obstacle(assessment, guarantee) {
+    if !is_waived && waived.is_empty() {
+        return weigh(assessment, scene, guarantee);
+    }
+
+    // Until its probe began, the guarantee was promised, and may have held. But without the final reads, a write
+    // that was lost before the probe shows only as a stale read.
+    let probe = assessment.waivers.probe_of(guarantee);
+    let may_have_lost = guarantee == Guarantee::Durability
+        && assessment
+            .findings
+            .iter()
+            .any(|finding| violates(finding, Guarantee::LinearizableReads));
+    let mut held_in = BTreeMap::new();
+    if probe.is_some()
+        && !may_have_lost
+        && let GuaranteeStatus::Held { challenges, .. } = weigh(assessment, scene, guarantee)
+    {
+        held_in = challenges;
+    }
+    let from_ms = probe.map(|probe| probe.begin.time / 1_000_000);
+    GuaranteeStatus::Waived { anomalies: waived, from_ms, challenges: held_in }
+}
+
+/// Decides whether a guarantee without anomalies has held, or was not tested.
+fn weigh(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) -> GuaranteeStatus {
+    match obstacle(assessment, guarantee) {
         Some(gap) => GuaranteeStatus::not_tested(gap, true),
         None => scene.weigh(guarantee),
-    };
-    if !is_waived && anomalies.is_empty() {
-        return judged();
     }
-    let probe = assessment.waivers.probe_of(guarantee);
-    // Without the final reads, a write that was lost before the probe shows only as a stale read.
-    let is_stale = |f: &Finding<'_>| {
-        f.status == Status::Violation && f.guarantees.contains(&Guarantee::LinearizableReads)
-    };
-    let may_have_lost =
-        guarantee == Guarantee::Durability && assessment.findings.iter().any(is_stale);
-    let challenges = match probe.filter(|_| !may_have_lost).map(|_| judged()) {
-        Some(GuaranteeStatus::Held { challenges, .. }) => challenges,
-        _ => BTreeMap::new(),
-    };
-    GuaranteeStatus::Waived {
-        anomalies,
-        from_ms: probe.map(|probe| probe.begin.time / 1_000_000),
-        challenges,
+}
+
+fn violates(finding: &Finding<'_>, guarantee: Guarantee) -> bool {
+    finding.status == Status::Violation && finding.guarantees.contains(&guarantee)
+}
+
+/// Returns the kinds of some findings, each once, in the order of the findings.
+fn anomaly_kinds(
+    assessment: &Assessment<'_>,
+    select: impl Fn(&Finding<'_>) -> bool,
+) -> Vec<AnomalyKind> {
+    let mut kinds = Vec::new();
+    for finding in &assessment.findings {
+        if select(finding) && !kinds.contains(finding.kind) {
+            kinds.push(finding.kind.clone());
+        }
     }
+    kinds
 }
 
 /// Returns the first reason why the checkers' silence says nothing about a guarantee.

@@ -142,7 +142,8 @@ fn label(key: &Value) -> Option<String> {
 
 /// Returns the last answers by key and node, and the completion of the last answer that was new.
 fn final_answers(history: &History) -> (BTreeMap<Value, BTreeMap<&str, Replica>>, Position) {
-    let (mut keys, mut changed) = (BTreeMap::<_, BTreeMap<_, Replica>>::new(), Position::FIRST);
+    let mut keys = BTreeMap::<_, BTreeMap<_, Replica>>::new();
+    let mut changed = Position::FIRST;
     // Which key each request reads, which a failure does not show.
     let mut key_of = BTreeMap::new();
     for call in final_calls(history) {

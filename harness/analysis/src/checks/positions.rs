@@ -52,9 +52,9 @@ impl Checker for Positions<'_> {
             !anomalies.is_empty() && !self.guarantees.exceptions().contains_key("durability");
         let has_end = !history.header().is_prefix;
         for node in samples.nodes.iter().filter(|_| has_end && !is_explained) {
-            match samples.stays_behind(node, self.limit) {
-                Some(Ok(anomaly)) => anomalies.push(anomaly),
-                Some(Err(lag)) if self.guarantees.convergence => undecided.push(lag),
+            match samples.lag(node, self.limit) {
+                Some(Lag::Lasting(anomaly)) => anomalies.push(anomaly),
+                Some(Lag::Brief(doubt)) if self.guarantees.convergence => undecided.push(doubt),
                 _ => {}
             }
         }
@@ -79,6 +79,14 @@ impl Checker for Positions<'_> {
     }
 }
 
+/// A node that is behind another at the end.
+enum Lag {
+    /// It stayed at one position for the convergence time.
+    Lasting(Anomaly),
+    /// It may only be slow.
+    Brief(Undecided),
+}
+
 struct Samples<'a> {
     history: &'a History,
     /// In the order of their answers.
@@ -90,23 +98,44 @@ struct Samples<'a> {
 impl<'a> Samples<'a> {
     /// Returns each sample that set a new record, in order.
     fn records(&self) -> Vec<&'a StateSample> {
-        let mut highest = None;
-        let is_record = |sample: &&StateSample| {
-            let before = highest;
-            highest = highest.max(Some(sample.state.position));
-            highest > before
-        };
-        self.all.iter().filter(is_record).collect()
+        let mut records: Vec<&StateSample> = Vec::new();
+        for sample in self.all {
+            if records.last().is_none_or(|record| sample.state.position > record.state.position) {
+                records.push(sample);
+            }
+        }
+        records
+    }
+
+    /// Returns the answers to each query, by the position of the query.
+    fn by_query(&self) -> BTreeMap<Position, Vec<&'a StateSample>> {
+        let mut queries = BTreeMap::<_, Vec<_>>::new();
+        for sample in self.all {
+            queries.entry(sample.asked).or_default().push(sample);
+        }
+        queries
+    }
+
+    fn of_node(&self, node: &str) -> Vec<&'a StateSample> {
+        self.all.iter().filter(|sample| sample.state.node == node).collect()
+    }
+
+    fn time(&self, event: Position) -> u64 {
+        self.history.op(event).time()
     }
 
     /// Finds the first linearizable answer that is lower than one given before its query.
     fn stale_answer(&self) -> Option<Anomaly> {
         let records = self.records();
-        self.all.iter().filter(|sample| sample.linearizable).find_map(|low| {
-            let high = highest_before(&records, low.asked)?;
-            let why = "T2 was requested after T1 was received, and the probe is linearizable.";
-            (low.state.position < high.state.position).then(|| self.went_back(high, low, why))
-        })
+        for low in self.all.iter().filter(|sample| sample.linearizable) {
+            if let Some(high) = highest_before(&records, low.asked)
+                && low.state.position < high.state.position
+            {
+                let why = "T2 was requested after T1 was received, and the probe is linearizable.";
+                return Some(self.went_back(high, low, why));
+            }
+        }
+        None
     }
 
     /// Finds the first query to which every replica gave an answer that predates a committed write.
@@ -115,145 +144,159 @@ impl<'a> Samples<'a> {
         let records = self.records();
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
-        let mut queries = BTreeMap::<Position, Vec<&StateSample>>::new();
-        self.all.iter().for_each(|sample| queries.entry(sample.asked).or_default().push(sample));
-        let committed = |call: &&Call| call.outcome() == Outcome::Ok && is_write(history, call);
-        let writes: Vec<_> = history.calls().iter().filter(committed).collect();
-        queries.into_iter().find_map(|(asked, answers)| {
-            let begun = &writes[..writes.partition_point(|write| write.invocation() < asked)];
-            let write = begun.iter().rfind(|write| write.completion() < Some(asked))?.invocation();
-            let high = highest_before(&records, write)?;
+        let mut writes = Vec::from_iter(history.calls());
+        writes.retain(|call| call.outcome() == Outcome::Ok && is_write(history, call));
+
+        for (asked, answers) in self.by_query() {
+            let Some(write) = last_completed_before(&writes, asked) else { continue };
+            let Some(high) = highest_before(&records, write) else { continue };
             let low = answers.iter().max_by_key(|sample| sample.state.position)?;
-            let from = history.op(write).time();
-            let to = history.op(answers.last()?.answered).time();
-            let overlaps =
-                |e: &Injection| e.begin.time <= to && e.healed.is_none_or(|end| from <= end.time);
-            if answers.len() < self.nodes.len()
-                || low.state.position >= high.state.position
-                || faults.iter().any(overlaps)
-            {
-                return None;
+            let all_answered = answers.len() >= self.nodes.len();
+            if !all_answered || low.state.position >= high.state.position {
+                continue;
+            }
+            let from = self.time(write);
+            let to = self.time(answers.last()?.answered);
+            let is_active = |fault: &Injection| {
+                fault.begin.time <= to && fault.healed.is_none_or(|healed| from <= healed.time)
+            };
+            if faults.iter().any(is_active) {
+                continue;
             }
             let why = "T3 began after T1 and was acknowledged before T2 was requested, yet no \
                        replica was ahead of T2, and no fault was active.";
             let mut anomaly = self.went_back(high, low, why);
             anomaly.sentences.insert(2, introduction(history, 3, write, "wrote"));
             anomaly.witness.push(write);
-            Some(anomaly)
-        })
+            return Some(anomaly);
+        }
+        None
     }
 
-    /// Judges a node that is behind at the end. The error means that it may only be slow.
-    fn stays_behind(&self, node: &str, limit: Duration) -> Option<Result<Anomaly, Undecided>> {
-        let history = self.history;
+    /// Judges a node that is behind at the end. Returns `None` if it is not, or was asked too rarely to tell.
+    fn lag(&self, node: &str, limit: Duration) -> Option<Lag> {
         let start = final_phase(self.history)?;
         // Without a leader, nobody tells a restarted node what is committed. That is an outage.
-        let finals = history.calls().iter().filter(|call| call.invocation() > start);
-        let mut writes = finals.filter(|call| is_write(history, call)).peekable();
-        if writes.peek().is_some() && writes.all(|write| write.outcome() != Outcome::Ok) {
+        if self.all_writes_fail_after(start) {
             return None;
         }
-        let own = || self.all.iter().filter(|sample| sample.state.node == node);
-        let last = own().next_back()?;
-        let is_ahead = |sample: &&StateSample| sample.state.position > last.state.position;
-        let ahead = self.all.iter().filter(|sample| sample.asked > start).find(is_ahead)?;
-        let since = || own().filter(|sample| sample.asked > ahead.answered);
-        if since().count() < STABLE_READS {
+        let own = self.of_node(node);
+        let last = *own.last()?;
+        let position = last.state.position;
+        let ahead = self
+            .all
+            .iter()
+            .find(|sample| sample.asked > start && sample.state.position > position)?;
+        let since = Vec::from_iter(own.iter().filter(|sample| sample.asked > ahead.answered));
+        if since.len() < STABLE_READS {
             return None;
         }
-        let same = since().rev().take_while(|sample| sample.state.position == last.state.position);
-        let same: Vec<_> = same.collect();
-        let time = |position| Duration::from_nanos(self.history.op(position).time());
-        let lasted = time(last.asked).saturating_sub(time(same.last()?.answered));
-        if lasted < limit || same.len() < STABLE_READS {
+
+        let other = &ahead.state.node;
+        let unchanged = Vec::from_iter(
+            since.iter().rev().take_while(|sample| sample.state.position == position),
+        );
+        let arrived = unchanged.last()?.answered;
+        let lasted = Duration::from_nanos(self.time(last.asked).saturating_sub(self.time(arrived)));
+        if lasted < limit || unchanged.len() < STABLE_READS {
             let reason = format!(
-                "{node} was still behind {} at the end; if it only needs longer to catch up, raise \
-                 --recovery-time",
-                ahead.state.node
+                "{node} was still behind {other} at the end; if it only needs longer to catch up, raise \
+                 --recovery-time"
             );
             let window = (ahead.answered, last.answered);
-            return Some(Err(Undecided { key: None, window, reason, known: None }));
+            return Some(Lag::Brief(Undecided { key: None, window, reason, known: None }));
         }
-        let seconds = lasted.as_secs();
-        let why = format!("All faults were healed, and {node} stayed there for {seconds} s.");
-        let last_of = |other: &&str| self.all.iter().rfind(|sample| sample.state.node == *other);
-        let highest =
-            self.nodes.iter().filter_map(last_of).map(|sample| sample.state.position).max();
-        let is_lost = |before: &&StateSample| Some(before.state.position) > highest;
-        Some(Ok(match own().rfind(is_ahead).filter(is_lost) {
-            Some(before) => self.went_back(before, last, &why),
-            None => {
-                let other = &ahead.state.node;
-                let position = last.state.position;
-                let summary = format!("{node} stays at position {position}, behind {other}");
-                self.anomaly(AnomalyKind::StuckReplica, summary, [ahead, last], &why)
-            }
-        }))
+
+        let why =
+            format!("All faults were healed, and {node} stayed there for {} s.", lasted.as_secs());
+        if let Some(before) = own.iter().rfind(|sample| sample.state.position > position)
+            && self.all_end_below(before)
+        {
+            return Some(Lag::Lasting(self.went_back(before, last, &why)));
+        }
+        let summary = format!("{node} stays at position {position}, behind {other}");
+        Some(Lag::Lasting(self.anomaly(AnomalyKind::StuckReplica, summary, [ahead, last], &why)))
+    }
+
+    /// Returns whether writes were invoked after a position, and none of them succeeded.
+    fn all_writes_fail_after(&self, start: Position) -> bool {
+        let mut writes = Vec::from_iter(self.history.calls());
+        writes.retain(|call| call.invocation() > start && is_write(self.history, call));
+        !writes.is_empty() && writes.iter().all(|write| write.outcome() != Outcome::Ok)
+    }
+
+    fn all_end_below(&self, high: &StateSample) -> bool {
+        last_answers(self.all).iter().all(|last| last.state.position < high.state.position)
     }
 
     /// Reports a probe that never worked, or a running replica that did not answer it at the end.
     fn missing(&self, record: &RunRecord) -> Option<Undecided> {
         let end = self.history.calls().last().map_or(Position::FIRST, |call| call.invocation());
-        let has_digests = self.all.iter().any(|sample| sample.state.digest.is_some());
-        // Only the closing queries ask for the digest, and they are repeated if a node is silent.
-        // An answer to a query just before them does not show that the digest command works.
-        let query = StateQuery { id: 0, linearizable: false }.to_op().f;
-        let queries = self.history.ops().filter(|op| op.f() == &*query).map(|op| op.position());
-        let closing =
-            Vec::from_iter(queries).into_iter().nth_back(STABLE_READS - 1).unwrap_or_default();
-        let is_final = |sample: &StateSample| {
-            sample.asked >= end
-                && if has_digests { sample.state.digest.is_some() } else { sample.asked >= closing }
-        };
-        let answered = |node: &str| self.all.iter().any(|s| s.state.node == node && is_final(s));
-        let mut running =
-            self.nodes.iter().filter(|node| !record.not_recovered.contains_key(**node));
-        let reason = match running.find(|node| !answered(node)) {
-            _ if self.nodes.is_empty() => "no node ever answered the [state] probe; its commands \
-                must succeed, and print POSITION and POSITION DIGEST"
-                .into(),
-            Some(node) if has_digests => {
-                format!("{node} gave the [state] probe no digest after recovery")
-            }
-            node => format!("{} did not answer the [state] probe after recovery", node?),
-        };
+        let reason = self.why_missing(record, end)?;
         let window = (end, self.history.last_position());
         Some(Undecided { key: None, window, reason, known: None })
     }
 
+    /// `end` is the invocation of the last operation.
+    fn why_missing(&self, record: &RunRecord, end: Position) -> Option<String> {
+        if self.nodes.is_empty() {
+            let reason = "no node ever answered the [state] probe; its commands must succeed, and print \
+                          POSITION and POSITION DIGEST";
+            return Some(reason.into());
+        }
+        // Only the closing queries ask for the digest, and they are repeated if a node is silent.
+        // An answer to a query just before them does not show that the digest command works.
+        let has_digests = self.all.iter().any(|sample| sample.state.digest.is_some());
+        let closing = self.first_closing_query();
+        let is_closing = |sample: &&StateSample| {
+            sample.asked >= end
+                && if has_digests { sample.state.digest.is_some() } else { sample.asked >= closing }
+        };
+        let mut running =
+            self.nodes.iter().filter(|node| !record.not_recovered.contains_key(**node));
+        let silent = running.find(|node| !self.of_node(node).iter().any(is_closing))?;
+        if has_digests {
+            return Some(format!("{silent} gave the [state] probe no digest after recovery"));
+        }
+        Some(format!("{silent} did not answer the [state] probe after recovery"))
+    }
+
+    /// Returns the position of the first of the [`STABLE_READS`] queries with which a run ends.
+    fn first_closing_query(&self) -> Position {
+        let name = StateQuery { id: 0, linearizable: false }.to_op().f;
+        let queries = self.history.ops().filter(|op| op.f() == &*name).map(|op| op.position());
+        Vec::from_iter(queries).into_iter().nth_back(STABLE_READS - 1).unwrap_or_default()
+    }
+
+    /// Finds two nodes that ended at one position with different digests.
     fn digest_mismatch(&self) -> Option<Anomaly> {
         let mut first_at = BTreeMap::new();
-        last_digests(self.all).into_iter().find_map(|other| {
+        for other in last_digests(self.all) {
             let one: &StateSample = first_at.entry(other.state.position).or_insert(other);
-            (one.state.digest != other.state.digest).then(|| self.mismatch(one, other))
-        })
+            if one.state.digest != other.state.digest {
+                return Some(self.mismatch(one, other));
+            }
+        }
+        None
     }
 
     /// Finds the first two nodes that differed at a position in [`STABLE_READS`] queries, and never
     /// agreed there afterwards.
     fn lasting_mismatch(&self) -> Option<Anomaly> {
-        let digests =
-            Vec::from_iter(self.all.iter().filter(|sample| sample.state.digest.is_some()));
-        let mut by_query_and_position = BTreeMap::<_, Vec<&StateSample>>::new();
-        for sample in digests {
-            let key = (sample.asked, sample.state.position);
-            by_query_and_position.entry(key).or_default().push(sample);
-        }
         let mut differences = BTreeMap::<_, Vec<[&StateSample; 2]>>::new();
-        for ((_, position), answers) in &by_query_and_position {
-            for (&one, &other) in answers.iter().flat_map(|a| answers.iter().map(move |b| (a, b))) {
-                if one.state.node < other.state.node {
-                    let key = (position, &one.state.node, &other.state.node);
-                    if one.state.digest == other.state.digest {
-                        differences.remove(&key);
-                    } else {
-                        differences.entry(key).or_default().push([one, other]);
-                    }
+        for answers in self.by_query().into_values() {
+            for [one, other] in comparable_pairs(&answers) {
+                let place = (one.state.position, &one.state.node, &other.state.node);
+                if one.state.digest == other.state.digest {
+                    differences.remove(&place);
+                } else {
+                    differences.entry(place).or_default().push([one, other]);
                 }
             }
         }
         let lasting = differences.values().filter_map(|pairs| pairs.get(STABLE_READS - 1));
-        lasting.min_by_key(|[one, _]| one.asked).map(|[one, other]| self.mismatch(one, other))
+        let [one, other] = lasting.min_by_key(|[one, _]| one.asked)?;
+        Some(self.mismatch(one, other))
     }
 
     fn mismatch(&self, one: &StateSample, other: &StateSample) -> Anomaly {
@@ -289,14 +332,41 @@ impl<'a> Samples<'a> {
     }
 }
 
-/// Returns each node's last answer if it has a digest, in order of name. Earlier answers may have
-/// caught a node in the middle of a change.
-fn last_digests(samples: &[StateSample]) -> Vec<&StateSample> {
+/// Returns each node's last answer, in order of name.
+fn last_answers(samples: &[StateSample]) -> Vec<&StateSample> {
     let mut last = BTreeMap::new();
     for sample in samples {
         last.insert(&sample.state.node, sample);
     }
-    last.into_values().filter(|sample| sample.state.digest.is_some()).collect()
+    last.into_values().collect()
+}
+
+/// Returns the last answers that have a digest. Earlier ones may have caught a node in the middle of a change.
+fn last_digests(samples: &[StateSample]) -> Vec<&StateSample> {
+    last_answers(samples).into_iter().filter(|sample| sample.state.digest.is_some()).collect()
+}
+
+/// Returns the pairs of answers to one query that have digests at the same position.
+fn comparable_pairs<'s>(answers: &[&'s StateSample]) -> Vec<[&'s StateSample; 2]> {
+    let mut pairs = Vec::new();
+    for &one in answers {
+        for &other in answers {
+            let have_digests = one.state.digest.is_some() && other.state.digest.is_some();
+            if have_digests
+                && one.state.position == other.state.position
+                && one.state.node < other.state.node
+            {
+                pairs.push([one, other]);
+            }
+        }
+    }
+    pairs
+}
+
+/// Returns the invocation of the last of some calls, given in order, that completed before an event.
+fn last_completed_before(calls: &[&Call], event: Position) -> Option<Position> {
+    let begun = &calls[..calls.partition_point(|call| call.invocation() < event)];
+    begun.iter().rfind(|call| call.completion() < Some(event)).map(|call| call.invocation())
 }
 
 /// Returns the nodes whose last digest is at a position at which another node gave its own.
@@ -315,29 +385,37 @@ fn highest_before<'s>(records: &[&'s StateSample], event: Position) -> Option<&'
 /// Verifies the order and the values of a witness.
 fn verify(history: &History, anomaly: &Anomaly) -> bool {
     let samples = state_samples(history).unwrap_or_default();
-    let sample = |n: usize| samples.iter().find(|s| anomaly.witness.get(n) == Some(&s.answered));
-    let (Some(one), Some(other)) = (sample(0), sample(1)) else { return false };
-    if anomaly.kind == AnomalyKind::DigestMismatch {
-        let digests = one.state.digest.as_ref().zip(other.state.digest.as_ref());
-        return one.state.position == other.state.position && digests.is_some_and(|(a, b)| a != b);
-    }
-    let is_lower = |sample: &StateSample| sample.state.position < one.state.position;
-    let is_proven = match anomaly.witness.get(2).and_then(|&at| history.call_at(at)) {
-        Some(write) => {
-            let answers = || samples.iter().filter(|sample| sample.asked == other.asked);
-            (write.outcome() == Outcome::Ok && write.completion() < Some(other.asked))
-                && one.answered < write.invocation()
-                && answers().all(is_lower)
-                && samples.iter().all(|s| answers().any(|a| a.state.node == s.state.node))
-        }
-        None => {
-            let is_last = !samples
-                .iter()
-                .any(|s| s.state.node == other.state.node && s.answered > other.answered);
-            other.linearizable || is_last && final_phase(history).is_some_and(|at| at < other.asked)
-        }
+    let sample = |index: usize| {
+        samples.iter().find(|sample| anomaly.witness.get(index) == Some(&sample.answered))
     };
-    is_proven && one.answered < other.asked && is_lower(other)
+    let Some(one) = sample(0) else { return false };
+    let Some(other) = sample(1) else { return false };
+    if anomaly.kind == AnomalyKind::DigestMismatch {
+        let have_digests = one.state.digest.is_some() && other.state.digest.is_some();
+        return have_digests
+            && one.state.position == other.state.position
+            && one.state.digest != other.state.digest;
+    }
+
+    let is_lower = |sample: &StateSample| sample.state.position < one.state.position;
+    if other.asked <= one.answered || !is_lower(other) {
+        return false;
+    }
+    if let Some(write) = anomaly.witness.get(2).and_then(|&at| history.call_at(at)) {
+        let is_between =
+            one.answered < write.invocation() && write.completion() < Some(other.asked);
+        let answers = Vec::from_iter(samples.iter().filter(|sample| sample.asked == other.asked));
+        let has_answered = |node| answers.iter().any(|answer| answer.state.node == node);
+        let all_answered = samples.iter().all(|sample| has_answered(sample.state.node.as_str()));
+        return write.outcome() == Outcome::Ok
+            && is_between
+            && all_answered
+            && answers.iter().copied().all(is_lower);
+    }
+    let mut later = samples.iter().filter(|sample| sample.answered > other.answered);
+    let is_last = later.all(|sample| sample.state.node != other.state.node);
+    let is_after_recovery = final_phase(history).is_some_and(|start| start < other.asked);
+    other.linearizable || is_last && is_after_recovery
 }
 
 #[cfg(test)]

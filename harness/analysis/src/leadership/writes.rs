@@ -1,8 +1,9 @@
 //! The writes that the store acknowledged, and the nodes that they went through.
 
 use deposed_core::Function;
-use deposed_history::{Call, Effect, Failover, History, Injection, Server, ValueRef};
+use deposed_history::{Call, Effect, Failover, History, Injection, Server};
 
+use crate::service::steps;
 use crate::{Interval, is_progress, is_write, split};
 
 /// A write that made progress.
@@ -33,73 +34,85 @@ impl AcknowledgedWrite<'_> {
 }
 
 pub(super) fn key_of(history: &History, call: &Call) -> Option<String> {
-    split(history, call.invocation())
-        .0
-        .map(|key| key.as_str().map_or_else(|| key.to_string(), Into::into))
+    let (key, _) = split(history, call.invocation());
+    let key = key?;
+    Some(key.as_str().map_or_else(|| key.to_string(), Into::into))
 }
 
 fn last_partition<'h>(history: &'h History, call: &Call) -> Option<&'h str> {
     let request = history.op(call.invocation()).value();
-    let steps = match Function::of(history, call) {
-        Some(Function::Begin | Function::End) => request.as_pair()?.1,
+    let transaction = match Function::of(history, call) {
+        Some(Function::Begin | Function::End) => {
+            let (_producer, transaction) = request.as_pair()?;
+            transaction
+        }
         _ => request,
     };
-    let steps = steps.as_list()?.iter().filter_map(ValueRef::as_list);
-    let mut sends = steps.filter(|step| step.get(0).and_then(ValueRef::as_str) == Some("send"));
-    sends.next_back()?.get(1)?.as_str()
+    steps(transaction, "send").last()?.get(1)?.as_str()
 }
 
 /// Returns the acknowledged writes in order of invocation.
 pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_>> {
-    let write = |call: &Call| {
-        let primary = Server::of(history.op(call.completion()?)).filter(|server| server.leader);
-        let node = primary.map(|primary| primary.node).or(history.op(call.invocation()).node());
-        let time = Interval::of_operation(history, call);
-        let node = node.unwrap_or_default();
-        let is_renewal = Function::of(history, call) == Some(Function::Renew);
-        Some(AcknowledgedWrite {
+    let mut writes = Vec::new();
+    for call in history.calls() {
+        let Some(completion) = call.completion() else { continue };
+        if !is_progress(history, call) || !is_write(history, call) {
+            continue;
+        }
+        let primary = Server::of(history.op(completion)).filter(|server| server.leader);
+        let node = match primary {
+            Some(primary) => primary.node,
+            None => history.op(call.invocation()).node().unwrap_or_default(),
+        };
+        writes.push(AcknowledgedWrite {
             call: *call,
-            time,
+            time: Interval::of_operation(history, call),
             primary,
             node,
-            is_renewal,
+            is_renewal: Function::of(history, call) == Some(Function::Renew),
             partition: last_partition(history, call),
-        })
-    };
-    let calls = history.calls().iter();
-    calls
-        .filter(|call| is_progress(history, call) && is_write(history, call))
-        .filter_map(write)
-        .collect()
+        });
+    }
+    writes
 }
 
-/// Counts the writes that the new leader acknowledged while a proven fault still held the old one.
-///
-/// A reply that names no primary counts if its client belongs to another node than the old leader,
-/// and it was invoked when the takeover may have happened.
+/// Counts the writes that the new leader acknowledged while a proven fault still held the old one. Of several such
+/// faults, the one with the most writes counts.
 pub(crate) fn writes_through_successor(
     change: &Failover,
     faults: &[Injection],
     writes: &[AcknowledgedWrite<'_>],
     groups: &[Option<&str>],
 ) -> u64 {
-    let on_old_leader = faults.iter().filter(|fault| {
-        fault.effect() == Effect::Proven
-            && fault.nodes.contains(&change.from.node)
-            && fault.begin.time <= change.time
-    });
-    let held = on_old_leader.filter_map(|fault| {
-        Some(Interval { from: fault.applied?.time, to: fault.heal.map_or(u64::MAX, |at| at.time) })
-    });
-    let count = |held: Interval| {
+    let mut most = 0;
+    for held in faults.iter().filter_map(|fault| old_leader_held(change, fault)) {
         let first = writes.partition_point(|write| write.time.from < held.from);
-        let during = writes[first..].iter().take_while(|write| write.time.from <= held.to);
-        let through_successor = |write: &&AcknowledgedWrite<'_>| match write.primary {
-            Some(primary) => primary.node == change.to.node && write.time.to >= change.earliest,
-            None => write.node != change.from.node && write.time.from >= change.earliest,
-        };
-        let during = during.filter(|write| write.may_belong_to(change.to.group.as_deref(), groups));
-        during.filter(|write| write.time.to <= held.to).filter(through_successor).count() as u64
-    };
-    held.filter(|held| held.to >= change.earliest).map(count).max().unwrap_or(0)
+        let begun = writes[first..].iter().take_while(|write| write.time.from <= held.to);
+        let through_successor = begun.filter(|write| {
+            write.time.to <= held.to
+                && write.may_belong_to(change.to.group.as_deref(), groups)
+                && went_through_successor(change, write)
+        });
+        most = most.max(through_successor.count() as u64);
+    }
+    most
+}
+
+/// Returns the time for which a fault was in effect, if it is proven and held the old leader during a failover.
+fn old_leader_held(change: &Failover, fault: &Injection) -> Option<Interval> {
+    let held =
+        Interval { from: fault.applied?.time, to: fault.heal.map_or(u64::MAX, |heal| heal.time) };
+    let hit_old_leader =
+        fault.effect() == Effect::Proven && fault.nodes.contains(&change.from.node);
+    let spans_takeover = fault.begin.time <= change.time && change.earliest <= held.to;
+    (hit_old_leader && spans_takeover).then_some(held)
+}
+
+/// A reply that names no primary counts if its client belongs to another node than the old leader,
+/// and it was invoked when the takeover may have happened.
+fn went_through_successor(change: &Failover, write: &AcknowledgedWrite<'_>) -> bool {
+    match write.primary {
+        Some(primary) => primary.node == change.to.node && write.time.to >= change.earliest,
+        None => write.node != change.from.node && write.time.from >= change.earliest,
+    }
 }

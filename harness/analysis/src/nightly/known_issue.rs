@@ -74,9 +74,21 @@ pub struct Occurrence<'a> {
     pub date: NaiveDate,
 }
 
+impl Occurrence<'_> {
+    /// Returns whether the entries of a known-issues file tolerate the occurrence. One that marks the finding as
+    /// fixed overrules the others, which may be older or wider.
+    pub fn is_tolerated_by(self, issues: &[KnownIssue]) -> bool {
+        !self.is_marked_fixed_in(issues) && issues.iter().any(|issue| issue.covers(self))
+    }
+
+    pub(super) fn is_marked_fixed_in(self, issues: &[KnownIssue]) -> bool {
+        issues.iter().any(|issue| issue.mark == Mark::Fixed && issue.describes(self))
+    }
+}
+
 impl KnownIssue {
-    /// Returns whether the entry tolerates an occurrence.
-    pub fn covers(&self, occurrence: Occurrence<'_>) -> bool {
+    /// Returns whether the entry, taken alone, tolerates an occurrence.
+    pub(super) fn covers(&self, occurrence: Occurrence<'_>) -> bool {
         self.mark != Mark::Fixed
             && self.describes(occurrence)
             && self.exclusion(occurrence).is_none()

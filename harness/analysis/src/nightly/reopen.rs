@@ -1,7 +1,7 @@
 //! Notices when a finding has changed so much that its known issue no longer describes it.
 
-use super::cell::{CellResult, CellStatus};
-use super::known_issue::KnownIssue;
+use super::cell::CellStatus;
+use super::known_issue::{KnownIssue, Occurrence};
 use super::night::Night;
 use crate::{FindingRecord, Signature};
 
@@ -31,65 +31,108 @@ pub(super) fn growth(found: &FindingRecord, earlier: &[&FindingRecord]) -> Optio
 /// or else for those of the first night on which it covered any. Another crash, or a finding
 /// without faults, or ten times as large stays a failure until the entry is edited.
 pub fn reopen_known_issues(nights: &mut [Night]) {
-    let mut reopened = Vec::new();
-    let mut precedents: Vec<(&KnownIssue, &str, Vec<&FindingRecord>)> = Vec::new();
-    for (index, night) in nights.iter().enumerate() {
-        for (position, cell) in night.cells.iter().enumerate() {
+    let mut precedents = Precedents::default();
+    let mut reopenings = Vec::new();
+    for (night_index, night) in nights.iter().enumerate() {
+        for (cell_index, cell) in night.cells.iter().enumerate() {
             for occurrence in night.occurrences(cell) {
-                let anomaly = occurrence.found.signature.anomaly.as_str();
-                let mut departures = Vec::new();
-                for issue in night.known_issues.iter().filter(|issue| issue.covers(occurrence)) {
-                    let cached = precedents.iter().position(|p| (p.0, p.1) == (issue, anomaly));
-                    let at = cached.unwrap_or_else(|| {
-                        let found = precedents_of(issue, anomaly, &nights[..=index]);
-                        precedents.push((issue, anomaly, found));
-                        precedents.len() - 1
-                    });
-                    departures.push(departure(issue, occurrence.found, &precedents[at].2));
-                }
-                if departures.iter().all(Option::is_some)
-                    && let Some(why) = departures.pop().flatten()
-                {
-                    let fails = night.fail_on.includes(occurrence.found.impact);
-                    let status = if fails { CellStatus::Failed } else { CellStatus::Tolerated };
-                    reopened.push((
-                        index,
-                        position,
-                        occurrence.found.signature.clone(),
-                        why,
-                        status,
-                    ));
-                }
+                let Some(why) = precedents.departure_from_all(occurrence, &nights[..=night_index])
+                else {
+                    continue;
+                };
+                let signature = occurrence.found.signature.clone();
+                let fails = night.fail_on.includes(occurrence.found.impact);
+                let status = if fails { CellStatus::Failed } else { CellStatus::Tolerated };
+                reopenings.push(Reopening { night_index, cell_index, signature, why, status });
             }
         }
     }
-    for (index, position, signature, why, status) in reopened {
-        reopen(&mut nights[index].cells[position], &signature, why, status);
+    for reopening in reopenings {
+        reopening.apply(nights);
     }
 }
 
-/// The findings that an entry covers in all nights but the last or, if there are none, in the last.
-fn precedents_of<'a>(
-    issue: &KnownIssue,
-    anomaly: &str,
-    nights: &'a [Night],
-) -> Vec<&'a FindingRecord> {
-    let covered = |nights: &'a [Night]| {
-        let all = nights.iter().flat_map(|n| n.cells.iter().flat_map(|cell| n.occurrences(cell)));
-        let covered =
-            all.filter(|one| one.found.signature.anomaly == anomaly && issue.covers(*one));
-        Vec::from_iter(covered.map(|occurrence| occurrence.found))
-    };
-    let earlier = covered(&nights[..nights.len() - 1]);
-    if earlier.is_empty() { covered(nights) } else { earlier }
+/// A finding in one cell that its known issues no longer describe.
+struct Reopening {
+    night_index: usize,
+    cell_index: usize,
+    signature: Signature,
+    why: String,
+    status: CellStatus,
 }
 
-fn reopen(cell: &mut CellResult, signature: &Signature, why: String, status: CellStatus) {
-    let remark = format!("; {} is listed as known, but {why}", signature.anomaly);
-    if cell.reopened.insert(signature.id(), why).is_none() {
-        cell.detail += &remark;
-        cell.status = cell.status.max(status);
+impl Reopening {
+    fn apply(self, nights: &mut [Night]) {
+        let cell = &mut nights[self.night_index].cells[self.cell_index];
+        let remark = format!("; {} is listed as known, but {}", self.signature.anomaly, self.why);
+        if cell.reopened.insert(self.signature.id(), self.why).is_none() {
+            cell.detail += &remark;
+            cell.status = cell.status.max(self.status);
+        }
     }
+}
+
+/// The findings of one anomaly for which an entry was presumably written.
+struct Precedent<'a> {
+    issue: &'a KnownIssue,
+    anomaly: &'a str,
+    findings: Vec<&'a FindingRecord>,
+}
+
+/// The precedents so far. Each is fixed on the first night on which its entry covers its anomaly.
+#[derive(Default)]
+struct Precedents<'a>(Vec<Precedent<'a>>);
+
+impl<'a> Precedents<'a> {
+    /// Says how an occurrence in the last of `nights` departs from its precedents, if some entries cover it and it
+    /// departs from those of each.
+    fn departure_from_all(
+        &mut self,
+        occurrence: Occurrence<'a>,
+        nights: &'a [Night],
+    ) -> Option<String> {
+        let anomaly = occurrence.found.signature.anomaly.as_str();
+        let mut departures = Vec::new();
+        for issue in nights.last()?.known_issues.iter().filter(|issue| issue.covers(occurrence)) {
+            departures.push(departure(issue, occurrence.found, self.of(issue, anomaly, nights)));
+        }
+        if departures.contains(&None) {
+            return None;
+        }
+        departures.pop().flatten()
+    }
+
+    fn of(
+        &mut self,
+        issue: &'a KnownIssue,
+        anomaly: &'a str,
+        nights: &'a [Night],
+    ) -> &[&'a FindingRecord] {
+        let known =
+            self.0.iter().position(|known| known.issue == issue && known.anomaly == anomaly);
+        let index = known.unwrap_or(self.0.len());
+        if known.is_none() {
+            let mut findings = covered(issue, anomaly, &nights[..nights.len() - 1]);
+            if findings.is_empty() {
+                findings = covered(issue, anomaly, nights);
+            }
+            self.0.push(Precedent { issue, anomaly, findings });
+        }
+        &self.0[index].findings
+    }
+}
+
+/// Returns the findings of one anomaly that an entry covers in some nights.
+fn covered<'a>(issue: &KnownIssue, anomaly: &str, nights: &'a [Night]) -> Vec<&'a FindingRecord> {
+    let mut findings = Vec::new();
+    for night in nights {
+        for occurrence in night.cells.iter().flat_map(|cell| night.occurrences(cell)) {
+            if occurrence.found.signature.anomaly == anomaly && issue.covers(occurrence) {
+                findings.push(occurrence.found);
+            }
+        }
+    }
+    findings
 }
 
 /// Says how a covered finding differs from those for which an entry was presumably written. What the
@@ -99,17 +142,25 @@ fn departure(
     found: &FindingRecord,
     precedents: &[&FindingRecord],
 ) -> Option<String> {
-    let is_same_crash = |other: &&FindingRecord| other.signature.crash() == found.signature.crash();
-    let frames = &found.signature.frames;
+    let signature = &found.signature;
     // A message that many crashes share, such as that of a nil pointer, states no place.
-    let is_stated =
-        |part: &String| frames.is_empty() || frames.iter().any(|frame| frame.contains(part));
-    let other_crash =
-        !issue.message.as_ref().is_some_and(is_stated) && !precedents.iter().any(is_same_crash);
-    let has_message = |other: &&FindingRecord| other.signature.message == found.signature.message;
-    let difference =
-        if precedents.iter().any(has_message) { "another stack trace" } else { "another message" };
-    (other_crash.then(|| format!("it has {difference} than before")))
-        .or_else(|| first_without_faults(found, precedents).filter(|_| issue.faults.is_empty()))
-        .or_else(|| growth(found, precedents).filter(|_| issue.max_count.is_none()))
+    let states_crash = issue.message.as_ref().is_some_and(|part| {
+        signature.frames.is_empty() || signature.frames.iter().any(|frame| frame.contains(part))
+    });
+    let is_same_crash = precedents.iter().any(|other| other.signature.crash() == signature.crash());
+    if !states_crash && !is_same_crash {
+        let is_same_message =
+            precedents.iter().any(|other| other.signature.message == signature.message);
+        let difference = if is_same_message { "another stack trace" } else { "another message" };
+        return Some(format!("it has {difference} than before"));
+    }
+    if issue.faults.is_empty()
+        && let Some(why) = first_without_faults(found, precedents)
+    {
+        return Some(why);
+    }
+    if issue.max_count.is_none() {
+        return growth(found, precedents);
+    }
+    None
 }

@@ -48,7 +48,7 @@ fn play(nights: &[(&str, &[FindingRecord], &[KnownIssue])]) -> Vec<Night> {
                 runs: vec![run],
                 ..CellResult::default()
             };
-            let status = |one| match issues.iter().any(|issue| issue.covers(one)) {
+            let status = |one: Occurrence<'_>| match one.is_tolerated_by(issues) {
                 true => CellStatus::Known,
                 false => CellStatus::Failed,
             };
@@ -119,6 +119,18 @@ fn a_fixed_finding_that_returns_is_new_and_a_false_one_fails_nothing() {
         [FindingState::Fixed, FindingState::New, FindingState::SeenBefore]
     );
     assert_eq!(statuses(&nights[2..]), [CellStatus::Failed, CellStatus::Failed, CellStatus::Known]);
+}
+
+#[test]
+fn a_wider_known_issue_does_not_hide_the_return_of_a_fixed_finding() {
+    let hit = [found("stale-read", 1, &["kill"])];
+    let fixed =
+        KnownIssue { mark: Mark::Fixed, id: Some(hit[0].signature.id()), ..KnownIssue::default() };
+    let both = [issue("stale-read"), fixed];
+    let nights = play(&[("a", &hit, &both[..1]), ("a", &[], &both), ("a", &hit, &both)]);
+    assert_eq!(statuses(&nights), [CellStatus::Known, CellStatus::Passed, CellStatus::Failed]);
+    let returned = &news(&nights)[0];
+    assert!(returned.state == FindingState::New && !returned.is_known());
 }
 
 #[test]

@@ -344,11 +344,14 @@ fn known_issue<'a>(
     // A night that could not be planned has no known issues.
     let planned = nights.iter().rfind(|night| !night.cells.is_empty())?;
     let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
-    let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
+    let mut overruled = sighting.cell.reopened.get(&occurrence.found.signature.id()).cloned();
+    if occurrence.is_marked_fixed_in(&planned.known_issues) {
+        overruled = Some("another entry marks it as fixed".into());
+    }
     let entries = planned
         .known_issues
         .iter()
         .filter(|issue| issue.mark != Mark::Fixed && issue.describes(occurrence));
-    let judged = entries.map(|issue| (issue, issue.exclusion(occurrence).or(reopened.cloned())));
+    let judged = entries.map(|issue| (issue, issue.exclusion(occurrence).or(overruled.clone())));
     judged.min_by_key(|(_, objection)| objection.is_some())
 }

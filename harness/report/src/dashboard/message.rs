@@ -53,10 +53,8 @@ fn problem_and_findings<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
     let night = triage.latest;
     let mut items = Vec::from_iter(night.problem.iter().map(|problem| (problem.clone(), None)));
     for finding in triage.findings.iter().filter(|finding| finding.is_news) {
-        if night.fail_on.includes(finding.impact()) {
-            let text = format!("{}: {}", finding.state.as_str(), wording::finding_line(finding));
-            items.push((text, finding.last.cell.link.as_deref()));
-        }
+        let text = format!("{}: {}", finding.state.as_str(), wording::finding_line(finding));
+        items.push((text, finding.last.cell.link.as_deref()));
     }
     items
 }

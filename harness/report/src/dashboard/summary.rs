@@ -1,78 +1,106 @@
 //! The summary of the latest night, for a terminal and as Markdown.
 
-use deposed_analysis::nightly::{CellResult, TrackedFinding, Triage};
+use deposed_analysis::nightly::{CellResult, Night, TrackedFinding, Triage};
 
 use super::wording;
 
 /// Aligns rows of text in columns. Control characters are replaced.
 pub fn text_table(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| {
-        rows.iter().filter_map(|row| row.get(column)).map(|text| text.chars().count()).max()
-    };
-    let widths: Vec<usize> = (0..).map_while(width).collect();
-    let line = |row: &Vec<String>| {
-        let padded = row
+    let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
+    for row in rows {
+        for (width, text) in widths.iter_mut().zip(row) {
+            *width = text.chars().count().max(*width);
+        }
+    }
+    let mut table = String::new();
+    for row in rows {
+        let line: String = row
             .iter()
             .zip(&widths)
-            .map(|(text, width)| format!(" {text}{} ", " ".repeat(width - text.chars().count())));
-        format!("{}\n", padded.collect::<String>().replace(char::is_control, " ").trim_end())
-    };
-    rows.iter().map(line).collect()
+            .map(|(text, width)| format!(" {text}{} ", " ".repeat(width - text.chars().count())))
+            .collect();
+        table += line.replace(char::is_control, " ").trim_end();
+        table.push('\n');
+    }
+    table
 }
 
 /// Returns labeled remarks on the night as a whole.
 fn remarks(triage: &Triage<'_>) -> Vec<[String; 2]> {
-    let tested =
-        Some(wording::stores(triage.latest).join(", ")).filter(|stores| !stores.is_empty());
-    let removed = &triage.latest.removed;
-    let removed = (!removed.is_empty())
-        .then(|| format!("what earlier runs had left: {}", removed.join(", ")));
-    let remarks =
-        [("tested", tested), ("removed", removed), ("problem", triage.latest.problem.clone())];
-    let changes = triage.new_changes().map(|(trend, change)| {
-        ("lasting change", Some(wording::change_line(trend, change, triage.nights)))
-    });
-    let all = remarks.into_iter().chain(changes);
-    all.filter_map(|(label, text)| Some([label.into(), text?])).collect()
+    let night = triage.latest;
+    let mut remarks = Vec::new();
+    let stores = wording::stores(night).join(", ");
+    if !stores.is_empty() {
+        remarks.push(["tested".into(), stores]);
+    }
+    if !night.removed.is_empty() {
+        remarks.push([
+            "removed".into(),
+            format!("what earlier runs had left: {}", night.removed.join(", ")),
+        ]);
+    }
+    if let Some(problem) = &night.problem {
+        remarks.push(["problem".into(), problem.clone()]);
+    }
+    for (trend, change) in triage.new_changes() {
+        remarks.push(["lasting change".into(), wording::change_line(trend, change, triage.nights)]);
+    }
+    remarks
 }
 
 fn current_findings<'a>(triage: &'a Triage<'_>) -> impl Iterator<Item = &'a TrackedFinding<'a>> {
     triage.findings.iter().filter(|finding| finding.state.is_open() || finding.is_news)
 }
 
-/// Returns the table's header, and its rows with the worst cells first.
-fn table<'a>(triage: &Triage<'a>) -> (Vec<String>, Vec<(&'a CellResult, Vec<String>)>) {
-    let mut cells: Vec<_> = triage.latest.cells.iter().collect();
-    cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
-    let mut labels: Vec<String> = Vec::new();
-    for (name, _) in cells.iter().flat_map(|cell| &cell.labels) {
-        labels.extend((!labels.contains(name)).then(|| name.clone()));
+/// The cells of a night, with a column for each label that any of them has.
+struct CellTable<'a> {
+    /// The worst first.
+    cells: Vec<&'a CellResult>,
+    labels: Vec<&'a String>,
+}
+
+impl<'a> CellTable<'a> {
+    fn new(night: &'a Night) -> Self {
+        let mut cells = Vec::from_iter(&night.cells);
+        cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
+        let mut labels = Vec::new();
+        for (name, _) in cells.iter().flat_map(|cell| &cell.labels) {
+            if !labels.contains(&name) {
+                labels.push(name);
+            }
+        }
+        Self { cells, labels }
     }
-    let row = |cell: &CellResult| {
-        let value = |name: &String| {
-            cell.labels.iter().find(|label| label.0 == *name).map(|label| label.1.clone())
-        };
-        let values = labels.iter().map(|name: &String| value(name).unwrap_or_default()).collect();
-        [vec![cell.status.as_str().into(), cell.name.clone()], values, vec![wording::result(cell)]]
-            .concat()
-    };
-    let rows = cells.into_iter().map(|cell| (cell, row(cell))).collect();
-    ([vec!["status".into(), "cell".into()], labels, vec!["result".into()]].concat(), rows)
+
+    fn header(&self) -> Vec<String> {
+        let mut header = vec!["status".into(), "cell".into()];
+        header.extend(self.labels.iter().copied().cloned());
+        header.push("result".into());
+        header
+    }
+
+    fn row(&self, cell: &CellResult) -> Vec<String> {
+        let mut row = vec![cell.status.as_str().into(), cell.name.clone()];
+        for &label in &self.labels {
+            let own = cell.labels.iter().find(|(name, _)| name == label);
+            row.push(own.map(|(_, value)| value.clone()).unwrap_or_default());
+        }
+        row.push(wording::result(cell));
+        row
+    }
 }
 
 /// Renders the cells, the findings and the tally for a terminal.
 pub fn terminal(triage: &Triage<'_>) -> String {
-    let (header, rows) = table(triage);
-    let cells: Vec<_> = [header].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
-    let findings =
-        current_findings(triage).map(|f| [f.state.as_str().into(), wording::finding_line(f)]);
-    let findings: Vec<_> = findings.chain(remarks(triage)).map(Vec::from).collect();
-    format!(
-        "{}\n{} {}\n",
-        text_table(&cells),
-        text_table(&findings),
-        wording::headline(triage.latest)
-    )
+    let table = CellTable::new(triage.latest);
+    let mut cells = vec![table.header()];
+    cells.extend(table.cells.iter().map(|cell| table.row(cell)));
+    let mut notes = Vec::new();
+    for finding in current_findings(triage) {
+        notes.push(vec![finding.state.as_str().into(), wording::finding_line(finding)]);
+    }
+    notes.extend(remarks(triage).into_iter().map(Vec::from));
+    format!("{}\n{} {}\n", text_table(&cells), text_table(&notes), wording::headline(triage.latest))
 }
 
 /// Renders the same as Markdown, with links relative to the night's directory.
@@ -92,15 +120,16 @@ pub fn markdown(triage: &Triage<'_>) -> String {
             escape(&wording::finding_line(finding))
         );
     }
-    let (header, rows) = table(triage);
+    let table = CellTable::new(triage.latest);
+    let header = table.header();
     let escaped = |row: &[String]| row.iter().map(|text| escape(text)).collect::<Vec<_>>();
     text += &format!(
         "\n| {} | about |\n|{}\n",
         escaped(&header).join(" | "),
         "---|".repeat(header.len() + 1)
     );
-    for (cell, row) in rows {
-        let mut row = escaped(&row);
+    for cell in &table.cells {
+        let mut row = escaped(&table.row(cell));
         if let Some(link) = wording::local_link(triage.latest, cell) {
             row[1] = format!("[{}]({link})", row[1]);
         }
@@ -110,8 +139,12 @@ pub fn markdown(triage: &Triage<'_>) -> String {
 }
 
 fn escape(text: &str) -> String {
-    let text = text.replace(char::is_control, " ");
-    text.chars()
-        .flat_map(|c| "\\`*[]<>|&~".contains(c).then_some('\\').into_iter().chain([c]))
-        .collect()
+    let mut escaped = String::new();
+    for character in text.replace(char::is_control, " ").chars() {
+        if "\\`*[]<>|&~".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
 }

@@ -15,7 +15,7 @@ use crate::HitRate;
 /// The name of the file that holds a [`Scorecard`].
 pub const SCORECARD_FILE: &str = "scorecard.json";
 /// The schema version of `scorecard.json` that this build writes.
-pub const SCORECARD_SCHEMA: u32 = 4;
+pub const SCORECARD_SCHEMA: u32 = 5;
 
 /// The result of `deposed validate` for one version of one store.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -111,7 +111,8 @@ impl Script {
             ["/opt/deposed", "run", "--run-dir", "/srv/x", "my store"].map(Into::into).into();
         plan.system.name = "store".into();
         plan.system.version = Some("3.0".into());
-        let (quote, source) = ("Commits are durable".into(), "https://example.com/docs".into());
+        let quote = "Commits are durable".into();
+        let source = "https://example.com/docs".into();
         plan.system.claims = vec![Claim { subject: "durability".into(), quote, source }];
         plan.workload.name = workload.into();
         plan.workload.guarantees = vec![Guarantee::Durability, Guarantee::LinearizableReads];

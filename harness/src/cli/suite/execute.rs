@@ -40,7 +40,7 @@ pub(super) struct ExecuteArgs {
     /// Stop after this time, and leave the remaining cells for the next execution [default: the suite's]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     budget: Option<Duration>,
-    /// The least impact of a finding that fails a cell and is posted; all are reported
+    /// The least impact of a finding that fails a cell; all are reported and posted
     #[arg(long, value_name = "safety|availability|any", default_value = "any")]
     fail_on: FailOn,
     #[command(flatten)]

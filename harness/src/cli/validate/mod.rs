@@ -37,8 +37,9 @@ const USUAL_JOBS_PER_CORE: f64 = 1.5;
 
 /// Search for a store's bugs, knowing nothing but its description.
 ///
-/// Runs each workload alone, and then all at once through a baseline of faults that outlast the store's timers, through a
-/// table of the store's crash points, and through walks of faults in quick succession or overlapping.
+/// Runs each workload alone, and then all at once through a baseline of faults that outlast the
+/// store's timers, through a table of the store's crash points, through storms, and through walks
+/// of faults in quick succession or overlapping.
 /// Findings are repeated and reduced, and the result is a scorecard on one page.
 ///
 ///   deposed validate etcd
@@ -326,9 +327,10 @@ impl Args {
         }
         ValidationDir::latest(results, &plan).ok_or_else(|| {
             Failure::nothing_selected(anyhow!(
-                "nothing to resume: {} has no validation of {} with this description, build and settings",
+                "nothing to resume: {} has no validation of {} with this description, build and settings{}",
                 results.display(),
-                plan.system.name
+                plan.system.name,
+                ValidationDir::remark_on_unreadable(results, &plan)
             ))
         })
     }

@@ -47,7 +47,10 @@ pub(super) async fn try_all(deployment: &Deployment, may_wipe: bool, events: &Ev
     let has_rejoin = |one: &Service| one.rejoin.is_some() || !one.rejoin_on_peer.is_empty();
     let declares_return =
         system.membership().is_some() || system.services(remote.node()).iter().any(has_rejoin);
-    let mut ways = vec![("restart", Return::Restart)];
+    let mut ways = Vec::new();
+    if allows("kill") {
+        ways.push(("restart", Return::Restart));
+    }
     if declares_return && replicas.len() < REPLICAS_MIN {
         events
             .warn("`rejoin` and [membership] were not tried: that needs three replicas".to_owned());

@@ -1,6 +1,10 @@
 //! Chooses the next trial from the trials so far.
 //!
-//! The [baseline] comes first. After it, each [kind](Kind) of trial gets its [share](SHARES) of the time.
+//! The [baseline] comes first. After it, each [kind](Kind) of trial gets its [share](SHARES) of the time. Near the
+//! end of the budget, the reduction of findings comes first.
+//!
+//! The search keeps no state: its choice follows from the seed, the records of the trials and the time that is left.
+//! So several workers can share one validation, and any of them can die.
 
 mod crash_points;
 mod damage;
@@ -12,7 +16,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_analysis::validation::{CellResult, Column};
-use deposed_checkers::Verdict;
+use deposed_checkers::{Guarantee, Verdict};
+use deposed_core::scenario::Scenario;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
@@ -22,7 +27,7 @@ use super::baseline::{self, BASELINE_PARTS};
 use super::cluster::SizedCluster;
 use super::coverage::Coverage;
 use super::findings::{FindingGroup, group};
-use super::reduction::{REPEATS, investigate};
+use super::reduction::{Investigation, REPEATS, investigate};
 use super::remedy::{self, Remedy};
 use super::scorecard;
 use super::store::{Store, StoreWorkload};
@@ -61,14 +66,20 @@ const SEARCH_UNTIL: f64 = 0.8;
 const BASELINE_TRIES: usize = 2;
 /// The number of times that the experiments which led to a stall are played again.
 const STALL_ROUNDS: usize = 8;
-/// The length of the trial without faults, in long faults, each of which outlasts a lease; and its least.
-const TIMERS_TIME: (u32, Duration) = (10, Duration::from_secs(60));
+/// The length of the trial without faults, in long faults, each of which outlasts a lease.
+const TIMERS_LONG_FAULTS: u32 = 10;
+/// The least length of that trial.
+const TIMERS_TIME_MIN: Duration = Duration::from_secs(60);
 /// The least number of keys that each workload uses at once in that trial.
 const TIMED_KEYS: usize = 21;
-/// The bounds of the length of a trial under a full load. No trial is shorter.
-const FULL_LOAD_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));
-/// The bounds of the operations per second in other trials.
-const RATE: (f64, f64) = (60.0, 240.0);
+/// The least length of any trial.
+const TRIAL_TIME_MIN: Duration = Duration::from_secs(5);
+/// The greatest length of a trial under a full load.
+const FULL_LOAD_TIME_MAX: Duration = Duration::from_secs(15);
+/// The least operations per second in other trials.
+const RATE_MIN: f64 = 60.0;
+/// The most operations per second in other trials.
+const RATE_MAX: f64 = 240.0;
 /// The time that a trial needs besides its workload, until some have shown it.
 const OVERHEAD: Duration = Duration::from_secs(4);
 
@@ -116,23 +127,29 @@ impl<'a> Search<'a> {
         // What keeps recurring cannot be avoided, or not yet. It must not end every trial.
         let goes_on = findings.iter().any(|finding| finding.occurrences_in_search() > 1);
         let time_left = self.remaining.saturating_sub(self.overhead());
-        self.kinds_in_turn().into_iter().find_map(|kind| {
-            let mut trial = match kind {
-                Kind::Reduction => return self.reduction(&findings),
-                _ if time_left < FULL_LOAD_TIME.0 => return None,
-                Kind::Stall => return self.repeat_stall(time_left),
-                Kind::FullLoad => return Some(self.full_load(avoided, time_left, rng)),
+        for kind in self.kinds_in_turn() {
+            let trial = match kind {
+                Kind::Reduction => self.reduction(&findings),
+                _ if time_left < TRIAL_TIME_MIN => None,
+                Kind::Stall => self.repeat_stall(time_left),
+                Kind::FullLoad => Some(self.full_load(avoided, time_left, rng)),
                 Kind::Baseline => self.baseline(avoided, time_left, rng),
                 Kind::CrashPoints => self.crash_points(avoided, time_left, rng),
                 Kind::Walk => Some(self.walk(avoided, time_left, rng)),
                 Kind::Storms => self.storms(avoided, time_left, rng),
                 Kind::Damage => self.damage(avoided, time_left, rng),
-            }?;
+            };
+            let Some(mut trial) = trial else { continue };
+            // These repeat an earlier trial, or are about the load itself.
+            if matches!(kind, Kind::Reduction | Kind::Stall | Kind::FullLoad) {
+                return Some(trial);
+            }
             if trial.purpose != Purpose::Contention {
                 self.share_load(&mut trial.config);
             }
-            Some(Trial { goes_on, ..trial })
-        })
+            return Some(Trial { goes_on, ..trial });
+        }
+        None
     }
 
     /// Returns the kinds of trial that are wanted, the most urgent first.
@@ -140,8 +157,10 @@ impl<'a> Search<'a> {
         let used = self.budget.saturating_sub(self.remaining);
         let first = if used < self.baseline_time() {
             Some(Kind::Baseline)
+        } else if used > self.budget.mul_f64(SEARCH_UNTIL) {
+            Some(Kind::Reduction)
         } else {
-            (used > self.budget.mul_f64(SEARCH_UNTIL)).then_some(Kind::Reduction)
+            None
         };
         let mut kinds = Vec::from(SHARES);
         kinds.retain(|&(kind, _)| match self.focus {
@@ -150,7 +169,8 @@ impl<'a> Search<'a> {
             Some(Focus::CrashPoints) => matches!(kind, Kind::Reduction | Kind::CrashPoints),
         });
         kinds.sort_by_cached_key(|&(kind, share)| {
-            (Some(kind) != first, self.spent(|trial| trial.purpose.kind() == kind).div_f64(share))
+            let spent = self.spent(|trial| trial.purpose.kind() == kind);
+            (Some(kind) != first, spent.div_f64(share))
         });
         kinds.into_iter().map(|(kind, _)| kind).collect()
     }
@@ -191,27 +211,31 @@ impl<'a> Search<'a> {
         if let Some(trial) = self.contention(&coverage, most, rng) {
             return Some(trial);
         }
-        let is_open = |name: &String| self.is_open(&coverage, name);
-        let open = baseline::trials(self.store, cluster).into_iter().find_map(|(variant, all)| {
-            let named = all
-                .into_iter()
-                .map(|experiment| (format!("{}: {}", variant.name, experiment.name()), experiment));
-            let open = Vec::from_iter(named.filter(|(name, _)| is_open(name)));
-            (!open.is_empty()).then_some((variant, open))
-        });
+        let mut open = None;
+        for (variant, all) in baseline::trials(self.store, cluster) {
+            let mut experiments = Vec::new();
+            for experiment in all {
+                let name = format!("{}: {}", variant.name, experiment.name());
+                if self.is_open(&coverage, &name) {
+                    experiments.push((name, experiment));
+                }
+            }
+            if !experiments.is_empty() {
+                open = Some((variant, experiments));
+                break;
+            }
+        }
         let Some((variant, mut experiments)) = open else { return self.timers(avoided, most, rng) };
+
         let room = most.min(self.budget / BASELINE_PARTS);
         let estimate =
             fit(&mut experiments, |(_, experiment)| experiment.time(timers), room, most)?;
-        let sized = self
-            .store
-            .clusters
-            .iter()
-            .find(|other| other.nodes == variant.nodes)?
-            .usable(self.records);
-        let probing = self.store.probes.families_beyond(&experiments[0].1.ends(self.store));
+        let sized = self.store.clusters.iter().find(|other| other.nodes == variant.nodes)?;
+        let (_, first) = &experiments[0];
+        let probing = self.store.probes.families_beyond(&first.ends(self.store));
+        let left_out = &avoided.families | &probing;
         let walk =
-            walk::baseline(&sized, timers, &experiments, &(&avoided.families | &probing), rng);
+            walk::baseline(&sized.usable(self.records), timers, &experiments, &left_out, rng);
         let config = TrialConfig {
             workloads: self.filtered(variant.workloads, &avoided.workloads, rng),
             settings: variant.settings,
@@ -233,7 +257,7 @@ impl<'a> Search<'a> {
         let names = timed.iter().map(|workload| workload.name.clone()).collect();
         let workloads = self.filtered(names, &avoided.workloads, rng);
         timed.retain(|workload| workloads.contains(&workload.name));
-        let time = (self.store.timers.long() * TIMERS_TIME.0).max(TIMERS_TIME.1);
+        let time = (self.store.timers.long() * TIMERS_LONG_FAULTS).max(TIMERS_TIME_MIN);
         if timed.is_empty() || time > most || self.records.iter().any(is_done) {
             return None;
         }
@@ -244,7 +268,7 @@ impl<'a> Search<'a> {
             settings: self.store.stress.clone(),
             nodes,
             concurrency: clients_per_key * TIMED_KEYS.next_multiple_of(nodes),
-            rate: Some(RATE.1),
+            rate: Some(RATE_MAX),
             time: Duration::from_secs(time.as_secs()),
             ..TrialConfig::default()
         };
@@ -255,84 +279,83 @@ impl<'a> Search<'a> {
     fn fixed_steps(&self, estimate: Duration, most: Duration, rng: &mut ChaCha8Rng) -> TrialConfig {
         TrialConfig {
             nodes: self.store.clusters[0].nodes,
-            rate: Some(log_uniform(rng, RATE.0, RATE.1).round()),
+            rate: Some(log_uniform(rng, RATE_MIN, RATE_MAX).round()),
             // This limit is for a store that recovers slowly.
             time: Duration::from_secs((estimate * 3).min(most).as_secs()),
             ..TrialConfig::default()
         }
     }
 
-    /// The next reduction trial of the worst finding, or of the one among those that has had the fewest. Its
-    /// remedy is tried when the reduction has ended, or has no time to go on.
+    /// The next reduction trial of the worst finding, or of the one among those that has had the fewest.
     fn reduction(&self, findings: &[FindingGroup<'_>]) -> Option<Trial> {
-        let open = findings.iter().filter_map(|finding| {
-            let open = investigate(finding, self.records, self.store);
-            let turn = (finding.impact(self.store), open.trials);
-            let remedy = Remedy::of(finding, &open, self.records, self.store)
-                .filter(|_| self.focus.is_none())
-                .and_then(|remedy| remedy.next());
-            if open.reduction.next.is_none() {
-                return Some((turn, remedy?));
+        let mut candidates = Vec::new();
+        for finding in findings {
+            let investigation = investigate(finding, self.records, self.store);
+            let turn = (finding.impact(self.store), investigation.trials);
+            if let Some(trial) = self.next_step(finding, investigation)
+                && trial.estimate + self.overhead() <= self.remaining
+            {
+                candidates.push((turn, trial));
             }
-            let next = open.next?;
-            // A simplification counts only once it has been repeated, and a remedy needs its time too.
-            let runs = REPEATS + if remedy.is_some() { remedy::RUNS } else { 0 };
-            let has_time = (next.estimate + self.overhead()) * (runs as u32) < self.remaining;
-            Some((turn, if has_time { next } else { open.confirmation.or(remedy)? }))
-        });
-        let fitting = open.filter(|(_, trial)| trial.estimate + self.overhead() <= self.remaining);
-        fitting.min_by_key(|(turn, _)| *turn).map(|(_, trial)| trial)
+        }
+        let (_, trial) = candidates.into_iter().min_by_key(|&(turn, _)| turn)?;
+        Some(trial)
+    }
+
+    /// The next trial for one finding. Its remedy is tried when the reduction has ended, or has no time to go on.
+    fn next_step(
+        &self,
+        finding: &FindingGroup<'_>,
+        investigation: Investigation<'_>,
+    ) -> Option<Trial> {
+        let remedy = match Remedy::of(finding, &investigation, self.records, self.store) {
+            Some(remedy) if self.focus.is_none() => remedy.next(),
+            _ => None,
+        };
+        if investigation.reduction.next.is_none() {
+            return remedy;
+        }
+        let simplification = investigation.next?;
+        // A simplification counts only once it has been repeated, and a remedy needs its time too.
+        let runs = REPEATS + if remedy.is_some() { remedy::RUNS } else { 0 };
+        if (simplification.estimate + self.overhead()) * (runs as u32) < self.remaining {
+            return Some(simplification);
+        }
+        investigation.confirmation.or(remedy)
     }
 
     /// A stall of progress is a violation only if it recurs, and a walk rarely does the same twice.
     /// So this one plays the experiments that led to a single stall again and again.
     fn repeat_stall(&self, most: Duration) -> Option<Trial> {
-        let is_open = |record: &&Record| {
-            let again = Purpose::Stall { trial: record.number };
-            matches!(
+        for record in self.records {
+            let purpose = Purpose::Stall { trial: record.number };
+            let has_searched = matches!(
                 record.trial.purpose,
                 Purpose::Baseline | Purpose::CrashPoints | Purpose::Walk | Purpose::Storms
-            ) && record.violations().next().is_none()
-                && self.trials().all(|trial| trial.purpose != again)
-        };
-        self.records.iter().filter(is_open).find_map(|record| {
-            let played = record.played()?;
-            let time_ms = record.checked_run()?.single_stall_ms?;
-            let stalled = played.experiment_at(time_ms);
-            let scenario = played
-                .within(stalled.saturating_sub(1)..stalled + 1, None)?
-                .repeated(STALL_ROUNDS)?;
-            let mut config = record.trial.config.clone();
+            );
+            let has_violation = record.violations().next().is_some();
+            if !has_searched || has_violation || self.trials().any(|trial| trial.purpose == purpose)
+            {
+                continue;
+            }
+            let Some(scenario) = stall_repeated(record) else { continue };
+            let time = Duration::from_secs((record.trial.config.time * 2).min(most).as_secs());
+            let mut config = TrialConfig { time, ..record.trial.config.clone() };
             config.faults.scenario = Some(scenario);
-            config.time = Duration::from_secs((config.time * 2).min(most).as_secs());
-            let time = config.time;
-            Some(Trial::new(Purpose::Stall { trial: record.number }, config, time))
-        })
+            return Some(Trial::new(purpose, config, time));
+        }
+        None
     }
 
     /// A trial at the full rate: first of all workloads together, then of each on its own. Those meet
     /// the store's operations too, since few of a mix's operations are those of any one workload.
     fn full_load(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
         let cluster = &self.store.clusters[0].usable(self.records);
-        let time = (self.budget / 100).clamp(FULL_LOAD_TIME.0, FULL_LOAD_TIME.1).min(most);
+        let time = (self.budget / 100).clamp(TRIAL_TIME_MIN, FULL_LOAD_TIME_MAX).min(most);
         let settings = self.store.stress.clone();
         let nodes = cluster.nodes;
         let mut config = TrialConfig { settings, nodes, time, ..TrialConfig::default() };
-        // Every guarantee has to hold without any fault too. Every other trial may be spent on that.
-        let last = self.trials().filter(|trial| trial.purpose == Purpose::FullLoad).last();
-        let scope = scorecard::scope(self.store, [Column::NoFaults].into(), self.earlier);
-        let table = scorecard::table(self.store, &scope, self.records);
-        let is_open = |workload: &&StoreWorkload| {
-            let cell = |&guarantee| table.cell(guarantee, Column::NoFaults.title());
-            last.is_none()
-                || workload.guarantees.iter().any(|promised| {
-                    matches!(cell(promised), Some(CellResult::NotChallenged { .. }))
-                })
-        };
-        let open = self.store.workloads.iter().filter(is_open).choose(rng);
-        let open = open.filter(|_| last.is_none_or(|previous| previous.config.concurrency > 0));
-        let mut groups = self.store.groups().into_iter();
-        if let Some(group) = open.and_then(|open| groups.find(|group| group.contains(&open.name))) {
+        if let Some(group) = self.group_without_faults(rng) {
             config.workloads = self.filtered(group, &avoided.workloads, rng);
         } else {
             (config.workloads, config.concurrency) =
@@ -344,6 +367,28 @@ impl<'a> Search<'a> {
         Trial::new(Purpose::FullLoad, config, time)
     }
 
+    /// Draws a group of workloads with a guarantee that has not been challenged without faults, since each has to hold
+    /// there too. At most every other trial at the full rate is spent on that.
+    fn group_without_faults(&self, rng: &mut ChaCha8Rng) -> Option<Vec<String>> {
+        let previous = self.trials().filter(|trial| trial.purpose == Purpose::FullLoad).last();
+        let scope = scorecard::scope(self.store, [Column::NoFaults].into(), self.earlier);
+        let table = scorecard::table(self.store, &scope, self.records);
+        let is_unchallenged = |&guarantee: &Guarantee| {
+            let cell = table.cell(guarantee, Column::NoFaults.title());
+            matches!(cell, Some(CellResult::NotChallenged { .. }))
+        };
+        let is_open = |workload: &&StoreWorkload| {
+            previous.is_none() || workload.guarantees.iter().any(is_unchallenged)
+        };
+        let workload = self.store.workloads.iter().filter(is_open).choose(rng)?;
+        // Only a trial of a single workload sets its number of clients.
+        let follows_group = previous.is_some_and(|previous| previous.config.concurrency == 0);
+        if follows_group {
+            return None;
+        }
+        self.store.groups().into_iter().find(|group| group.contains(&workload.name))
+    }
+
     /// A group of workloads, mostly without those that would spoil the trial for the others.
     fn filtered(
         &self,
@@ -352,12 +397,14 @@ impl<'a> Search<'a> {
         rng: &mut ChaCha8Rng,
     ) -> Vec<String> {
         let mut kept = Vec::new();
-        for workload in
-            self.store.workloads.iter().filter(|workload| group.contains(&workload.name))
-        {
-            let spoils = avoided.contains(&workload.name)
-                || self.was_undecided(workload) && rng.random_ratio(4, 5);
-            kept.extend((!spoils).then(|| workload.name.clone()));
+        for workload in &self.store.workloads {
+            if !group.contains(&workload.name) || avoided.contains(&workload.name) {
+                continue;
+            }
+            let sits_out = self.was_undecided(workload) && rng.random_ratio(4, 5);
+            if !sits_out {
+                kept.push(workload.name.clone());
+            }
         }
         if kept.is_empty() { group } else { kept }
     }
@@ -423,6 +470,13 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Returns a scenario that repeats the experiment in which a trial stalled once, together with the one before it.
+fn stall_repeated(record: &Record) -> Option<Scenario> {
+    let played = record.played()?;
+    let stalled = played.experiment_at(record.checked_run()?.single_stall_ms?);
+    played.within(stalled.saturating_sub(1)..stalled + 1, None)?.repeated(STALL_ROUNDS)
+}
+
 /// Keeps the first of some experiments, and as many more as fit into `room`. Returns their time, or `None`
 /// if there is none or the first takes longer than `most`.
 fn fit<T>(
@@ -434,7 +488,8 @@ fn fit<T>(
     let mut total = time(experiments.first()?);
     let mut count = 1;
     while let Some(next) = experiments.get(count).map(&time).filter(|&next| total + next <= room) {
-        (total, count) = (total + next, count + 1);
+        total += next;
+        count += 1;
     }
     experiments.truncate(count);
     (total <= most).then_some(total)

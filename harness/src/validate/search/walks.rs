@@ -12,7 +12,7 @@ use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
-use super::{RATE, Search};
+use super::{RATE_MAX, RATE_MIN, Search};
 use crate::shrink::TrialConfig;
 use crate::validate::avoidance::Avoidance;
 use crate::validate::baseline::LongFault;
@@ -96,7 +96,7 @@ impl<'a> Search<'a> {
             nodes: cluster.nodes,
             faults: walk.faults,
             concurrency,
-            rate: Some(log_uniform(rng, RATE.0, RATE.1).round()),
+            rate: Some(log_uniform(rng, RATE_MIN, RATE_MAX).round()),
             time: time_limit,
         };
         Trial { credits: walk.credits, ..Trial::new(Purpose::Walk, config, time) }

@@ -125,7 +125,8 @@ impl FileChoice {
 
     /// Draws one of some relative paths, and returns it with its kind.
     fn draw(&self, files: Vec<PathBuf>, pattern: &str, rng: &mut Rng) -> Option<(PathBuf, String)> {
-        let (pattern, mut kinds) = (WildMatch::new(pattern), BTreeMap::<_, Vec<_>>::new());
+        let pattern = WildMatch::new(pattern);
+        let mut kinds = BTreeMap::<_, Vec<_>>::new();
         for file in files.into_iter().filter(|file| !self.spares(file)) {
             let path = file.to_string_lossy();
             // A kind must be usable in the specification of a fault, where these separate the parts.

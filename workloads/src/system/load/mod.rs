@@ -175,7 +175,8 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         attached: file.is_attached(),
         allow_data_loss: options.allow_data_loss,
     };
-    let (faults, membership) = (faults::declare(file), faults::declare_membership(file));
+    let faults = faults::declare(file);
+    let membership = faults::declare_membership(file);
     let recovery_procedure = faults::declare_recovery(file);
     SystemSummary { info, options: file.options.clone(), faults, membership, recovery_procedure }
 }

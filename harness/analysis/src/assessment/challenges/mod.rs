@@ -82,7 +82,8 @@ impl<'a> Scene<'a> {
             return GuaranteeStatus::not_tested(gap, self.is_required(guarantee));
         }
 
-        let (mut challenges, mut missed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        let mut challenges = BTreeMap::<_, Vec<_>>::new();
+        let mut missed = BTreeMap::new();
         for window in &self.windows {
             let Some(fault) = window.fault else { continue };
             if !Column::of(window.family, !fault.hits().is_empty()).can_challenge(guarantee) {

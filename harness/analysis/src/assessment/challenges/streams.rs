@@ -4,17 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use deposed_checkers::late_commits;
 use deposed_core::{Answer, Function};
-use deposed_history::{Call, History, ListRef, ValueRef};
+use deposed_history::{Call, History, ValueRef};
 
 use super::accesses::Accesses;
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, require};
 use crate::Interval;
-
-/// Returns the steps with one name in the value of an operation.
-fn steps<'h>(value: ValueRef<'h>, name: &'h str) -> impl Iterator<Item = ListRef<'h>> {
-    let all = value.as_list().into_iter().flat_map(ListRef::iter).filter_map(ValueRef::as_list);
-    all.filter(move |step| step.get(0).and_then(ValueRef::as_str) == Some(name))
-}
+use crate::service::steps;
 
 /// Returns whether all writes among some accesses are sends to a stream.
 pub(super) fn are_all_sends(accesses: &Accesses<'_>) -> bool {

@@ -36,39 +36,65 @@ impl Period<'_> {
 /// Returns the periods of a run, in order.
 pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
     let faults = injections(calls.history);
-    let nodes = &calls.plan.cluster.nodes;
-    let moments = faults
-        .iter()
-        .flat_map(|fault| [Some(fault.begin), fault.applied, fault.heal, fault.healed]);
-    let mut changes = BTreeSet::from_iter(moments.flatten().map(|moment| moment.time));
-    changes.extend(calls.record.deaths.iter().map(|death| death.at.from_ns.max(0) as u64));
-    changes.extend([0, calls.final_start]);
-    let changes = Vec::from_iter(changes.range(..=calls.final_start).copied());
-    let period = |ends: &[u64]| {
+    let mut periods = Vec::new();
+    for ends in changes(calls, &faults).windows(2) {
         let time = Interval { from: ends[0], to: ends[1] };
-        let mut absent = BTreeSet::new();
-        for fault in
-            faults.iter().filter(|fault| fault.begin.time < time.to && time.from < end(fault))
-        {
-            let is_in_effect = fault.effect() == Effect::Proven
-                && fault.applied.is_some_and(|applied| applied.time <= time.from)
-                && fault.heal.is_none_or(|heal| time.to <= heal.time);
-            if !is_in_effect || fault.absent_nodes().is_empty() {
-                return None;
+        let Some(kept_out) = nodes_kept_out(&faults, time) else { continue };
+        let mut period = Period { time, absent: BTreeSet::new(), unhealthy: BTreeSet::new() };
+        for node in calls.plan.cluster.nodes.iter().map(|node| &*node.name) {
+            let is_absent = kept_out.contains(node);
+            if is_absent {
+                period.absent.insert(node);
             }
-            absent.extend(fault.absent_nodes());
+            if is_absent || is_unsound(calls, node, time) {
+                period.unhealthy.insert(node);
+            }
         }
-        let names = || nodes.iter().map(|node| &*node.name);
-        let absent = BTreeSet::from_iter(names().filter(|node| absent.contains(node)));
-        let is_unhealthy = |node: &&str| absent.contains(node) || is_unsound(calls, node, time);
-        let unhealthy = BTreeSet::from_iter(names().filter(is_unhealthy));
-        // Nothing says that the replicas can do without a coordinator or a shared volume.
-        let helpers = &calls.plan.cluster.helpers;
-        let has_helpers = helpers.iter().all(|node| !unhealthy.contains(node.as_str()));
-        let has_majority = 2 * unhealthy.len() < nodes.len() - helpers.len();
-        (has_helpers && has_majority).then_some(Period { time, absent, unhealthy })
-    };
-    changes.windows(2).filter_map(period).collect()
+        if can_serve(calls, &period.unhealthy) {
+            periods.push(period);
+        }
+    }
+    periods
+}
+
+/// Returns the times at which the health of a node may have changed, in order, with both ends of the load phase.
+fn changes(calls: &Calls<'_>, faults: &[Injection]) -> Vec<u64> {
+    let mut times = BTreeSet::from([0, calls.final_start]);
+    for fault in faults {
+        let moments = [Some(fault.begin), fault.applied, fault.heal, fault.healed];
+        times.extend(moments.into_iter().flatten().map(|moment| moment.time));
+    }
+    times.extend(calls.record.deaths.iter().map(|death| death.at.from_ns.max(0) as u64));
+    times.range(..=calls.final_start).copied().collect()
+}
+
+/// Returns the nodes that outages kept out of the cluster for a whole interval. Returns `None` if the interval has
+/// another kind of fault, or one that is just being applied or healed.
+fn nodes_kept_out(faults: &[Injection], time: Interval) -> Option<BTreeSet<&str>> {
+    let mut nodes = BTreeSet::new();
+    for fault in faults {
+        let overlaps = fault.begin.time < time.to && time.from < end(fault);
+        if !overlaps {
+            continue;
+        }
+        let is_in_effect = fault.effect() == Effect::Proven
+            && fault.applied.is_some_and(|applied| applied.time <= time.from)
+            && fault.heal.is_none_or(|heal| time.to <= heal.time);
+        if !is_in_effect || fault.absent_nodes().is_empty() {
+            return None;
+        }
+        nodes.extend(fault.absent_nodes());
+    }
+    Some(nodes)
+}
+
+/// Returns whether a correct store can do without some nodes.
+fn can_serve(calls: &Calls<'_>, unhealthy: &BTreeSet<&str>) -> bool {
+    let cluster = &calls.plan.cluster;
+    // Nothing says that the replicas can do without a coordinator or a shared volume.
+    let has_helpers = cluster.helpers.iter().all(|node| !unhealthy.contains(node.as_str()));
+    let replicas = cluster.nodes.len() - cluster.helpers.len();
+    has_helpers && 2 * unhealthy.len() < replicas
 }
 
 /// Returns the time after which a fault was certainly gone. A trigger that never fired has no
