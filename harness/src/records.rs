@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use deposed_analysis::nightly::CellStatus;
 use deposed_checkers::Verdict;
 
+use crate::Registry;
+use crate::analysis::analyze;
+use crate::event::Events;
 use crate::lookup::find_run;
 use crate::run_dir::RunDir;
 use crate::suite::attempt::summarize;
@@ -68,5 +71,20 @@ fn a_run_that_is_too_new_or_too_old_is_named_when_a_finding_is_not_found() {
         fs::write(path.join("results.json"), text).unwrap();
         let error = find_run(results.path(), "0123abcd").unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn a_run_with_a_newer_record_is_not_checked_again() {
+    let sample = RunDir::open(&versions()[0].join("run")).unwrap();
+    for newer in ["run.json", "results.json"] {
+        let copy = tempfile::tempdir().unwrap();
+        for file in fs::read_dir(sample.path()).unwrap().flatten() {
+            fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+        }
+        fs::write(copy.path().join(newer), r#"{"schema":999}"#).unwrap();
+        let run = RunDir::open(copy.path()).unwrap();
+        let checked = analyze(&run, run.plan().unwrap(), &Registry::builtin(), &Events::new(drop));
+        assert!(checked.is_err_and(|error| error.to_string().contains("needs a newer version")));
     }
 }

@@ -81,6 +81,7 @@ pub fn analyze(
             dir.path().display()
         )));
     }
+    dir.ensure_not_newer()?;
     if dir.record().is_ok_and(|record| record.has_lost_claim) {
         return Err(Failure::infrastructure(anyhow!(
             "{}: somebody else claimed the nodes during this run, so its history says nothing about the store",
@@ -150,6 +151,7 @@ impl Analyzed {
                 "the run has not been checked; run `deposed check {path}`"
             )));
         }
+        dir.ensure_not_newer()?;
         let results = dir.results()?;
         Ok(Self {
             dir: dir.clone(),

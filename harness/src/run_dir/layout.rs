@@ -17,7 +17,7 @@ use super::atomic_write::write_atomically;
 use super::compress::compress;
 use super::confine::resolve_inside;
 use super::ownership::{self, note_own_file};
-use super::read::{read_plan, read_record};
+use super::read::{ensure_not_newer, read_plan, read_record};
 use crate::Failure;
 
 /// The default directory for runs.
@@ -243,6 +243,20 @@ impl RunDir {
     /// If the run has not been checked, or the file is malformed.
     pub fn results(&self) -> Result<Results, Failure> {
         read_record(&self.input("results.json")?, deposed_analysis::RESULTS_SCHEMA)
+    }
+
+    /// Refuses a run with records of a later version, which must be neither taken for missing nor overwritten.
+    pub(crate) fn ensure_not_newer(&self) -> Result<(), Failure> {
+        let records = [
+            ("run.json", deposed_analysis::RUN_SCHEMA),
+            ("results.json", deposed_analysis::RESULTS_SCHEMA),
+        ];
+        for (name, current) in records {
+            if let Ok(path) = self.input(name) {
+                ensure_not_newer(&path, current)?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes a file atomically.

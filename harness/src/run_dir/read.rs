@@ -22,19 +22,33 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> 
 /// Reads a JSON file with a field `schema`, of which this build writes the version `current`. A file that is too
 /// new or too old is refused as such. One from before its format had a number has schema 0.
 pub(crate) fn read_record<T: DeserializeOwned>(path: &Path, current: u32) -> Result<T, Failure> {
-    #[derive(Deserialize)]
-    struct Versioned {
-        #[serde(default)]
-        schema: u32,
-    }
     let Versioned { schema } = read_json(path)?;
-    if schema > current {
-        return Err(Failure::usage(anyhow!(
-            "read {}: schema {schema} needs a newer version of deposed; this one reads up to {current}",
-            path.display()
-        )));
-    }
+    refuse_newer(path, schema, current)?;
     read_json(path).map_err(|error| blame_age(error, schema, current))
+}
+
+/// Fails if a record was written by a later version. One that is missing or malformed passes.
+pub(super) fn ensure_not_newer(path: &Path, current: u32) -> Result<(), Failure> {
+    match read_json(path) {
+        Ok(Versioned { schema }) => refuse_newer(path, schema, current),
+        Err(_) => Ok(()),
+    }
+}
+
+#[derive(Deserialize)]
+struct Versioned {
+    #[serde(default)]
+    schema: u32,
+}
+
+fn refuse_newer(path: &Path, schema: u32, current: u32) -> Result<(), Failure> {
+    if schema <= current {
+        return Ok(());
+    }
+    Err(Failure::usage(anyhow!(
+        "read {}: schema {schema} needs a newer version of deposed; this one reads up to {current}",
+        path.display()
+    )))
 }
 
 /// Adds to the error of a reader that the record may be too old, if its schema is not the `current` one.

@@ -274,13 +274,15 @@ impl SuiteDir {
         let deferred: Vec<usize> = read_json(&self.path.join(DEFERRED)).unwrap_or_default();
         let result = |cell: &Cell| {
             let attempts = self.attempts(cell);
-            let Evaluation { mut status, mut detail, unexpected, retries, .. } =
+            let Evaluation { mut status, mut detail, unexpected, retries, last_finder, .. } =
                 self.evaluate_attempts(cell, &attempts);
             if status == CellStatus::NotRun && deferred.contains(&cell.number) {
                 status = CellStatus::Deferred;
                 detail = "left for a later night by the budget".into();
             }
-            let last = self.cell_dir(cell).join(attempts.len().to_string());
+            // A cell that is green despite a finding leads to the run that shows it.
+            let linked = last_finder.filter(|_| status.is_green()).unwrap_or(attempts.len());
+            let last = self.cell_dir(cell).join(linked.to_string());
             let file =
                 [last.join("report.html"), last.join("scorecard.html"), last.with_extension("log")]
                     .into_iter()

@@ -49,8 +49,10 @@ pub(crate) struct Expectation {
 pub(crate) struct Evaluation {
     pub(crate) status: CellStatus,
     pub(crate) detail: String,
-    /// The anomalies that the last attempt should not have found.
+    /// The anomalies that the attempts should not have found. A retry erases none, however mild.
     pub(crate) unexpected: Vec<FindingRecord>,
+    /// The number of the last attempt that found any, from 1.
+    pub(crate) last_finder: Option<usize>,
     /// The outcomes of the attempts that had to be repeated.
     pub(crate) retries: Vec<String>,
     /// Whether no further attempt is due.
@@ -235,6 +237,7 @@ impl Expectation {
     ) -> Evaluation {
         let mut state = Evaluation { detail: "never started".into(), ..Evaluation::default() };
         let mut cut_off = 0;
+        let mut worst = CellStatus::Passed;
         for (index, attempt) in attempts.iter().enumerate() {
             // Trying another seed after a miss is no retry.
             if index > 0 && state.status != CellStatus::Missed {
@@ -242,12 +245,16 @@ impl Expectation {
             }
 
             // A violation or a broken bound stands however the run ended, and no retry may replace it.
-            let mut worst = CellStatus::Passed;
-            state.unexpected.clear();
             if let Some(run) = &attempt.run {
-                state.unexpected = self.unexpected(run);
-                let statuses = state.unexpected.iter().map(|finding| status_of(finding, run));
-                worst = statuses.max().unwrap_or(CellStatus::Passed);
+                let found = self.unexpected(run);
+                state
+                    .unexpected
+                    .retain(|earlier| found.iter().all(|now| now.signature != earlier.signature));
+                for finding in found {
+                    worst = worst.max(status_of(&finding, run));
+                    state.unexpected.push(finding);
+                    state.last_finder = Some(index + 1);
+                }
                 let failure = match worst {
                     CellStatus::Failed => Some(counts(&state.unexpected)),
                     _ => self.broken_bound(run),
@@ -398,6 +405,7 @@ mod tests {
             ("", "known+a", CellStatus::Failed, true),
             ("", "known+gap", CellStatus::Unknown, true),
             ("", "known+cut", CellStatus::NotRun, false),
+            ("", "mild+hung valid", CellStatus::Tolerated, true),
             ("absent = ['waived']", "waived", CellStatus::Failed, true),
             (canary, "valid", CellStatus::NotRun, false),
             (canary, "valid valid", CellStatus::Missed, true),

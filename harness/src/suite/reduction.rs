@@ -61,6 +61,7 @@ fn reduce(
     ensure!(cluster.is_some() || worker.settings.clusters.is_empty(), "no cluster was free");
 
     let left = time_until(deadline);
+    ensure!(left >= TIME_MIN, "the hosts were not ready in time");
     let mut args = vec![
         "shrink".to_owned(),
         run.display().to_string(),

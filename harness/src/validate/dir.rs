@@ -235,7 +235,10 @@ impl ValidationDir {
     }
 
     fn unreadable(results: &Path, kind: &str, plan: &Plan) -> String {
-        let dirs = children(results.join(kind).join(slug(&plan.system.name)));
+        let entries = fs::read_dir(results.join(kind).join(slug(&plan.system.name)));
+        // A suite's validations are links here, and `latest` is a second link to one of them.
+        let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
+        let dirs = paths.filter(|path| !path.ends_with("latest") && path.join(MANIFEST).exists());
         passed_over(&Vec::from_iter(dirs.filter_map(|path| Self::open(&path).err())))
     }
 

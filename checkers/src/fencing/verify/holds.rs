@@ -4,9 +4,9 @@
 //! nothing can have ended either of them when the second completed. So most of this file lists the ways in
 //! which a grant may end, and rejects the anomaly if any of them is possible:
 //!
-//! - it was released, or a renewal of it failed;
+//! - it was released;
 //! - its holder acquired the lock again;
-//! - it has no lease, and its holder was disconnected;
+//! - it has no lease, and a renewal failed or its holder was disconnected;
 //! - the store logged that it was revoked;
 //! - its lease ran out.
 

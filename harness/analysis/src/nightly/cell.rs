@@ -105,7 +105,7 @@ pub struct CellResult {
     pub status: CellStatus,
     /// A short explanation of the status.
     pub detail: String,
-    /// The findings of the last run that are against the expectation, known issues included.
+    /// The findings of its runs that are against the expectation, known issues included.
     pub unexpected: Vec<FindingRecord>,
     /// By the id of a finding, the reason why its known issue no longer tolerates it.
     pub reopened: BTreeMap<String, String>,

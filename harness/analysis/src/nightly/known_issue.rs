@@ -75,14 +75,16 @@ pub struct Occurrence<'a> {
 }
 
 impl Occurrence<'_> {
-    /// Returns whether the entries of a known-issues file tolerate the occurrence. One that marks the finding as
-    /// fixed overrules the others, which may be older or wider.
+    /// Returns whether the entries of a known-issues file tolerate the occurrence.
     pub fn is_tolerated_by(self, issues: &[KnownIssue]) -> bool {
-        !self.is_marked_fixed_in(issues) && issues.iter().any(|issue| issue.covers(self))
+        issues.iter().any(|issue| issue.covers(self) && !self.overrules(issue, issues))
     }
 
-    pub(super) fn is_marked_fixed_in(self, issues: &[KnownIssue]) -> bool {
-        issues.iter().any(|issue| issue.mark == Mark::Fixed && issue.describes(self))
+    /// Returns whether a mark as fixed overrules an entry, which may be older or wider. One that names its versions
+    /// stays, since a fix in 3.5 leaves the bug in 3.4.
+    pub(super) fn overrules(self, entry: &KnownIssue, issues: &[KnownIssue]) -> bool {
+        entry.versions.is_empty()
+            && issues.iter().any(|issue| issue.mark == Mark::Fixed && issue.describes(self))
     }
 }
 

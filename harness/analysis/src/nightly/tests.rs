@@ -131,6 +131,11 @@ fn a_wider_known_issue_does_not_hide_the_return_of_a_fixed_finding() {
     assert_eq!(statuses(&nights), [CellStatus::Known, CellStatus::Passed, CellStatus::Failed]);
     let returned = &news(&nights)[0];
     assert!(returned.state == FindingState::New && !returned.is_known());
+
+    let in_old_version =
+        [KnownIssue { versions: vec!["1.0".into()], ..both[0].clone() }, both[1].clone()];
+    let nights = play(&[("a", &hit, &in_old_version), ("a", &hit, &in_old_version)]);
+    assert_eq!(statuses(&nights), [CellStatus::Known, CellStatus::Failed]);
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl FindingState {
     }
 }
 
-/// A cell whose last run showed a finding.
+/// A cell that showed a finding.
 #[derive(Debug, Clone, Copy)]
 pub struct Sighting<'a> {
     /// The night.
@@ -344,14 +344,17 @@ fn known_issue<'a>(
     // A night that could not be planned has no known issues.
     let planned = nights.iter().rfind(|night| !night.cells.is_empty())?;
     let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
-    let mut overruled = sighting.cell.reopened.get(&occurrence.found.signature.id()).cloned();
-    if occurrence.is_marked_fixed_in(&planned.known_issues) {
-        overruled = Some("another entry marks it as fixed".into());
-    }
+    let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
+    let objection = |issue: &KnownIssue| {
+        if occurrence.overrules(issue, &planned.known_issues) {
+            return Some("another entry marks it as fixed".into());
+        }
+        issue.exclusion(occurrence).or(reopened.cloned())
+    };
     let entries = planned
         .known_issues
         .iter()
         .filter(|issue| issue.mark != Mark::Fixed && issue.describes(occurrence));
-    let judged = entries.map(|issue| (issue, issue.exclusion(occurrence).or(overruled.clone())));
+    let judged = entries.map(|issue| (issue, objection(issue)));
     judged.min_by_key(|(_, objection)| objection.is_some())
 }
