@@ -160,7 +160,14 @@ impl<'h, R: Copy> Check<'_, 'h, R> {
             // What was seen before now precedes these writes, unless this very transaction wrote it.
             for (key, obligations) in newly_seen {
                 let kept = seen.entry((client, key)).or_default();
-                kept.retain(|obligation| obligation.writer == txn);
+                // A write that the process has yet to make demands nothing of its own transaction, so it
+                // cannot stand in for the others.
+                let is_own_future = |obligation: &Obligation| {
+                    obligation.writer > txn && txns.spans[obligation.writer].client == client
+                };
+                if !obligations.iter().any(is_own_future) {
+                    kept.retain(|obligation| obligation.writer == txn);
+                }
                 kept.extend(obligations);
             }
         }

@@ -269,6 +269,24 @@ fn a_rejected_witness_is_reported_as_a_checker_bug() {
 }
 
 #[test]
+fn a_transaction_has_no_cycle_with_itself() {
+    use super::register_examples::{r, w};
+    let small = SmallHistory::sequential(true, [(0, vec![w(0, 1), r(0, 1), w(0, 2)])]);
+    let [key, value, after] = [0, 1, 2].map(ValueRef::Int);
+    let reasons = [EdgeReason::Missed { key, mop: 1, after }, EdgeReason::ReadFrom { key, value }];
+    let steps = reasons.map(|because| Step { from: Position::FIRST, to: Position::FIRST, because });
+    let forged = Certificate {
+        name: "G-single-item",
+        proof: Proof::Cycle(steps.into()),
+        commit_evidence: Vec::new(),
+    };
+    assert_eq!(
+        analyze(&small, &small.history(), "repeatable-read", &[forged]).verdict,
+        Verdict::Unknown
+    );
+}
+
+#[test]
 fn list_proofs_are_rejected_for_registers() {
     use super::oracle::{Mop, Txn};
     use deposed_history::OpType;

@@ -39,6 +39,13 @@ fn non_monotonic_reads() {
 }
 
 #[test]
+fn a_read_of_the_sessions_own_later_write_does_not_hide_a_read_that_goes_back() {
+    let txns = [vec![w(X, 1)], vec![r(X, 1)], vec![r(X, 2)], vec![r(X, 0), w(X, 2)]];
+    let history = SmallHistory::sequential(false, txns.map(|mops| (0, mops))).history();
+    assert_eq!(check(false, &history, "monotonic-reads").verdict, Verdict::Invalid);
+}
+
+#[test]
 fn a_session_misses_its_own_write() {
     assert_sessions(&[(0, w(X, 1)), (0, r(X, 0))], Verdict::Invalid);
     assert_sessions(&[(0, w(X, 1)), (1, r(X, 0))], Verdict::Valid);

@@ -318,6 +318,7 @@ impl<'h> Raw<'h> {
 
     fn verify_step(&self, certificate: &Certificate<'h>, step: &Step<'h>) -> Result<(), Rejection> {
         let Step { from, to, because } = *step;
+        ensure(from != to, || format!("{from} cannot depend on itself"))?;
         self.verify_committed(certificate, from)?;
         self.verify_committed(certificate, to)?;
         match because {
