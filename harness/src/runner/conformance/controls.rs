@@ -55,25 +55,37 @@ impl Controls<'_> {
 
     /// A write must change the digest.
     async fn digest(&self) -> Outcome {
-        let before = self.digests().await;
-        let marker = self.marker(1).filter(|_| !before.is_empty())?;
-        Some(self.write_changes_digest(&marker, &before).await)
+        let first = self.digests().await;
+        let marker = self.marker(1).filter(|_| !first.is_empty())?;
+        Some(self.write_changes_digest(&marker, first).await)
+    }
+
+    /// Asks again until the replicas at one position give one digest twice in a row, and returns the answers. A
+    /// replica that has just returned may still be applying a change that does not advance its position.
+    async fn settled_digests(
+        &self,
+        mut before: Vec<(u64, String)>,
+    ) -> Result<Vec<(u64, String)>, String> {
+        let deadline = Instant::now() + self.limit();
+        loop {
+            let now = self.digests().await;
+            let Some([one, other]) = differing_digests(&before, &now) else { return Ok(before) };
+            if Instant::now() >= deadline {
+                return Err(format!(
+                    "the digests `{one}` and `{other}` differ at one position, without any fault"
+                ));
+            }
+            before = now;
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     async fn write_changes_digest(
         &self,
         marker: &Marker,
-        before: &[(u64, String)],
+        first: Vec<(u64, String)>,
     ) -> Result<String, String> {
-        for (position, digest) in self.digests().await {
-            if let Some((_, other)) =
-                before.iter().find(|(at, other)| *at == position && *other != digest)
-            {
-                return Err(format!(
-                    "the digests `{other}` and `{digest}` differ at one position, without any fault"
-                ));
-            }
-        }
+        let before = self.settled_digests(first).await?;
         self.write(marker).await?;
         let deadline = Instant::now() + self.limit();
         let is_known =
@@ -287,6 +299,21 @@ impl Controls<'_> {
     fn limit(&self) -> Duration {
         election_limit(&*self.deployment().system)
     }
+}
+
+/// Finds an earlier and a later digest that differ at one position.
+fn differing_digests<'a>(
+    before: &'a [(u64, String)],
+    now: &'a [(u64, String)],
+) -> Option<[&'a str; 2]> {
+    for (position, digest) in now {
+        if let Some((_, earlier)) =
+            before.iter().find(|(at, earlier)| at == position && earlier != digest)
+        {
+            return Some([earlier, digest]);
+        }
+    }
+    None
 }
 
 /// Says what `failover_time` should be, unless the declared one covers a failover that `took` so long.
