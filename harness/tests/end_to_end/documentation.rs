@@ -95,6 +95,7 @@ fn the_other_commands_of_the_readme_run() {
         _,
         _,
         validate,
+        scorecard,
         compare,
         protections,
         new,
@@ -112,6 +113,7 @@ fn the_other_commands_of_the_readme_run() {
     let run_with = |command, flags: &str| sandbox.run(&format!("{} {flags}", arguments(command)));
     run_with(run, &until_writes(100)).exits(0);
     run_with(validate, "--budget 1s --jobs 1").exits(2).prints(&["scorecard.html"]);
+    run_with(scorecard, "--dry-run").exits(0).prints(&["standby"]);
     run_with(compare, "--dry-run").exits(0).prints(&["min-replicas-to-write 1"]);
     run_with(protections, "--dry-run").exits(0).prints(&["without quorum"]);
     run_with(new, "").exits(0);
