@@ -39,6 +39,18 @@ fn doctor_sees_each_instrument_that_does_not_respond() {
     ]);
 }
 
+/// Two rounds within one second agree, and the next second would pass for the effect of a write.
+#[test]
+fn doctor_sees_a_digest_that_changes_by_itself() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, ":", "");
+    let state = "[state]\nposition = 'echo 1'\ndigest = 'echo 1 $(date +%s)'";
+    extend_description(&sandbox, |text| format!("{text}{state}"));
+    let mut doctor = sandbox.deposed("doctor toy --lab-nodes 1");
+    let finished = Finished::of(doctor.env("TMPDIR", sandbox.dir.path()).output().unwrap());
+    finished.exits(3).prints(&["FAIL  digest changes", "differ at one position"]);
+}
+
 #[test]
 fn doctor_passes_the_instruments_of_etcd_and_measures_its_failover() {
     Sandbox::new().run("doctor etcd --lab-nodes 3").exits(0).prints(&[

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use deposed_core::recovery::STABLE_READS;
 use deposed_core::{Client, Instrument, Node, Primary, Remote, ServiceAction, StateDetail};
 use deposed_workloads::client::Marker;
 use futures_util::future::join_all;
@@ -60,24 +61,30 @@ impl Controls<'_> {
         Some(self.write_changes_digest(&marker, first).await)
     }
 
-    /// Asks again until the replicas at one position give one digest twice in a row, and returns the answers. A
-    /// replica that has just returned may still be applying a change that does not advance its position.
+    /// Asks until [`STABLE_READS`] rounds in a row confirm the digests of the round before them, and returns those.
+    /// A replica that has just returned may still be applying a change that does not advance its position.
     async fn settled_digests(
         &self,
         mut before: Vec<(u64, String)>,
     ) -> Result<Vec<(u64, String)>, String> {
         let deadline = Instant::now() + self.limit();
-        loop {
+        let mut confirmations = 0;
+        while confirmations < STABLE_READS {
+            sleep(RETRY_PAUSE).await;
             let now = self.digests().await;
-            let Some([one, other]) = differing_digests(&before, &now) else { return Ok(before) };
+            let Some([one, other]) = differing_digests(&before, &now) else {
+                confirmations += 1;
+                continue;
+            };
             if Instant::now() >= deadline {
                 return Err(format!(
                     "the digests `{one}` and `{other}` differ at one position, without any fault"
                 ));
             }
             before = now;
-            sleep(RETRY_PAUSE).await;
+            confirmations = 0;
         }
+        Ok(before)
     }
 
     async fn write_changes_digest(
