@@ -2,6 +2,8 @@
 //!
 //! The specifications deliberately share no code with the models under test.
 
+use std::collections::BTreeSet;
+
 use crate::random::{self, Random};
 use crate::{Analysis, Budget, Checker, Verdict};
 use deposed_history::{Header, History, Op, OpType, PRECONDITION, Process, Value};
@@ -31,7 +33,7 @@ pub(crate) struct TestCall<O> {
 /// A sequential specification for the oracle.
 pub(crate) trait Spec {
     type Op: Clone + std::fmt::Debug;
-    type State: Clone + PartialEq;
+    type State: Clone + Ord;
 
     fn init(&self) -> Self::State;
 
@@ -175,7 +177,7 @@ pub(crate) fn history<S: Spec>(spec: &S, calls: &[TestCall<S::Op>]) -> History {
 /// Decides linearizability by trying every order.
 pub(crate) fn is_linearizable<S: Spec>(spec: &S, calls: &[TestCall<S::Op>]) -> bool {
     let calls: Vec<&TestCall<S::Op>> = calls.iter().filter(|call| call.end != End::Fail).collect();
-    try_orders(spec, &calls, 0, &spec.init(), &mut Vec::new())
+    try_orders(spec, &calls, 0, &spec.init(), &mut BTreeSet::new())
 }
 
 fn is_optional(end: End) -> bool {
@@ -187,9 +189,10 @@ fn try_orders<S: Spec>(
     calls: &[&TestCall<S::Op>],
     taken: u64,
     state: &S::State,
-    seen: &mut Vec<(u64, S::State)>,
+    seen: &mut BTreeSet<(u64, S::State)>,
 ) -> bool {
-    if seen.iter().any(|known| known.0 == taken && known.1 == *state) {
+    // The search ends at its first success, so every configuration that it meets again has failed.
+    if !seen.insert((taken, state.clone())) {
         return false;
     }
     let left = |at: usize| taken >> at & 1 == 0;
@@ -209,7 +212,6 @@ fn try_orders<S: Spec>(
             return true;
         }
     }
-    seen.push((taken, state.clone()));
     false
 }
 
