@@ -7,9 +7,9 @@ use deposed_core::FaultSpec;
 use deposed_report::comparison::ComparisonReport;
 
 use super::hosts::Hosts;
-use super::validate::TargetArgs;
 use super::validate::jobs::{self, Execution, JobArgs, STILL_RUNNING, relative};
 use super::validate::progress::{self, Progress};
+use super::validate::{TargetArgs, resume};
 use super::values::pair;
 use super::{ResultsArgs, duration, note, out, sudo};
 use crate::analysis::Analyzed;
@@ -193,22 +193,13 @@ impl Args {
         budget: Duration,
     ) -> Result<ValidationDir, Failure> {
         let results = &self.results.results;
-        let mut plan = comparison.plans[0].clone();
         if !self.resume {
+            let mut plan = comparison.plans[0].clone();
             plan.seed = self.seed.unwrap_or(plan.seed);
             return ValidationDir::create_comparison(results, plan, comparison.clone(), budget);
         }
-        let earlier = ValidationDir::latest_comparison(results, comparison);
-        // The figures of one design must all come from one kind of place.
-        let in_same_place =
-            earlier.filter(|dir| dir.manifest.plan.cluster.origin == plan.cluster.origin);
-        in_same_place.ok_or_else(|| {
-            Failure::nothing_selected(anyhow!(
-                "nothing to resume: {} has no comparison with these designs, experiments and hosts{}",
-                results.display(),
-                ValidationDir::remark_on_unreadable_comparisons(results, &plan)
-            ))
-        })
+        let newest = ValidationDir::latest_comparison(results, comparison);
+        resume(newest, results, "comparison with these designs, experiments and hosts")
     }
 }
 

@@ -23,14 +23,14 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> 
 /// new or too old is refused as such. One from before its format had a number has schema 0.
 pub(crate) fn read_record<T: DeserializeOwned>(path: &Path, current: u32) -> Result<T, Failure> {
     let Versioned { schema } = read_json(path)?;
-    refuse_newer(path, schema, current)?;
+    ensure_known_schema(path, schema, current)?;
     read_json(path).map_err(|error| blame_age(error, schema, current))
 }
 
 /// Fails if a record was written by a later version. One that is missing or malformed passes.
 pub(super) fn ensure_not_newer(path: &Path, current: u32) -> Result<(), Failure> {
     match read_json(path) {
-        Ok(Versioned { schema }) => refuse_newer(path, schema, current),
+        Ok(Versioned { schema }) => ensure_known_schema(path, schema, current),
         Err(_) => Ok(()),
     }
 }
@@ -41,7 +41,8 @@ struct Versioned {
     schema: u32,
 }
 
-fn refuse_newer(path: &Path, schema: u32, current: u32) -> Result<(), Failure> {
+/// Fails if the `schema` of the record at `path` is later than the `current` one.
+fn ensure_known_schema(path: &Path, schema: u32, current: u32) -> Result<(), Failure> {
     if schema <= current {
         return Ok(());
     }
@@ -62,7 +63,7 @@ fn blame_age(error: Failure, schema: u32, current: u32) -> Failure {
     ))
 }
 
-/// Returns a remark for a search that found nothing, given the errors of the records that it could not read.
+/// Returns a remark on the result of a search, given the errors of the records that it could not read.
 pub(crate) fn passed_over(errors: &[Failure]) -> String {
     match errors {
         [] => String::new(),

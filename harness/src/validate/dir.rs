@@ -24,8 +24,7 @@ use super::coverage::Coverage;
 use super::trial::{End, Focus, Outcome, Record, Trial, TrialCounts};
 use crate::Failure;
 use crate::run_dir::{
-    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, passed_over, read_json,
-    read_record,
+    RunDir, ensure_self_contained, io_failure, link_latest, note_own_file, read_json, read_record,
 };
 use crate::suite::dir::{SUITES_DIR, try_lock, write, write_json};
 use crate::suite::manifest::slug;
@@ -140,6 +139,13 @@ pub(super) struct Claim {
     _lock: File,
 }
 
+/// The result of a search for the newest validation or comparison of some kind.
+pub(crate) struct Newest {
+    pub(crate) found: Option<ValidationDir>,
+    /// The error of each directory that could not be read, and so may be newer than the one found.
+    pub(crate) unreadable: Vec<Failure>,
+}
+
 impl ValidationDir {
     /// Starts a validation, in `exact_path` or else in a new directory below `results`.
     pub(crate) fn create(
@@ -153,9 +159,9 @@ impl ValidationDir {
             dir.refresh().ok()?;
             Some(dir.manifest.earlier.with(&dir.records))
         };
-        let earlier = Self::latest(results, &plan).and_then(coverage_of).or_else(|| {
-            let other_build = Self::all(results, VALIDATIONS_DIR, &plan)
-                .max_by_key(|dir| dir.manifest.plan.created);
+        let same_store = Self::latest(results, &plan).found;
+        let earlier = same_store.and_then(coverage_of).or_else(|| {
+            let other_build = Self::newest(results, VALIDATIONS_DIR, &plan, |_| true).found;
             other_build.and_then(coverage_of).map(Coverage::for_new_build)
         });
         let manifest =
@@ -209,43 +215,47 @@ impl ValidationDir {
     }
 
     /// Finds the newest validation below `results` of the store that a resolved plan tests.
-    pub(crate) fn latest(results: &Path, plan: &Plan) -> Option<Self> {
-        let same = Self::all(results, VALIDATIONS_DIR, plan)
-            .filter(|dir| dir.manifest.tests_same_store(plan));
-        same.max_by_key(|dir| dir.manifest.plan.created)
+    pub(crate) fn latest(results: &Path, plan: &Plan) -> Newest {
+        Self::newest(results, VALIDATIONS_DIR, plan, |manifest| manifest.tests_same_store(plan))
     }
 
-    /// Finds the newest comparison below `results` that has the same designs and experiments.
-    pub(crate) fn latest_comparison(results: &Path, comparison: &ComparisonPlan) -> Option<Self> {
-        let all = Self::all(results, COMPARISONS_DIR, &comparison.plans[0]);
-        let is_same = |dir: &Self| {
-            dir.manifest.comparison.as_ref().is_some_and(|earlier| earlier.is_same_as(comparison))
+    /// Finds the newest comparison below `results` that has the same designs, experiments and hosts.
+    pub(crate) fn latest_comparison(results: &Path, comparison: &ComparisonPlan) -> Newest {
+        let plan = &comparison.plans[0];
+        let is_same = |manifest: &Manifest| {
+            // The figures of one design must all come from one kind of place.
+            manifest.plan.cluster.origin == plan.cluster.origin
+                && manifest
+                    .comparison
+                    .as_ref()
+                    .is_some_and(|earlier| earlier.is_same_as(comparison))
         };
-        all.filter(is_same).max_by_key(|dir| dir.manifest.plan.created)
+        Self::newest(results, COMPARISONS_DIR, plan, is_same)
     }
 
-    /// Returns a remark on the validations of a plan's system that [`Self::latest`] cannot read, or nothing.
-    pub(crate) fn remark_on_unreadable(results: &Path, plan: &Plan) -> String {
-        Self::unreadable(results, VALIDATIONS_DIR, plan)
-    }
-
-    /// The same for [`Self::latest_comparison`].
-    pub(crate) fn remark_on_unreadable_comparisons(results: &Path, plan: &Plan) -> String {
-        Self::unreadable(results, COMPARISONS_DIR, plan)
-    }
-
-    fn unreadable(results: &Path, kind: &str, plan: &Plan) -> String {
+    /// Finds the newest wanted directory among those of one kind for a plan's system.
+    fn newest(
+        results: &Path,
+        kind: &str,
+        plan: &Plan,
+        is_wanted: impl Fn(&Manifest) -> bool,
+    ) -> Newest {
+        let mut wanted = Vec::new();
+        let mut unreadable = Vec::new();
         let entries = fs::read_dir(results.join(kind).join(slug(&plan.system.name)));
-        // A suite's validations are links here, and `latest` is a second link to one of them.
-        let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
-        let dirs = paths.filter(|path| !path.ends_with("latest") && path.join(MANIFEST).exists());
-        passed_over(&Vec::from_iter(dirs.filter_map(|path| Self::open(&path).err())))
-    }
-
-    /// Opens the directories of one kind for a plan's system, whatever their builds and settings.
-    fn all(results: &Path, kind: &str, plan: &Plan) -> impl Iterator<Item = Self> + use<> {
-        let entries = fs::read_dir(results.join(kind).join(slug(&plan.system.name)));
-        entries.into_iter().flatten().flatten().filter_map(|entry| Self::open(&entry.path()).ok())
+        for path in entries.into_iter().flatten().flatten().map(|entry| entry.path()) {
+            // A suite's validations are links here, and `latest` is a second link to one of them.
+            if path.ends_with("latest") || !path.join(MANIFEST).exists() {
+                continue;
+            }
+            match Self::open(&path) {
+                Ok(dir) if is_wanted(&dir.manifest) => wanted.push(dir),
+                Ok(_) => {}
+                Err(error) => unreadable.push(error),
+            }
+        }
+        let found = wanted.into_iter().max_by_key(|dir| dir.manifest.plan.created);
+        Newest { found, unreadable }
     }
 
     /// Locks the validation against a second execution until the file is closed. It is about to be

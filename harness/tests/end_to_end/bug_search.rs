@@ -99,12 +99,17 @@ fn a_finding_is_reported_reduced_and_repeated_and_its_validation_resumes() {
     let command = finding["command"].as_str().unwrap().replace('\'', "");
     sandbox.run(arguments(&command)).exits(1);
 
+    let of_later_version = dir.with_file_name("later");
+    std::fs::create_dir(&of_later_version).unwrap();
+    std::fs::write(of_later_version.join("validation.json"), r#"{"schema": 1000}"#).unwrap();
     let resumed = sandbox.start(&format!("{validate} --resume --budget 20m"));
     until("another trial", || {
         sandbox.scorecard("toy")["trials"].as_u64() > reduced["trials"].as_u64()
     });
     signal(&resumed, "INT");
-    Finished::of(resumed.wait_with_output().unwrap()).exits(1).prints(&["scorecard.html"]);
+    let finished = Finished::of(resumed.wait_with_output().unwrap());
+    finished.exits(1).prints(&["scorecard.html", "needs a newer version"]);
+    std::fs::remove_dir_all(of_later_version).unwrap();
     assert_eq!(sandbox.scorecard("toy")["interrupted"], "SIGINT");
 
     // A validation that somebody else has written must not read this user's environment.

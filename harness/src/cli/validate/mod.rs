@@ -22,9 +22,10 @@ use super::values::parse;
 use super::{ResultsArgs, duration, note, out, sudo};
 use crate::interrupt::Interrupt;
 use crate::plan::Test;
+use crate::run_dir::passed_over;
 use crate::suite::dir::write;
 use crate::validate::baseline;
-use crate::validate::dir::ValidationDir;
+use crate::validate::dir::{Newest, ValidationDir};
 use crate::validate::scorecard::Validation;
 use crate::validate::store::{Store, Target};
 use crate::validate::trial::{FindingKey, Focus};
@@ -325,13 +326,27 @@ impl Args {
             let budget = self.time().unwrap_or(default_budget);
             return ValidationDir::create(results, self.run_dir.as_deref(), plan, budget);
         }
-        ValidationDir::latest(results, &plan).ok_or_else(|| {
-            Failure::nothing_selected(anyhow!(
-                "nothing to resume: {} has no validation of {} with this description, build and settings{}",
-                results.display(),
-                plan.system.name,
-                ValidationDir::remark_on_unreadable(results, &plan)
-            ))
-        })
+        let wanted =
+            format!("validation of {} with this description, build and settings", plan.system.name);
+        resume(ValidationDir::latest(results, &plan), results, &wanted)
     }
+}
+
+/// Returns the directory that `--resume` has found below `results`, and names the records that it has passed over.
+pub(super) fn resume(
+    newest: Newest,
+    results: &Path,
+    wanted: &str,
+) -> Result<ValidationDir, Failure> {
+    let remark = passed_over(&newest.unreadable);
+    let Some(dir) = newest.found else {
+        return Err(Failure::nothing_selected(anyhow!(
+            "nothing to resume: {} has no {wanted}{remark}",
+            results.display()
+        )));
+    };
+    if !newest.unreadable.is_empty() {
+        note(&format!("resuming {}{remark}", dir.path.display()));
+    }
+    Ok(dir)
 }
