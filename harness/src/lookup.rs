@@ -35,7 +35,7 @@ pub(crate) fn find_run(
     // A later run may be a canary, whose configuration shows the same anomaly on any build.
     let archive = Archive::load(results, &|_| {});
     for finding in archive.triage().iter().flat_map(|suite| &suite.findings) {
-        let report = finding.last.cell.link.as_ref().filter(|_| has_id(finding.signature));
+        let report = finding.last.link().filter(|_| has_id(finding.signature));
         if let Some(run) = report.and_then(|report| RunDir::open(results.join(report).parent()?)) {
             return Ok((run, Some(finding.signature.clone())));
         }

@@ -266,6 +266,14 @@ impl SuiteDir {
         }
     }
 
+    /// Returns the report of one of a cell's attempts, or else its log.
+    fn report_of(&self, cell: &Cell, attempt: usize) -> Option<PathBuf> {
+        let run = self.cell_dir(cell).join(attempt.to_string());
+        [run.join("report.html"), run.join("scorecard.html"), run.with_extension("log")]
+            .into_iter()
+            .find(|file| file.exists())
+    }
+
     /// Collects the results of all cells.
     pub(crate) fn night(&self) -> Night {
         let Manifest { name, label, started, known_issues, .. } = &self.manifest;
@@ -274,22 +282,23 @@ impl SuiteDir {
         let deferred: Vec<usize> = read_json(&self.path.join(DEFERRED)).unwrap_or_default();
         let result = |cell: &Cell| {
             let attempts = self.attempts(cell);
-            let Evaluation { mut status, mut detail, unexpected, retries, last_finder, .. } =
+            let Evaluation { mut status, mut detail, unexpected, retries, last_shown_by, .. } =
                 self.evaluate_attempts(cell, &attempts);
             if status == CellStatus::NotRun && deferred.contains(&cell.number) {
                 status = CellStatus::Deferred;
                 detail = "left for a later night by the budget".into();
             }
-            // A cell that is green despite a finding leads to the run that shows it.
-            let linked = last_finder.filter(|_| status.is_green()).unwrap_or(attempts.len());
-            let last = self.cell_dir(cell).join(linked.to_string());
-            let file =
-                [last.join("report.html"), last.join("scorecard.html"), last.with_extension("log")]
-                    .into_iter()
-                    .find(|file| file.exists());
-            let link = file.and_then(|file| {
+            let link_to = |attempt: usize| {
+                let file = self.report_of(cell, attempt)?;
                 Some(format!("{path}/{}", file.strip_prefix(&self.path).ok()?.display()))
-            });
+            };
+            // A cell that is green despite a finding leads to the run that shows it.
+            let last_with_finding = last_shown_by.values().copied().max();
+            let linked = last_with_finding.filter(|_| status.is_green()).unwrap_or(attempts.len());
+            let link = link_to(linked);
+            let in_other_attempts = last_shown_by.into_iter().filter(|&(_, last)| last != linked);
+            let finding_links =
+                in_other_attempts.filter_map(|(id, last)| Some((id, link_to(last)?))).collect();
             let running = self.is_running(cell) && is_locked(&self.cell_dir(cell).join(".lock"));
             let Cell { name, about, labels, subject, .. } = cell.clone();
             CellResult {
@@ -304,6 +313,7 @@ impl SuiteDir {
                 running,
                 retries,
                 link,
+                finding_links,
                 attempts: attempts.len(),
                 runs: attempts.into_iter().filter_map(|attempt| attempt.run).collect(),
             }

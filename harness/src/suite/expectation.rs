@@ -1,5 +1,6 @@
 //! Decides a cell's status from its expectation and its attempts.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -51,8 +52,8 @@ pub(crate) struct Evaluation {
     pub(crate) detail: String,
     /// The anomalies that the attempts should not have found. A retry erases none, however mild.
     pub(crate) unexpected: Vec<FindingRecord>,
-    /// The number of the last attempt that found any, from 1.
-    pub(crate) last_finder: Option<usize>,
+    /// By the id of each of those, the number of the last attempt that showed it, from 1.
+    pub(crate) last_shown_by: BTreeMap<String, usize>,
     /// The outcomes of the attempts that had to be repeated.
     pub(crate) retries: Vec<String>,
     /// Whether no further attempt is due.
@@ -252,8 +253,8 @@ impl Expectation {
                     .retain(|earlier| found.iter().all(|now| now.signature != earlier.signature));
                 for finding in found {
                     worst = worst.max(status_of(&finding, run));
+                    state.last_shown_by.insert(finding.signature.id(), index + 1);
                     state.unexpected.push(finding);
-                    state.last_finder = Some(index + 1);
                 }
                 let failure = match worst {
                     CellStatus::Failed => Some(counts(&state.unexpected)),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::FindingRecord;
-use deposed_analysis::nightly::{CellStatus, TestedConfig};
+use deposed_analysis::nightly::{CellStatus, Sighting, TestedConfig};
 use deposed_checkers::Verdict;
 use deposed_workloads::CachedBuild;
 
@@ -242,19 +242,19 @@ fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet
         }
     }
     let archive = Archive::load(results, warn);
-    let mut cells = Vec::new();
+    let mut links = Vec::new();
     for suite in archive.triage() {
-        cells.extend(suite.findings.iter().flat_map(|finding| {
-            [finding.first, finding.first_bad, finding.last].map(|seen| seen.cell)
+        links.extend(suite.findings.iter().flat_map(|finding| {
+            [finding.first, finding.first_bad, finding.last].map(Sighting::link)
         }));
         let all = suite.nights.iter().flat_map(|night| &night.cells);
         let failed =
             all.filter(|cell| cell.status >= CellStatus::Missed && cell.unexpected.is_empty());
-        cells.extend(BTreeMap::from_iter(failed.map(|cell| (&cell.name, cell))).into_values());
+        let latest = BTreeMap::from_iter(failed.map(|cell| (&cell.name, cell.link.as_deref())));
+        links.extend(latest.into_values());
     }
-    let linked = cells
-        .iter()
-        .filter_map(|cell| Some(results.join(cell.link.as_ref()?).parent()?.to_owned()));
+    let linked =
+        links.into_iter().filter_map(|link| Some(results.join(link?).parent()?.to_owned()));
     linked.chain(ends.into_values().flatten().cloned()).collect()
 }
 

@@ -86,7 +86,7 @@ fn run_to_reduce(worker: &Worker<'_>, finding: &TrackedFinding<'_>) -> Option<Pa
     if finding.state != FindingState::New || !is_of_run || !fails_night {
         return None;
     }
-    let run = worker.dir.results().join(seen.cell.link.as_ref()?).parent()?.to_owned();
+    let run = worker.dir.results().join(seen.link()?).parent()?.to_owned();
     run.starts_with(&worker.dir.path).then_some(run)
 }
 

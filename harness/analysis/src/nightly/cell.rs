@@ -115,6 +115,9 @@ pub struct CellResult {
     pub retries: Vec<String>,
     /// The last attempt's report or log, relative to the results directory.
     pub link: Option<String>,
+    /// By the id of a finding, the same for the last attempt that showed it, if that is another.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub finding_links: BTreeMap<String, String>,
     /// The number of attempts, including failed and interrupted ones.
     pub attempts: usize,
     /// The checked runs among the attempts, oldest first.

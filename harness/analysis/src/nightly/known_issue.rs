@@ -18,7 +18,7 @@ pub enum Mark {
     Known,
     /// The store has been fixed. If it occurs again, it is new.
     Fixed,
-    /// It is a mistake of the test, and fails no suite.
+    /// It is a mistake of the test, and is tolerated like a known issue.
     False,
 }
 
@@ -77,18 +77,18 @@ pub struct Occurrence<'a> {
 impl Occurrence<'_> {
     /// Returns whether the entries of a known-issues file tolerate the occurrence.
     pub fn is_tolerated_by(self, issues: &[KnownIssue]) -> bool {
-        issues.iter().any(|issue| issue.covers(self) && !self.overrules(issue, issues))
-    }
-
-    /// Returns whether a mark as fixed overrules an entry, which may be older or wider. One that names its versions
-    /// stays, since a fix in 3.5 leaves the bug in 3.4.
-    pub(super) fn overrules(self, entry: &KnownIssue, issues: &[KnownIssue]) -> bool {
-        entry.versions.is_empty()
-            && issues.iter().any(|issue| issue.mark == Mark::Fixed && issue.describes(self))
+        issues.iter().any(|issue| issue.covers(self) && !issue.is_overruled(self, issues))
     }
 }
 
 impl KnownIssue {
+    /// Returns whether one of `issues` marks an occurrence as fixed, and so overrules this entry, which may be older
+    /// or wider. An entry that names its versions stays, since a fix in 3.5 leaves the bug in 3.4.
+    pub(super) fn is_overruled(&self, occurrence: Occurrence<'_>, issues: &[Self]) -> bool {
+        self.versions.is_empty()
+            && issues.iter().any(|issue| issue.mark == Mark::Fixed && issue.describes(occurrence))
+    }
+
     /// Returns whether the entry, taken alone, tolerates an occurrence.
     pub(super) fn covers(&self, occurrence: Occurrence<'_>) -> bool {
         self.mark != Mark::Fixed

@@ -51,15 +51,17 @@ impl Night {
         self.cells.iter().map(|cell| cell.status).chain(problem).max().unwrap_or_default()
     }
 
-    /// The unexpected findings of one of the night's cells.
+    /// The unexpected findings of one of the night's cells, each with the last run that had it.
     pub(super) fn occurrences<'a>(
         &self,
         cell: &'a CellResult,
     ) -> impl Iterator<Item = Occurrence<'a>> + use<'a> {
-        let run = cell.runs.last();
         let subject = &cell.subject;
         let date = self.started.date_naive();
-        cell.unexpected.iter().map(move |found| Occurrence { found, subject, run, date })
+        cell.unexpected.iter().map(move |found| {
+            let run = cell.runs.iter().rfind(|run| run.findings.contains(found));
+            Occurrence { found, subject, run: run.or(cell.runs.last()), date }
+        })
     }
 
     /// The impact of the worst finding that no cell expected, known issues included.

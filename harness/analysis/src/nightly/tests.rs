@@ -139,6 +139,24 @@ fn a_wider_known_issue_does_not_hide_the_return_of_a_fixed_finding() {
 }
 
 #[test]
+fn a_fixed_finding_returns_only_in_a_version_that_has_the_fix() {
+    let hit = [found("stale-read", 1, &["kill"])];
+    let old_versions = ["1.0", "1.1", "1.2"].map(String::from).into();
+    let entries = [
+        KnownIssue { versions: old_versions, ..issue("stale-read") },
+        KnownIssue { mark: Mark::Fixed, ..issue("stale-read") },
+    ];
+    let nights = play(&[
+        ("a", &hit, &entries[..1]),
+        ("a", &hit, &entries),
+        ("a", &hit, &entries),
+        ("a", &hit, &entries),
+    ]);
+    let state = |count| Triage::new(&nights[..count]).unwrap().findings[0].state;
+    assert_eq!([2, 3, 4].map(state), [FindingState::Fixed, FindingState::Fixed, FindingState::New]);
+}
+
+#[test]
 fn the_hit_rate_has_a_wilson_interval() {
     let nights = pattern("..x...x?.....");
     let rate = Triage::new(&nights).unwrap().findings[0].rate;
@@ -223,6 +241,18 @@ fn every_limit_of_a_known_issue_is_enforced_and_explained() {
         assert_eq!(finding.known_issue.as_ref().unwrap().1.as_deref(), objection);
         assert_eq!(nights[1].status().is_green(), objection.is_none());
     }
+}
+
+#[test]
+fn a_finding_has_the_version_and_the_report_of_its_own_attempt() {
+    let mut nights = pattern("x");
+    let retry = RunSummary { version: Some("2.0".into()), ..RunSummary::default() };
+    nights[0].cells[0].runs.push(retry);
+    let id = nights[0].cells[0].unexpected[0].signature.id();
+    nights[0].cells[0].finding_links.insert(id, "first/report.html".into());
+    let seen = news(&nights)[0].last;
+    assert_eq!(seen.occurrence.run.unwrap().version.as_deref(), Some("1.0"));
+    assert_eq!(seen.link(), Some("first/report.html"));
 }
 
 #[test]

@@ -61,6 +61,23 @@ pub struct Sighting<'a> {
     pub occurrence: Occurrence<'a>,
 }
 
+impl<'a> Sighting<'a> {
+    /// The report of the run that shows the finding, relative to the results directory.
+    pub fn link(self) -> Option<&'a str> {
+        let own = self.cell.finding_links.get(&self.occurrence.found.signature.id());
+        own.or(self.cell.link.as_ref()).map(String::as_str)
+    }
+
+    /// Returns whether the finding occurred in a version that is known to lack its fix.
+    fn predates_fix(self) -> bool {
+        let Self { night, cell, occurrence } = self;
+        let is_fix = |issue: &KnownIssue| issue.mark == Mark::Fixed && issue.describes(occurrence);
+        night.known_issues.iter().any(is_fix)
+            && occurrence.is_tolerated_by(&night.known_issues)
+            && !cell.reopened.contains_key(&occurrence.found.signature.id())
+    }
+}
+
 /// All sightings of one [`Signature`] in a suite.
 #[derive(Debug, Clone)]
 pub struct TrackedFinding<'a> {
@@ -230,7 +247,12 @@ impl<'a> Replay<'a> {
             self.is_untold = false;
         }
         let finding = &mut self.finding;
-        let has_returned = !finding.state.is_open() && !hits.is_empty();
+        let returned = match finding.state {
+            FindingState::Fixed => hits.iter().find(|seen| !seen.predates_fix()),
+            FindingState::Gone => hits.first(),
+            _ => None,
+        };
+        let has_returned = returned.is_some();
 
         // News stays as it is until somebody has heard it.
         if self.is_untold && !has_returned {
@@ -255,8 +277,8 @@ impl<'a> Replay<'a> {
             FindingState::SeenBefore | FindingState::Fixed => false,
         };
         self.is_untold = finding.is_news && night.is_untold;
-        if has_returned {
-            finding.first_bad = hits[0];
+        if let Some(&seen) = returned {
+            finding.first_bad = seen;
         }
         let change = change.filter(|_| finding.state == FindingState::Changed);
         let candidates = hits.iter().copied().chain(change.as_ref().map(|(seen, _)| *seen));
@@ -346,7 +368,7 @@ fn known_issue<'a>(
     let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
     let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
     let objection = |issue: &KnownIssue| {
-        if occurrence.overrules(issue, &planned.known_issues) {
+        if issue.is_overruled(occurrence, &planned.known_issues) {
             return Some("another entry marks it as fixed".into());
         }
         issue.exclusion(occurrence).or(reopened.cloned())

@@ -2,8 +2,8 @@
 //!
 //! A store can recover in part: one node stays down, one key cannot be read, or reads work and writes do not. So the
 //! store, each kind of operation, each node and the load's writes are judged on their own, in one of two ways.
-//! What the final phase retries until it succeeds is [awaited](Calls::awaited), and one success decides. What it may
-//! try only once is [sampled](Calls::sampled), and only repeated failures count.
+//! A subject that the final phase retries until it succeeds is [awaited](Calls::awaited), and one success decides. A
+//! subject that it may try only once is [sampled](Calls::sampled), and only repeated failures count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

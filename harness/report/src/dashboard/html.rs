@@ -66,7 +66,7 @@ pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
                             @for (night, cell) in problems {
                                 tr data-search=(keywords(night, cell)) data-attention {
                                     td.state { span.badge.(cell.status.as_str()) { (cell.status.as_str()) } }
-                                    td.name { a href=[href(cell)] { (cell.name) } " " small { (night.suite) } }
+                                    td.name { a href=[href(cell.link.as_deref())] { (cell.name) } " " small { (night.suite) } }
                                     td { (cell.detail) }
                                 }
                             }
@@ -151,8 +151,8 @@ fn overview(suite: &Triage<'_>, now: DateTime<Utc>) -> Markup {
 }
 
 /// The prefix keeps a path from being read as a URL with a scheme.
-fn href(cell: &CellResult) -> Option<String> {
-    cell.link.as_ref().map(|link| format!("./{link}"))
+fn href(link: Option<&str>) -> Option<String> {
+    link.map(|link| format!("./{link}"))
 }
 
 fn keywords(night: &Night, cell: &CellResult) -> String {
@@ -207,7 +207,7 @@ fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
         tr data-search={ (night.suite) " " (cell.name) " " (wording::title(finding)) " " (finding.state.as_str()) } data-attention[!colour.is_green()] {
             td.state { span.badge.(colour.as_str()) { (finding.state.as_str()) } }
             td {
-                a href=[href(cell)] { b { (signature.anomaly) } " in " (cell.subject) } " "
+                a href=[href(finding.last.link())] { b { (signature.anomaly) } " in " (cell.subject) } " "
                 small { (finding.impact()) " · " (night.suite) " · " code { (signature.id()) } }
                 @if let Some(detail) = signature.message.as_ref().or(signature.crash_point.as_ref()) {
                     br; code { (detail) }
@@ -221,7 +221,7 @@ fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
             }
             td.when { (wording::last_good(finding).unwrap_or_else(|| "none".into())) }
             @for sighting in [finding.first_bad, finding.last] {
-                td.when { a href=[href(sighting.cell)] { (wording::seen_in(&sighting)) } }
+                td.when { a href=[href(sighting.link())] { (wording::seen_in(&sighting)) } }
             }
             td.rate {
                 (finding.rate.with_interval())
@@ -260,7 +260,7 @@ fn grid(suite: &Triage<'_>) -> Markup {
                             }
                             @for (night, cell) in nights.iter().zip(row) {
                                 td.night { @if let Some(cell) = cell {
-                                    a href=[href(cell)] title={ (wording::date(night)) " " (cell.status.as_str()) ": " (wording::result(cell)) } { (square(cell.status)) }
+                                    a href=[href(cell.link.as_deref())] title={ (wording::date(night)) " " (cell.status.as_str()) ": " (wording::result(cell)) } { (square(cell.status)) }
                                 } }
                             }
                         }

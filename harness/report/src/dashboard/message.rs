@@ -54,7 +54,7 @@ fn problem_and_findings<'a>(triage: &'a Triage<'_>) -> Vec<Item<'a>> {
     let mut items = Vec::from_iter(night.problem.iter().map(|problem| (problem.clone(), None)));
     for finding in triage.findings.iter().filter(|finding| finding.is_news) {
         let text = format!("{}: {}", finding.state.as_str(), wording::finding_line(finding));
-        items.push((text, finding.last.cell.link.as_deref()));
+        items.push((text, finding.last.link()));
     }
     items
 }
