@@ -876,52 +876,54 @@ fn value(edn: bool) -> impl Strategy<Value = Value> {
 }
 
 /// A well-formed history of sequential operations.
-fn history(edn: bool) -> impl Strategy<Value = (Header, Vec<Op>)> {
+/// With a `plan` it is a recording of deposed, whose events may have equal times. Other formats lose the plan.
+fn history(
+    edn: bool,
+    plan: impl Strategy<Value = Option<String>>,
+) -> impl Strategy<Value = (Header, Vec<Op>)> {
     let extra = (
         prop::option::of(any::<i64>()),
         prop::option::of(text()),
         prop_oneof![Just(Value::Nil), value(edn)],
     );
     let call = (0..CLIENT_STEPS, 0..4u8, text(), value(edn), value(edn), extra, 0..1000u64);
-    (prop::collection::vec(call, 0..12), prop::option::of(text()), any::<u32>()).prop_map(
-        |(calls, plan, base)| {
-            let header = Header { plan, ..Header::default() };
-            let mut ops = Vec::new();
-            let mut time = 0;
-            for (i, (step, outcome, f, argument, result, (wall, node, error), wait)) in
-                calls.into_iter().enumerate()
-            {
-                let process = match step {
-                    0 => Process::Nemesis,
-                    1 => Process::Log,
-                    // A new client for each call: some end in info.
-                    step => Process::Client(
-                        (base % 1_000_000).wrapping_add(i as u32 * CLIENT_STEPS + step),
-                    ),
-                };
-                let kinds = [OpType::Ok, OpType::Fail, OpType::Info];
-                let invoke = Op::new(OpType::Invoke, process, &f, argument);
-                let mut events = vec![invoke];
-                if let Some(&kind) = kinds.get(usize::from(outcome)) {
-                    let wall = wall.filter(|&wall| wall != i64::MIN);
-                    let node = node.map(Into::into);
-                    events.push(Op { wall, node, error, ..Op::new(kind, process, &f, result) });
+    (prop::collection::vec(call, 0..12), plan, any::<u32>()).prop_map(|(calls, plan, base)| {
+        let header = Header { plan, ..Header::default() };
+        let mut ops = Vec::new();
+        let mut time = 0;
+        for (i, (step, outcome, f, argument, result, (wall, node, error), wait)) in
+            calls.into_iter().enumerate()
+        {
+            let process = match step {
+                0 => Process::Nemesis,
+                1 => Process::Log,
+                // A new client for each call: some end in info.
+                step => {
+                    Process::Client((base % 1_000_000).wrapping_add(i as u32 * CLIENT_STEPS + step))
                 }
-                for event in events {
-                    // In a file from another tool, the order of events with equal times does not count.
-                    time += wait + u64::from(header.plan.is_none());
-                    let index = ops.len() as u64 * u64::from(step + 1);
-                    ops.push(Op { index, time, ..event });
-                }
+            };
+            let kinds = [OpType::Ok, OpType::Fail, OpType::Info];
+            let invoke = Op::new(OpType::Invoke, process, &f, argument);
+            let mut events = vec![invoke];
+            if let Some(&kind) = kinds.get(usize::from(outcome)) {
+                let wall = wall.filter(|&wall| wall != i64::MIN);
+                let node = node.map(Into::into);
+                events.push(Op { wall, node, error, ..Op::new(kind, process, &f, result) });
             }
-            // Our own recorder leaves no index out.
-            let counts = header.plan.is_some() || base % 2 == 0;
-            for (i, op) in ops.iter_mut().enumerate() {
-                op.index = if counts { i as u64 } else { op.index * 1000 + i as u64 };
+            for event in events {
+                // In a file from another tool, the order of events with equal times does not count.
+                time += wait + u64::from(header.plan.is_none());
+                let index = ops.len() as u64 * u64::from(step + 1);
+                ops.push(Op { index, time, ..event });
             }
-            (header, ops)
-        },
-    )
+        }
+        // Our own recorder leaves no index out.
+        let counts = header.plan.is_some() || base % 2 == 0;
+        for (i, op) in ops.iter_mut().enumerate() {
+            op.index = if counts { i as u64 } else { op.index * 1000 + i as u64 };
+        }
+        (header, ops)
+    })
 }
 
 const CLIENT_STEPS: u32 = 5;
@@ -974,20 +976,20 @@ fn read_back(bytes: &[u8]) -> (Header, Vec<Op>) {
 
 proptest! {
     #[test]
-    fn edn_round_trip((_, ops) in history(true)) {
+    fn edn_round_trip((_, ops) in history(true, Just(None))) {
         let text: String = ops.iter().map(edn_event).collect();
         prop_assert_eq!(read_back(text.as_bytes()), (Header::default(), ops));
     }
 
     #[test]
-    fn jsonl_round_trip((header, ops) in history(false)) {
+    fn jsonl_round_trip((header, ops) in history(false, prop::option::of(text()))) {
         let mut bytes = Vec::new();
         jsonl::write(&mut bytes, &History::from_ops(header.clone(), &ops)).unwrap();
         prop_assert_eq!(read_back(&bytes), (header, ops));
     }
 
     #[test]
-    fn elle_round_trip((_, ops) in history(false)) {
+    fn elle_round_trip((_, ops) in history(false, Just(None))) {
         let objects = ops.iter().map(|op| {
             let mut line = Vec::new();
             jsonl::write_op(&mut line, op);
@@ -998,7 +1000,7 @@ proptest! {
     }
 
     #[test]
-    fn written_json_is_valid((_, ops) in history(true)) {
+    fn written_json_is_valid((_, ops) in history(true, Just(None))) {
         for op in ops {
             let mut line = Vec::new();
             jsonl::write_op(&mut line, &op);
