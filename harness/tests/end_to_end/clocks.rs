@@ -59,3 +59,18 @@ fn a_suspended_leader_is_replaced_and_keeps_its_lost_time() {
         .prints(&["the monotonic clock stays at -"]);
     sandbox.assert_proven_and_healed(&["suspend"]);
 }
+
+#[test]
+fn the_first_suspend_of_a_store_with_many_threads_is_proven() {
+    let sandbox = Sandbox::new();
+    let threads = "import threading, time\nfor _ in range(300): threading.Thread(target=time.sleep, args=[600]).start()";
+    crate::toy::write_store(
+        &sandbox,
+        &format!(
+            "/usr/bin/python3 -c \"{threads}\nprint(1, flush=True)\" >started & until test -s started; do sleep 0.1; done"
+        ),
+        "",
+    );
+    sandbox.run("run toy --faults suspend --fault-duration 1s --time 3s").exits(0);
+    assert_eq!(sandbox.json("results.json")["injections"][0]["effect"], "proven");
+}

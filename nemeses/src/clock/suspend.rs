@@ -14,6 +14,7 @@ use crate::Result;
 use crate::kind::{Built, FaultArgs, NemesisKind};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::process::pause::Pause;
+use crate::process::status::await_rest;
 use crate::process::trace::check_tracing;
 use crate::syntax::{Keyword, option_index};
 
@@ -48,7 +49,8 @@ impl NodeFault for Suspend {
     async fn inject(&self, node: &TargetNode, pause: &mut Self::State) -> Result<()> {
         node.take_over_clocks().await?;
         Pause.inject(node, pause).await?;
-        node.change_clocks(&self.0).await
+        node.change_clocks(&self.0).await?;
+        await_rest(node).await
     }
 
     async fn verify(&self, node: &TargetNode, pause: &mut Self::State) -> Result<Observation> {

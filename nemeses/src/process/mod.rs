@@ -2,7 +2,7 @@
 
 mod kill;
 pub(crate) mod pause;
-mod status;
+pub(crate) mod status;
 mod stop;
 mod supervisor;
 pub(crate) mod trace;

@@ -176,6 +176,8 @@ pub struct ThreadStatus {
     pub is_held: bool,
     /// Whether it has a tracer.
     pub is_traced: bool,
+    /// Whether that tracer is running, and so may be about to resume it.
+    pub has_busy_tracer: bool,
     /// Its context switches. The count grows whenever it runs, however briefly.
     pub switches: u64,
 }
@@ -190,10 +192,15 @@ impl ThreadStatus {
         };
         let number = |name| field(name).and_then(|value| value.parse().ok()).unwrap_or(0);
         let state = field("State:").filter(|state| !matches!(*state, "Z" | "X"))?;
+        let tracer = Path::new("/proc").join(number("TracerPid:").to_string());
+        let is_traced = number("TracerPid:") != 0;
+        let is_running = |status: String| !status.lines().any(|line| line.starts_with("State:\tS"));
         Some(Self {
+            has_busy_tracer: is_traced
+                && fs::read_to_string(tracer.join("status")).is_ok_and(is_running),
             is_stopped: matches!(state, "T" | "t"),
             is_held: state == "t",
-            is_traced: number("TracerPid:") != 0,
+            is_traced,
             switches: number("voluntary_ctxt_switches:") + number("nonvoluntary_ctxt_switches:"),
         })
     }
