@@ -56,15 +56,12 @@ fn register() -> impl Generator + 'static {
 fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
     let node = |n: u8| Node::new(format!("n{n}"), [127, 0, 0, n].into());
     RunSpec {
-        generator,
-        recovery: None,
+        generators: deposed_core::Generators::new(generator),
         monitor: None,
-        final_generator: None,
         clients: Arc::new(Idle),
         nodes: (1..=5).map(node).collect(),
         concurrency: PROCESSES,
         rate: None,
-        timed_threads: Vec::new(),
         op_timeout: Duration::from_secs(5),
         patience: None,
         start_limit: RunSpec::START_LIMIT,
@@ -76,7 +73,6 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
         recovery_time: Duration::from_secs(60),
         convergence_time: Duration::from_secs(60),
         cut_short: Default::default(),
-        final_limit: RunSpec::FINAL_LIMIT,
         seed: 1,
     }
 }

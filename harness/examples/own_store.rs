@@ -102,12 +102,12 @@ impl Workload for ReadWrite {
     fn generators(&self, options: &WorkloadOptions) -> Generators {
         let pair =
             |n| [Invocation::new("write", Value::Int(n)), Invocation::new("read", Value::Nil)];
-        // After healing, a write and then a read on every thread show that the store has recovered.
+        let threads = options.concurrency;
+        // At the end, every thread reads the register back.
         let read = || once(Invocation::new("read", Value::Nil)).boxed();
-        let reads = reserve((1..options.concurrency).map(|_| (1, read())).collect(), read());
-        let final_phase = once(Invocation::new("write", Value::Int(0))).then(reads).boxed();
-        let main = from_iter((1..).flat_map(pair)).boxed();
-        Generators { main, timed_threads: Vec::new(), final_phase }
+        let read_back =
+            Box::new(move || reserve((1..threads).map(|_| (1, read())).collect(), read()).boxed());
+        Generators { read_back, ..Generators::new(from_iter((1..).flat_map(pair))) }
     }
 
     fn guarantees(&self, _: &Guarantees) -> Vec<Guarantee> {

@@ -8,6 +8,7 @@ use deposed_core::plan::Plan;
 use deposed_core::scenario::{Scenario, Step, Victim};
 use deposed_core::{
     FaultContext, FaultError, FaultPlan, FaultSpec, InputError, NemesisHooks, Node, System,
+    WaiverForecast,
 };
 
 use crate::kind::{FaultArgs, NemesisKind};
@@ -97,7 +98,8 @@ impl Nemeses {
             errors.extend(timing.validate().err());
         }
         InputError::check(errors)?;
-        let mut drawn = draw(&faults, &timing, nodes.len(), plan.seed)?;
+        let mut drawn =
+            draw(&faults, &timing, &WaiverForecast::new(plan, system), nodes.len(), plan.seed)?;
         // A built fault has its specification bound to its kind. The plan has each as it was written.
         let written =
             BTreeMap::from_iter(faults.iter().map(|fault| &fault.spec).zip(&plan.faults.faults));

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 mod reservation;
@@ -29,6 +29,7 @@ struct Shared {
     time_max: Duration,
     memory_max: u64,
     memory_used: AtomicU64,
+    has_run_out: AtomicBool,
 }
 
 /// The grace period of [`Budget::late`], as a fraction of the time limit.
@@ -62,7 +63,13 @@ impl Budget {
     ) -> Self {
         let elapsed = Box::new(elapsed);
         let memory_used = AtomicU64::new(0);
-        let shared = Arc::new(Shared { elapsed, time_max, memory_max, memory_used });
+        let shared = Arc::new(Shared {
+            elapsed,
+            time_max,
+            memory_max,
+            memory_used,
+            has_run_out: false.into(),
+        });
         Self { shared, time_max, threads: threads.max(1) }
     }
 
@@ -79,9 +86,19 @@ impl Budget {
         let limit = self.shared.time_max;
         match (self.shared.elapsed)() {
             elapsed if elapsed <= self.time_max => Ok(()),
-            elapsed if elapsed < limit => Err(Exhausted::TimeShare(limit)),
-            _ => Err(Exhausted::Time(limit)),
+            elapsed if elapsed < limit => Err(self.run_out(Exhausted::TimeShare(limit))),
+            _ => Err(self.run_out(Exhausted::Time(limit))),
         }
+    }
+
+    /// Returns whether any step of the check has reached a limit, so that a larger budget may decide more.
+    pub fn has_run_out(&self) -> bool {
+        self.shared.has_run_out.load(Ordering::Relaxed)
+    }
+
+    fn run_out(&self, limit: Exhausted) -> Exhausted {
+        self.shared.has_run_out.store(true, Ordering::Relaxed);
+        limit
     }
 
     /// Wraps an iterator so that it yields an error once the deadline has passed.
@@ -108,7 +125,7 @@ impl Budget {
         // Adding first and rolling back could make another thread's reservation fail spuriously.
         match memory_used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken) {
             Ok(_) => Ok(()),
-            Err(_) => Err(Exhausted::Memory(memory_max)),
+            Err(_) => Err(self.run_out(Exhausted::Memory(memory_max))),
         }
     }
 

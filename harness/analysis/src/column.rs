@@ -33,6 +33,14 @@ impl Column {
         }
     }
 
+    /// Returns whether a validation is `valid` only if the faults under a heading have challenged a guarantee, as far
+    /// as they apply.
+    pub fn is_required(title: &str, guarantee: Guarantee) -> bool {
+        use FaultFamily::{Crash, Partition, Pause, PowerLoss};
+        [Partition, Crash, Pause].iter().any(|family| family.title() == title)
+            || guarantee == Guarantee::Durability && PowerLoss.title() == title
+    }
+
     /// Returns whether the column's faults can challenge a guarantee. Otherwise the pair does not
     /// apply, although a violation may still be seen in it.
     pub const fn can_challenge(self, guarantee: Guarantee) -> bool {

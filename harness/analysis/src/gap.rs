@@ -22,9 +22,15 @@ pub struct Gap {
     /// The worst harm that it may hide.
     #[serde(default)]
     pub impact: Impact,
+    /// The error with which `reason` ends, if it quotes one. Summaries leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The time at which it arose, in milliseconds since the start of the run, unless it concerns the whole run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_ms: Option<u64>,
 }
 
-/// The origin of a [`Gap`]. Every variant but the first two is a failure of deposed's own, which other runs
+/// The origin of a [`Gap`]. Every variant but the first three is a failure of deposed's own, which other runs
 /// can make up for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -35,6 +41,8 @@ pub enum GapCause {
     Store,
     /// The store did something suspicious, which no failure of deposed's explains.
     Suspicious,
+    /// The store was late, but it or its clients had to wait for a processor for much of that time.
+    Starved,
     /// The run was stopped, or its lab, a client, the healing of a fault or the controller's
     /// link failed before the final reads. Whatever else the run lacks may follow from that.
     Harness,
@@ -55,7 +63,28 @@ impl Gap {
             guarantee: None,
             cause: GapCause::Store,
             impact: Impact::Safety,
+            error: None,
+            at_ms: None,
         }
+    }
+
+    /// Ends the reason with an error of the store or its client.
+    #[must_use]
+    pub fn quoting(self, error: &str) -> Self {
+        let error = one_line(error);
+        Self { reason: format!("{}: {error}", self.reason), error: Some(error), ..self }
+    }
+
+    /// Returns the reason without the error that it quotes.
+    pub fn brief(&self) -> &str {
+        let length = self.error.as_ref().map_or(0, |error| ": ".len() + error.len());
+        self.reason.get(..self.reason.len().saturating_sub(length)).unwrap_or(&self.reason)
+    }
+
+    /// Declares the time at which it arose, in nanoseconds since the start of the run.
+    #[must_use]
+    pub fn at(self, time_ns: u64) -> Self {
+        Self { at_ms: Some(time_ns / 1_000_000), ..self }
     }
 
     /// Declares the cause.

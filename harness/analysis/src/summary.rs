@@ -62,6 +62,9 @@ pub struct RunSummary {
     pub injections: Vec<Injected>,
     /// The faults that were left out because they cannot work on its nodes, with the reasons.
     pub unsupported: BTreeMap<String, String>,
+    /// For a validation, the families of faults under which it tried in vain to challenge some guarantee.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unfilled: Vec<String>,
     /// For each failover, the time for which no write survived, in nanoseconds.
     pub failover_ns: Vec<u64>,
     /// The acknowledged writes that were lost, if the workloads can tell.
@@ -153,6 +156,12 @@ impl RunSummary {
     /// Returns the injections that may have changed something.
     pub fn applied(&self) -> impl Iterator<Item = &Injected> + Clone {
         self.injections.iter().filter(|injection| injection.effect != Effect::Skipped)
+    }
+
+    /// Returns the position of the experiment that was under way at a time, or had ended last.
+    pub fn experiment_at(&self, time_ms: u64) -> Option<usize> {
+        let begun = self.experiments.iter().rfind(|record| record.began_ns / 1_000_000 <= time_ms);
+        begun.map(|record| record.experiment)
     }
 
     /// Returns whether the run would have shown a violation of a guarantee, or of any for `None`.

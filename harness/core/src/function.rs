@@ -12,6 +12,10 @@ pub const LOCKED: &str = "locked";
 /// The `error` of a transaction that the client has rolled back, as it was asked to.
 pub const ROLLED_BACK: &str = "rolled-back";
 
+/// The beginning of the `error` of an operation that the store has aborted and asks its client to retry, as after a
+/// serialization failure or a deadlock. A healthy store does that too.
+pub const CONFLICT: &str = "conflict";
+
 /// The error of an operation that was never invoked, because a scenario allowed no such operation at
 /// the time. Its generator sees it fail, and the history does not have it.
 pub const WITHHELD: &str = "withheld";

@@ -44,6 +44,7 @@ mod system;
 mod target;
 pub mod text_value;
 mod upgrade;
+mod waiver_forecast;
 mod waivers;
 mod workload;
 
@@ -63,7 +64,8 @@ pub use excerpt::{TRUNCATED, excerpt, visible};
 pub use fault_plan::FaultPlan;
 pub use fault_spec::FaultSpec;
 pub use function::{
-    Answer, DAMAGED, Function, GARBLED, LOCKED, ROLLED_BACK, SUSPENSION_OPTION, UNPARSED, WITHHELD,
+    Answer, CONFLICT, DAMAGED, Function, GARBLED, LOCKED, ROLLED_BACK, SUSPENSION_OPTION, UNPARSED,
+    WITHHELD,
 };
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
@@ -99,5 +101,6 @@ pub use system::{
 };
 pub use target::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
 pub use upgrade::{Upgradable, UpgradePlan};
+pub use waiver_forecast::WaiverForecast;
 pub use waivers::{ProbeStart, Waivers};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -25,7 +25,7 @@ pub struct LoadOrder {
     pub is_disturbed: bool,
     /// The probe that a checkpoint waits for.
     pub probe: Option<ServiceProbe>,
-    /// Whether the time for that probe is up.
+    /// Whether the time for that probe is up. It goes on while it makes progress.
     pub is_probe_due: bool,
 }
 
@@ -39,6 +39,10 @@ pub enum ServiceProbe {
     },
     /// The same reads through each node while writes pause, until the answers agree.
     Agreement,
+    /// The workload's [final operations](crate::Generators::final_phase).
+    FinalOperations,
+    /// The workload's [reads of everything](crate::Generators::read_back) that it has written.
+    ReadBack,
 }
 
 /// The result of a [`ServiceProbe`].
@@ -57,6 +61,8 @@ struct State {
     drained: bool,
     report: Option<ProbeReport>,
     have_clients_stopped: bool,
+    /// The operations in flight whose reply must not be lost.
+    fragile: usize,
 }
 
 impl LoadControl {
@@ -80,9 +86,31 @@ impl LoadControl {
         self.0.send_modify(|state| state.order.workloads = workloads.to_vec());
     }
 
-    /// For the executor: says whether a fault has struck since the last checkpoint.
-    pub fn set_disturbed(&self, is_disturbed: bool) {
-        self.0.send_modify(|state| state.order.is_disturbed = is_disturbed);
+    /// For the executor: says that a fault is about to strike, and waits for the [fragile](Self::begin_fragile)
+    /// operations in flight.
+    pub async fn disturb(&self) {
+        self.0.send_modify(|state| state.order.is_disturbed = true);
+        let is_safe = |state: &State| state.fragile == 0 || state.have_clients_stopped;
+        let _ = self.0.subscribe().wait_for(is_safe).await;
+    }
+
+    /// For the executor: says that the checkpoint after the faults is over.
+    pub fn calm_down(&self) {
+        self.0.send_modify(|state| state.order.is_disturbed = false);
+    }
+
+    /// For the interpreter: asks to invoke an operation that cannot be judged if a fault takes its reply, such as a
+    /// dequeue without an acknowledgement. Returns false if it has to wait for the next checkpoint.
+    pub fn begin_fragile(&self) -> bool {
+        self.0.send_if_modified(|state| {
+            state.fragile += usize::from(!state.order.is_disturbed);
+            !state.order.is_disturbed
+        })
+    }
+
+    /// For the interpreter: says that such an operation has ended.
+    pub fn end_fragile(&self) {
+        self.0.send_modify(|state| state.fragile -= 1);
     }
 
     /// For the executor: waits until an idle load has no operation in flight, or until all writes of a
@@ -92,17 +120,25 @@ impl LoadControl {
         let _ = self.0.subscribe().wait_for(|state| state.drained).await;
     }
 
-    /// For the executor: has the clients make a probe for at most `limit`, and then go on with the normal
-    /// load. Returns `None` if they have stopped.
-    pub async fn probe(&self, probe: ServiceProbe, limit: Duration) -> Option<ProbeReport> {
-        self.replace(Load::Normal, None, Some(probe));
+    /// For the executor: has the clients make a probe, and then go on with the normal load, or idle after a read-back. After `limit` it
+    /// ends unless it is making progress. Only the clients of `nodes` take part, or all for `None`. Returns `None` if
+    /// they have stopped.
+    pub async fn probe(
+        &self,
+        probe: ServiceProbe,
+        nodes: Option<Vec<String>>,
+        limit: Duration,
+    ) -> Option<ProbeReport> {
+        let is_read_back = matches!(probe, ServiceProbe::FinalOperations | ServiceProbe::ReadBack);
+        let load = if is_read_back { Load::Idle } else { Load::Normal };
+        self.replace(load, nodes, Some(probe));
         let mut changes = self.0.subscribe();
         let is_over = |state: &State| state.report.is_some() || state.have_clients_stopped;
         if tokio::time::timeout(limit, changes.wait_for(is_over)).await.is_err() {
             self.0.send_modify(|state| state.order.is_probe_due = true);
         }
         let report = changes.wait_for(is_over).await.ok()?.report.clone();
-        self.set(Load::Normal, None);
+        self.set(load, None);
         report
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_history::{Op, OpType, Value};
 
-use crate::{Answer, Function, WITHHELD};
+use crate::{Answer, CONFLICT, Function, WITHHELD};
 
 /// The number of identical answers, besides enough time, that show a replica to be at rest.
 pub const STABLE_READS: usize = 3;
@@ -33,6 +33,12 @@ const REFUSED_WRITES_MAX: u32 = 5;
 /// the request, as a failed precondition is.
 pub fn is_refusal(event: &Op) -> bool {
     event.kind == OpType::Fail && Answer::of_completion(event) == Answer::Unserved
+}
+
+/// Returns whether a completion is an abort that the store asks its client to retry.
+pub fn is_conflict(event: &Op) -> bool {
+    event.kind == OpType::Fail
+        && event.error.as_str().is_some_and(|error| error.starts_with(CONFLICT))
 }
 
 /// Tells a store in which every node serves clients from one in which only the primary does.

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use deposed_analysis::Check;
-use deposed_checkers::{Analysis, Budget, Checker, Undecided};
+use deposed_checkers::{Analysis, Budget, Checker, Undecided, Verdict};
 use deposed_core::plan::Limits;
 use deposed_history::{History, ReadOptions};
 
@@ -31,7 +31,11 @@ pub fn load_history(
     Ok(loaded.history)
 }
 
-/// Runs a checker. If it panics, its verdict is `unknown`.
+/// The factor by which a default time budget grows for a second attempt.
+const MORE_TIME: u32 = 10;
+
+/// Runs a checker. If it panics, its verdict is `unknown`. If it is left undecided by a default limit, it is run once
+/// more, with ten times the time and half of the available memory. A limit that the user has chosen is kept.
 ///
 /// # Examples
 /// ```
@@ -60,6 +64,46 @@ pub fn run_checker(
     limits: &Limits,
     events: &Events,
 ) -> Check {
+    let start = Instant::now();
+    let (mut analysis, has_run_out) = attempt(history, checker, limits, events);
+    if has_run_out && analysis.verdict == Verdict::Unknown {
+        let larger = enlarged(limits);
+        if larger != *limits {
+            (analysis, _) = attempt(history, checker, &larger, events);
+        }
+    }
+    let check = Check { analysis, elapsed_ms: start.elapsed().as_millis() as u64 };
+    events.emit(Event::Checked { check: Box::new(check.clone()) });
+    check
+}
+
+fn enlarged(limits: &Limits) -> Limits {
+    let defaults = Limits::default();
+    let mut larger = *limits;
+    if (limits.check_time, limits.check_memory_bytes)
+        == (defaults.check_time, defaults.check_memory_bytes)
+    {
+        larger.check_time *= MORE_TIME;
+        larger.check_memory_bytes = limits.check_memory_bytes.max(available_memory_bytes() / 2);
+    }
+    larger
+}
+
+/// Returns the memory that this machine can give out without swapping, or 0 if it does not say.
+pub(crate) fn available_memory_bytes() -> u64 {
+    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
+    let kib = available.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+    kib.unwrap_or(0) << 10
+}
+
+/// Returns the result of one attempt, and whether that has reached a limit.
+fn attempt(
+    history: &History,
+    checker: &dyn Checker,
+    limits: &Limits,
+    events: &Events,
+) -> (Analysis, bool) {
     events.emit(Event::Checking {
         checker: checker.name().into(),
         budget_s: limits.check_time.as_secs(),
@@ -78,9 +122,7 @@ pub fn run_checker(
             vec![reason],
         )
     });
-    let check = Check { analysis, elapsed_ms: start.elapsed().as_millis() as u64 };
-    events.emit(Event::Checked { check: Box::new(check.clone()) });
-    check
+    (analysis, budget.has_run_out())
 }
 
 #[cfg(test)]

@@ -148,7 +148,7 @@ impl State {
     }
 
     fn show_run(&mut self, event: &RunEvent) {
-        if let RunEvent::Phase { phase: Phase::Heal, time } = event {
+        if let RunEvent::Phase { phase: Phase::Heal | Phase::Final, time } = event {
             self.load_end_ns = self.load_end_ns.min(*time);
         }
         match event {
@@ -178,7 +178,7 @@ impl State {
         }
     }
 
-    fn show_progress(&mut self, Progress { time, rate, total }: &Progress) {
+    fn show_progress(&mut self, Progress { time, rate, total, .. }: &Progress) {
         // The run goes on beyond its planned time while a fault still has to have its turn.
         let time = self.load_end_ns.min(*time);
         let limit = self.time_limit_ns;
@@ -196,15 +196,23 @@ impl State {
 
     /// Shows a new set of leaders, or the evidence for an injection or a heal.
     fn show_nemesis(&mut self, op: &Op) {
-        if let Some(ExperimentEvent::Checked { attempt, .. }) = ExperimentEvent::parse(op) {
+        if let Some(event) = ExperimentEvent::parse(op)
+            && let Some(attempt) = event.attempt()
+        {
+            let subject = if matches!(event, ExperimentEvent::ReadBackEnded { .. }) {
+                "read-back"
+            } else {
+                "checkpoint"
+            };
             let failures = Vec::from_iter(
                 attempt.shortfalls.iter().map(|shortfall| shortfall.duty.to_string()),
             );
             if !failures.is_empty() {
-                let text = format!("checkpoint failed: {}", failures.join("; "));
+                let text = format!("{subject} failed: {}", failures.join("; "));
                 self.print(&clock(op.time), &text, Some(Verdict::Unknown));
             } else if attempt.has_served {
-                self.print(&clock(op.time), "checkpoint passed", None);
+                let seconds = attempt.took_ns as f64 / 1e9;
+                self.print(&clock(op.time), &format!("{subject} passed in {seconds:.1} s"), None);
             }
         }
         let history = History::from_ops(Header::default(), [op]);

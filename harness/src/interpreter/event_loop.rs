@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use deposed_core::generator::{Threads, nanos};
 use deposed_core::scenario::Load;
 use deposed_core::{
-    AcknowledgedWrite, Answer, ClientError, Function, GARBLED, Generator, Invocation, LoadControl,
-    NemesisEvent, Next, Node, NotRecorded, Thread,
+    AcknowledgedWrite, Answer, ClientError, Function, GARBLED, Generator, Generators, Invocation,
+    LoadControl, NemesisEvent, Next, Node, NotRecorded, Thread,
 };
+use deposed_history::fencing::final_phase;
 use deposed_history::{
-    FaultAction, FaultEvent, HarnessStall, Header, History, Leadership, LogEvent, Op, OpType,
-    PRECONDITION, Position, Process, Server, StallCause, Value,
+    FaultAction, FaultEvent, HarnessStall, Header, History, Leadership, Op, OpType, PRECONDITION,
+    Position, Process, Server, StallCause, Value,
 };
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -20,17 +21,17 @@ use rand_chacha::ChaCha8Rng;
 use super::inbox::{Completion, Message, Reply};
 use super::load::{Steered, writes};
 use super::patience::Patience;
-use super::probe::{Prober, Seat};
+use super::probe::{Prober, Seat, Times};
 use super::returned_data::ReturnedData;
 use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
 use super::tasks::Tasks;
 use super::worker::{Worker, WorkerContext};
 use super::{
-    Clock, Ended, EventSink, Finals, Interrupt, InterruptLevel, Phase, Recorder, Recovered,
-    RecoveryWait, RunEvent, RunSpec, Stamp, WorkloadSummary,
+    Clock, Ended, EventSink, Interrupt, InterruptLevel, Phase, Recorder, RunEvent, RunSpec, Stamp,
+    WorkloadSummary,
 };
-use crate::panic::{catch_async_panic, catch_panic};
+use crate::panic::catch_panic;
 
 /// Longest wait between two polls of the interrupt flag.
 const WAIT_NS_MAX: u64 = 100_000_000;
@@ -105,6 +106,8 @@ struct InFlight {
     ticket: u64,
     op: Invocation,
     invoked_at: u64,
+    /// The time that it gets once it has a client.
+    timeout: Duration,
     deadline: u64,
 }
 
@@ -135,14 +138,9 @@ pub(super) struct Interpreter {
     failure: Option<Ended>,
     returned_data: ReturnedData,
     cut_short: Arc<AtomicBool>,
-    final_generator: Option<Box<dyn Generator>>,
-    recovery: Option<RecoveryWait>,
-    recovered: Recovered,
-    /// The nodes that were not ready when the system had recovered.
-    down: Vec<String>,
-    /// The time until which the load goes on after the main phase: 0 if it does not, and `u64::MAX`
-    /// while faults are being healed.
-    load_end: u64,
+    phase: Phase,
+    /// Whether the load goes on after the main phase.
+    keeps_up_load: bool,
     rng: ChaCha8Rng,
     threads: Threads,
     slots: Vec<Slot>,
@@ -161,8 +159,6 @@ pub(super) struct Interpreter {
     unacknowledged: Vec<NemesisEvent>,
     time_limit: u64,
     heal_limit: u64,
-    recovery_time: u64,
-    final_limit: u64,
 }
 
 impl Interpreter {
@@ -193,21 +189,23 @@ impl Interpreter {
             }
         });
         let slots: Vec<Slot> = slots.collect();
-        let prober = Prober::new(seats.clone(), spec.recovery_time, spec.convergence_time);
+        let Generators { main, timed_threads, final_phase, read_back } = spec.generators;
+        let times = Times {
+            op_timeout: spec.op_timeout,
+            recovery: spec.recovery_time,
+            convergence: spec.convergence_time,
+        };
+        let prober = Prober::new(seats.clone(), times, final_phase, read_back);
         Self {
             slots,
-            patience: Patience::new(spec.patience, spec.op_timeout, spec.timed_threads.clone()),
-            generator: Steered::new(spec.generator, spec.rate, seats, prober, spec.control.clone())
-                .boxed(),
+            patience: Patience::new(spec.patience, spec.op_timeout, timed_threads),
+            generator: Steered::new(main, spec.rate, seats, prober, spec.control.clone()).boxed(),
             control: spec.control,
             cut_short: spec.cut_short,
             failure: None,
             returned_data: ReturnedData::default(),
-            final_generator: spec.final_generator,
-            recovery: spec.recovery,
-            recovered: Recovered::Unknown,
-            down: Vec::new(),
-            load_end: 0,
+            phase: Phase::Main,
+            keeps_up_load: false,
             rng: ChaCha8Rng::seed_from_u64(spec.seed),
             threads: Threads::new(spec.concurrency),
             next_ticket: 0,
@@ -220,8 +218,7 @@ impl Interpreter {
             unacknowledged: Vec::new(),
             time_limit: nanos(spec.time_limit),
             heal_limit: nanos(spec.heal_limit),
-            recovery_time: nanos(spec.recovery_time),
-            final_limit: nanos(spec.final_limit),
+
             stats: Stats::new(now),
             takeovers: Takeovers::default(),
             focus: Vec::new(),
@@ -239,21 +236,21 @@ impl Interpreter {
     /// Runs all phases. Also returns the workers so that the caller can close their clients.
     pub(super) fn run(mut self) -> (WorkloadSummary, Vec<Worker>) {
         self.enter(Phase::Main);
-        let ended = self.run_phase(Phase::Main, self.time_limit);
-        self.enter(Phase::Heal);
-        if matches!(ended, Ended::TimeLimit | Ended::Scenario) {
-            self.load_end = u64::MAX;
+        let ended = self.run_main_phase();
+        self.keeps_up_load = matches!(
+            ended,
+            Ended::TimeLimit | Ended::Scenario | Ended::Exhausted | Ended::CutShort
+        );
+        if self.phase == Phase::Main {
+            self.enter(Phase::Heal);
         }
         self.heal();
-        self.recover();
         self.end_load();
-        let finals = self.finals();
         self.finish_monitor();
         self.report_progress();
         let outcome = WorkloadSummary {
             ended: self.failure.unwrap_or(ended),
-            recovered: self.recovered,
-            finals,
+
             executor: self.tasks.executor_end(),
             record_error: self.recorder.finish().err().map(|error| error.to_string()),
             interrupts: self.interrupt.level() as u8,
@@ -266,18 +263,18 @@ impl Interpreter {
     }
 
     fn enter(&mut self, phase: Phase) {
+        self.phase = phase;
         (self.sink)(RunEvent::Phase { time: self.clock.now(), phase });
     }
 
-    /// Runs the generator for at most `limit` nanoseconds. Unless the result is `Exhausted`,
+    /// Runs the generator until the time limit. Unless the result is `Exhausted`,
     /// operations may still be in flight.
-    fn run_phase(&mut self, phase: Phase, limit: u64) -> Ended {
-        let planned_end = self.clock.now().saturating_add(limit);
+    fn run_main_phase(&mut self) -> Ended {
+        let planned_end = self.clock.now().saturating_add(self.time_limit);
         loop {
-            let is_prolonged =
-                phase == Phase::Main && self.tasks.activity.is_prolonged(Instant::now());
+            let is_prolonged = self.tasks.activity.is_prolonged(Instant::now());
             let mut end = if is_prolonged { u64::MAX } else { planned_end };
-            if phase == Phase::Main && self.interrupt.is_wound_up() {
+            if self.interrupt.is_wound_up() {
                 end = 0;
             }
             self.take_messages();
@@ -285,9 +282,9 @@ impl Interpreter {
             self.free_clients_of_former_leaders();
             self.keep_up_burst();
             self.dismiss_clients_out_of_focus();
-            let scenario_ended = phase == Phase::Main && self.tasks.has_executor_ended();
+            let scenario_ended = self.phase == Phase::Final || self.tasks.has_executor_ended();
             let ended = self.reason_to_end(end).or(scenario_ended.then_some(Ended::Scenario));
-            let is_cut_short = phase == Phase::Main && self.cut_short.load(Ordering::Relaxed);
+            let is_cut_short = self.cut_short.load(Ordering::Relaxed);
             let ended = ended.or(is_cut_short.then_some(Ended::CutShort));
             let answer = if ended.is_none() { self.fill_free_threads() } else { Idle::Wait(None) };
             if let Err(NotRecorded { reason }) = self.commit() {
@@ -314,43 +311,23 @@ impl Interpreter {
         (self.clock.now() >= end).then_some(Ended::TimeLimit)
     }
 
-    /// Waits for the executor to heal and to make its last checkpoint, and abandons it after the limit.
+    /// Waits for the executor to heal, and to make its last checkpoint and the final reads. Abandons it after the limit.
     fn heal(&mut self) {
         self.tasks.stop();
         if !self.await_condition(self.heal_limit, |this| this.tasks.are_faults_over()) {
             self.tasks.abandon();
         }
-        self.load_end = self.load_end.min(self.clock.now().saturating_add(self.recovery_time));
     }
 
-    /// Waits until the system is ready again.
-    fn recover(&mut self) {
-        let Some(recovery) = self.recovery.take() else { return };
-        let inbox = self.context.inbox.clone();
-        let asking = self.context.runtime.spawn(async move {
-            let _ = inbox.send(Message::Recovered(catch_async_panic(recovery).await));
-        });
-        let is_over = |this: &Self| {
-            this.recovered != Recovered::Unknown || this.interrupt.level() > InterruptLevel::None
-        };
-        if !self.await_condition(self.heal_limit, is_over) {
-            let limit = Duration::from_nanos(self.heal_limit);
-            self.recovered = Recovered::No { reason: format!("not within {limit:?}") };
-        }
-        asking.abort();
-    }
-
-    /// Ends the load, and takes away the clients of nodes that are down.
+    /// Ends the load, and waits for the operations in flight.
     fn end_load(&mut self) {
-        self.load_end = 0;
+        self.keeps_up_load = false;
         self.await_condition(u64::MAX, |this| this.threads.idle());
-        let is_down = |slot: &Slot| self.down.iter().any(|name| **name == *slot.node.name);
-        self.threads.retain(|thread| !is_down(&self.slots[thread]));
     }
 
-    /// Whether the load of the main phase is still going on.
+    /// Whether the clients are still at the executor's disposal.
     fn has_load(&self) -> bool {
-        self.reason_to_end(self.load_end).is_none()
+        self.keeps_up_load && self.reason_to_end(u64::MAX).is_none()
     }
 
     /// Records events, and keeps up the load if there is any, until `holds` is true. Returns false if
@@ -379,37 +356,17 @@ impl Interpreter {
         self.free_clients_of_former_leaders();
         match (self.fill_free_threads(), self.commit()) {
             (Idle::Wait(until), Ok(())) => until,
-            (Idle::Done, _) | (_, Err(NotRecorded { .. })) => {
-                self.load_end = 0;
+            (Idle::Done, Ok(())) => None,
+            (_, Err(NotRecorded { .. })) => {
+                self.keeps_up_load = false;
                 None
             }
         }
     }
 
-    fn finals(&mut self) -> Finals {
-        let Some(generator) = self.final_generator.take() else { return Finals::None };
-        let cut_short = self.interrupt.level() > InterruptLevel::None
-            || self.failure.is_some()
-            || self.recorder.flush().is_err();
-        if cut_short {
-            return Finals::Skipped;
-        }
-        self.enter(Phase::Final);
-        // Checkers treat the reads after this marker as final reads.
-        let Stamp { time, wall } = self.clock.stamp();
-        self.recorder.append(&mut Op { time, wall: Some(wall), ..LogEvent::FinalPhase.to_op() });
-        if self.threads.context(time).threads.is_empty() {
-            return Finals::Skipped;
-        }
-        self.generator = generator;
-        let ended = self.run_phase(Phase::Final, self.final_limit);
-        self.await_condition(u64::MAX, |this| this.threads.idle());
-        if ended == Ended::Exhausted { Finals::Complete } else { Finals::Incomplete }
-    }
-
     /// Lets the monitor make its last observations, unless the run is being cut short.
     fn finish_monitor(&mut self) {
-        let end = self.clock.now().saturating_add(self.final_limit);
+        let end = self.clock.now().saturating_add(self.heal_limit);
         while self.interrupt.level() == InterruptLevel::None
             && self.failure.is_none()
             && self.clock.now() < end
@@ -424,7 +381,7 @@ impl Interpreter {
     fn drain_step(&mut self) {
         self.take_messages();
         if self.interrupt.level() == InterruptLevel::HealOnly {
-            self.abandon_where(|_, _| true, ["before the run was interrupted"; 2]);
+            self.abandon_where(|_, _| Some("before the run was interrupted".into()));
         }
         self.expire();
         // A recording error is reported at the end. Healing must continue regardless.
@@ -481,10 +438,10 @@ impl Interpreter {
             self.record_stall(HarnessStall { cause: StallCause::ClientStart, from, to: now });
         }
         let slot = &mut self.slots[thread];
-        let deadline = now.saturating_add(nanos(self.op_timeout));
+        let flight = slot.in_flight.as_mut().expect("it was checked above");
         slot.has_client = true;
-        slot.in_flight.as_mut().expect("it was checked above").deadline = deadline;
-        self.next_deadline = self.next_deadline.min(deadline);
+        flight.deadline = now.saturating_add(nanos(flight.timeout));
+        self.next_deadline = self.next_deadline.min(flight.deadline);
     }
 
     fn report_progress(&mut self) {
@@ -506,17 +463,6 @@ impl Interpreter {
             Message::Completed(completion) => self.completed(completion),
             Message::ClientStarted { thread, ticket } => self.client_started(thread, ticket),
             Message::Nemesis(event) => self.record_task_event(event),
-            // The phase may have been given up already.
-            Message::Recovered(_) if self.recovered != Recovered::Unknown => {}
-            Message::Recovered(result) => {
-                self.recovered = match result {
-                    Ok(down) => {
-                        self.down = down;
-                        Recovered::Yes
-                    }
-                    Err(reason) => Recovered::No { reason },
-                };
-            }
             Message::MonitorEnded => self.tasks.monitor_ended(),
             Message::ExecutorEnded(end) => self.tasks.executor_ended(end),
         }
@@ -534,6 +480,8 @@ impl Interpreter {
             && fault.action != FaultAction::Plan
         {
             self.patience.observe(&fault, time);
+        } else if final_phase(&history).is_some() {
+            self.enter(Phase::Final);
         }
         (self.sink)(RunEvent::Fault { op });
         self.unacknowledged.push(event);
@@ -585,8 +533,11 @@ impl Interpreter {
                 flight.deadline = self.patience.deadline(flight.invoked_at, now);
             }
         }
-        let limits = [self.start_limit, self.op_timeout].map(|limit| format!("within {limit:?}"));
-        self.abandon_where(|_, flight| flight.deadline <= now, [&limits[0], &limits[1]]);
+        let start_limit = self.start_limit;
+        let within = |slot: &Slot, flight: &InFlight| {
+            format!("within {:?}", if slot.has_client { flight.timeout } else { start_limit })
+        };
+        self.abandon_where(|slot, flight| (flight.deadline <= now).then(|| within(slot, flight)));
         let in_flight = self.slots.iter().filter_map(|slot| slot.in_flight.as_ref());
         self.next_deadline = in_flight.map(|flight| flight.deadline).min().unwrap_or(u64::MAX);
     }
@@ -605,7 +556,9 @@ impl Interpreter {
                 && former.iter().all(|name| *name != *slot.node.name)
                 && flight.deadline.saturating_sub(timeout).saturating_add(patience) <= now
         };
-        self.abandon_where(is_stuck, [format!("when {successor} had taken over").as_str(); 2]);
+        self.abandon_where(|slot, flight| {
+            is_stuck(slot, flight).then(|| format!("when {successor} had taken over"))
+        });
     }
 
     /// Gives up on the operations of a burst that are not answered at once, so that more can follow.
@@ -619,7 +572,9 @@ impl Interpreter {
                 && nodes.iter().any(|name| *name == *slot.node.name)
                 && flight.deadline.saturating_sub(timeout).saturating_add(BURST_PATIENCE_NS) <= now
         };
-        self.abandon_where(is_late, ["soon enough for a burst"; 2]);
+        self.abandon_where(|slot, flight| {
+            is_late(slot, flight).then(|| "soon enough for a burst".into())
+        });
     }
 
     /// Closes the idle clients of the workloads that have had their turn. With many clients for each, they
@@ -642,17 +597,16 @@ impl Interpreter {
         }
     }
 
-    /// Abandons the operations selected by `over` and replaces their workers. `limits` word the
-    /// reason for a client that has not started, and for one that has.
-    fn abandon_where(&mut self, over: impl Fn(&Slot, &InFlight) -> bool, limits: [&str; 2]) {
+    /// Abandons the operations for which `limit` names one that they have exceeded, and replaces their workers.
+    fn abandon_where(&mut self, limit: impl Fn(&Slot, &InFlight) -> Option<String>) {
         for thread in 0..self.slots.len() {
             let slot = &mut self.slots[thread];
-            if !slot.in_flight.as_ref().is_some_and(|flight| over(slot, flight)) {
+            let Some(limit) = slot.in_flight.as_ref().and_then(|flight| limit(slot, flight)) else {
                 continue;
-            }
+            };
             let fresh = Worker::start(&self.context, thread, slot.node.clone());
             let untouched = std::mem::replace(&mut slot.worker, fresh).abandon();
-            let limit = limits[usize::from(std::mem::take(&mut slot.has_client))];
+            slot.has_client = false;
             let (kind, error) = if untouched {
                 (OpType::Fail, format!("no client: not connected and ready {limit}"))
             } else {
@@ -731,7 +685,7 @@ impl Interpreter {
             self.threads.end(thread, kind);
         }
         self.recorder.append(&mut op);
-        self.stats.completed(op.kind);
+        self.stats.completed(&op);
         self.update_generator(thread, &op);
     }
 
@@ -770,7 +724,13 @@ impl Interpreter {
 
     /// Records an invocation. It is dispatched after the next flush.
     fn invoke(&mut self, thread: Thread, at: Stamp, invocation: Invocation) {
-        let invocation = Invocation { patience: self.patience_of(thread), ..invocation };
+        // A generator may ask for more time, which the operation then gets whether or not a fault is active.
+        let timeout = invocation.patience.unwrap_or(self.op_timeout).max(self.op_timeout);
+        let is_patient = invocation.patience.is_some();
+        let invocation = Invocation {
+            patience: if is_patient { Some(timeout) } else { self.patience_of(thread) },
+            ..invocation
+        };
         self.threads.begin(thread);
         let mut op = Op {
             index: 0,
@@ -789,7 +749,7 @@ impl Interpreter {
         if Function::named(&op.f) == Some(Function::Read) {
             self.tasks.activity.read_invoked();
         }
-        let limit = if self.slots[thread].has_client { self.op_timeout } else { self.start_limit };
+        let limit = if self.slots[thread].has_client { timeout } else { self.start_limit };
         let deadline = at.time.saturating_add(nanos(limit));
         self.next_deadline = self.next_deadline.min(deadline);
         let ticket = self.next_ticket;
@@ -797,7 +757,7 @@ impl Interpreter {
         let invoked_at = op.time;
         let op = invocation;
         self.recorded.push((thread, op.clone()));
-        self.slots[thread].in_flight = Some(InFlight { ticket, op, invoked_at, deadline });
+        self.slots[thread].in_flight = Some(InFlight { ticket, op, invoked_at, timeout, deadline });
     }
 
     /// Decides whether the next operation of a thread is patient, and returns its longest wait if so.

@@ -15,8 +15,6 @@ pub(super) enum Message {
     ClientStarted { thread: Thread, ticket: u64 },
     /// The executor or the monitor wants an event recorded.
     Nemesis(NemesisEvent),
-    /// The recovery step finished. The outer error is a panic.
-    Recovered(Result<Vec<String>, String>),
     /// The monitor has made its last observations.
     MonitorEnded,
     /// The executor has ended.

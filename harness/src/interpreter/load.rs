@@ -41,6 +41,8 @@ struct Filtered {
     written: usize,
     /// For [`Load::Large`]: the bytes of padding so far.
     padded: usize,
+    /// The threads whose operation in flight is [fragile](LoadControl::begin_fragile).
+    fragile: Vec<Thread>,
 }
 
 impl Steered {
@@ -52,8 +54,9 @@ impl Steered {
         prober: Prober,
         control: LoadControl,
     ) -> Self {
-        let (order, writer, written, padded) = Default::default();
-        let filtered = Filtered { workload, control, seats, order, writer, written, padded };
+        let (order, writer, written, padded, fragile) = Default::default();
+        let filtered =
+            Filtered { workload, control, seats, order, writer, written, padded, fragile };
         Self { paced: filtered.stagger(rate.unwrap_or(f64::INFINITY)), prober }
     }
 
@@ -103,11 +106,14 @@ impl Generator for Steered {
             filtered.control.report(order.number, report);
         }
         filtered.order = order;
-        if let Some((thread, op)) = self.prober.next(cx) {
+        if let Some((thread, op)) = self.prober.next(cx, rng) {
             return Next::Op { op, thread };
         }
-        let next = self.next_of_workload(cx, rng);
-        if let Next::Op { op, thread } = &next {
+        let mut next = self.next_of_workload(cx, rng);
+        if let Next::Op { op, thread } = &mut next {
+            if is_fragile(op) {
+                op.patience = Some(self.prober.longest_patience());
+            }
             self.prober.workload_invokes(*thread, op);
         }
         no_later_than(next, self.prober.is_probing().then_some(cx.time + REST_NS))
@@ -115,7 +121,7 @@ impl Generator for Steered {
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
         let is_of_probe = self.prober.owns(thread);
-        self.prober.observe(thread, event);
+        self.prober.observe(cx, thread, event);
         if !is_of_probe {
             self.paced.update(cx, thread, event);
         }
@@ -173,7 +179,11 @@ impl Generator for Filtered {
         for _ in 0..WITHHELD_MAX {
             match self.workload.next(cx, rng) {
                 Next::Op { op, thread } if !self.allows(&op) => self.withhold(cx, thread, op),
+                Next::Op { op, thread } if is_fragile(&op) && !self.control.begin_fragile() => {
+                    self.withhold(cx, thread, op)
+                }
                 Next::Op { mut op, thread } => {
+                    self.fragile.extend(is_fragile(&op).then_some(thread));
                     self.writer = Some(thread);
                     self.pad(&mut op, rng);
                     return Next::Op { op, thread };
@@ -189,8 +199,17 @@ impl Generator for Filtered {
         {
             self.written += usize::from(Answer::of_completion(event) == Answer::Progress);
         }
+        if event.kind != OpType::Invoke && self.fragile.contains(&thread) {
+            self.fragile.retain(|&other| other != thread);
+            self.control.end_fragile();
+        }
         self.workload.update(cx, thread, event);
     }
+}
+
+/// Whether an operation takes an element for good. If its reply is lost, nobody can tell that from a lost element.
+pub(super) fn is_fragile(op: &Invocation) -> bool {
+    Function::named(&op.f) == Some(Function::Dequeue) && !op.then_ack
 }
 
 /// Whether an operation changes the store if it makes progress.
@@ -205,7 +224,10 @@ mod tests {
     use deposed_core::generator::from_fn;
     use deposed_core::scenario::Role;
 
+    use deposed_core::Generators;
+
     use super::*;
+    use crate::interpreter::probe::Times;
     use crate::simulator::{Reply, Simulation, simulate};
 
     fn steered(
@@ -214,7 +236,13 @@ mod tests {
         seats: Vec<Seat>,
         control: LoadControl,
     ) -> Steered {
-        let prober = Prober::new(seats.clone(), Duration::MAX, Duration::MAX);
+        let Generators { final_phase, read_back, .. } = Generators::new(from_fn(|_, _| None));
+        let times = Times {
+            op_timeout: Duration::MAX,
+            recovery: Duration::MAX,
+            convergence: Duration::MAX,
+        };
+        let prober = Prober::new(seats.clone(), times, final_phase, read_back);
         Steered::new(workload, rate, seats, prober, control)
     }
 
@@ -290,5 +318,30 @@ mod tests {
         assert_eq!(invoked(Load::Writes(3), Some("n1")), vec![write.clone(); 3]);
         let burst = invoked(Load::Burst(Role::Victim), Some("n1"));
         assert!(burst.len() > 150 && burst.iter().all(|op| *op == write));
+    }
+
+    #[tokio::test]
+    async fn dequeues_without_an_acknowledgement_rest_during_faults() {
+        for (then_ack, is_disturbed, expected) in
+            [(false, false, true), (false, true, false), (true, true, true)]
+        {
+            let control = LoadControl::default();
+            if is_disturbed {
+                control.disturb().await;
+            }
+            let workload = from_fn(move |_, _| {
+                Some(Invocation { then_ack, ..Invocation::new("dequeue", Value::Nil) })
+            });
+            let steered =
+                steered(workload.boxed(), Some(20.0), vec![seat(0, false)], control.clone());
+            let simulation = Simulation { threads: 1, seed: 1, ops_max: 1000 };
+            let reply = |_: &Invocation, _, _: &mut _| Reply {
+                after: Duration::from_millis(10),
+                kind: OpType::Ok,
+                value: Value::Nil,
+            };
+            let ops = simulate(&mut steered.time_limit(Duration::from_secs(1)), simulation, reply);
+            assert_eq!(!ops.is_empty(), expected);
+        }
     }
 }

@@ -18,7 +18,7 @@
 //!
 //! The time limit stops the faults, but not the load. Clients go on while the faults heal and the
 //! store recovers, because a former leader is most dangerous when it returns. They also make the
-//! `probe` of each checkpoint.
+//! `probe` of each checkpoint, and the final reads.
 //!
 //! # Termination
 //!
@@ -41,12 +41,11 @@ mod tasks;
 mod tests;
 mod worker;
 
-use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use deposed_core::{ClientFactory, Generator, LoadControl, Node};
+use deposed_core::{ClientFactory, Generators, LoadControl, Node};
 use deposed_history::Part;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -63,24 +62,16 @@ pub use recorder::{RecordError, Recorder};
 pub use stats::{LiveCounts, Progress};
 pub use tasks::{ExecutorEnd, ExecutorResult, Task};
 
-/// A future that waits until the system is ready again, and returns the names of the nodes that are
-/// not. The final operations do not wait for those once more.
-pub type RecoveryWait = Pin<Box<dyn Future<Output = Vec<String>> + Send>>;
-
 /// The inputs of the interpreter.
 pub struct RunSpec {
-    /// Operations of the main phase.
-    pub generator: Box<dyn Generator>,
-    /// Awaited when everything was healed, before the final operations.
-    pub recovery: Option<RecoveryWait>,
-    /// Operations after everything was healed: final reads.
-    pub final_generator: Option<Box<dyn Generator>>,
+    /// The workload's operations. Those of the final phase are made when the executor asks for them.
+    pub generators: Generators,
     /// The link through which the executor directs the clients.
     pub control: LoadControl,
     /// The threads of each workload in order, if there are several.
     pub parts: Vec<Part>,
     /// A task that only observes. It is stopped after the final operations, and may then take as
-    /// long as `final_limit` for its last observations.
+    /// long as `heal_limit` for its last observations.
     pub monitor: Option<Task<()>>,
     /// Creates a client for each process.
     pub clients: Arc<dyn ClientFactory>,
@@ -90,8 +81,7 @@ pub struct RunSpec {
     pub concurrency: usize,
     /// Total operations per second in the main phase. `None` means unthrottled.
     pub rate: Option<f64>,
-    /// The threads that `rate` does not hold back under the normal load.
-    pub timed_threads: Vec<usize>,
+
     /// Time after which an operation counts as indeterminate.
     pub op_timeout: Duration,
     /// The longest time for which one operation on each node goes on waiting while a fault lasts.
@@ -102,14 +92,13 @@ pub struct RunSpec {
     pub start_time: Duration,
     /// Duration of the main phase.
     pub time_limit: Duration,
-    /// Time limit for the executor to end, and again for the system to recover.
+    /// Time limit for the executor to end after the main phase, which includes the final reads.
     pub heal_limit: Duration,
     /// Time that the healed store gets to serve again.
     pub recovery_time: Duration,
     /// Time for which replicas at rest may disagree.
     pub convergence_time: Duration,
-    /// Time limit for the final operations.
-    pub final_limit: Duration,
+
     /// Ends the main phase early once it is set. The other phases follow as usual.
     pub cut_short: Arc<AtomicBool>,
     /// Random seed for the generators.
@@ -121,8 +110,8 @@ impl RunSpec {
     pub const START_LIMIT: Duration = Duration::from_secs(30);
     /// The default for [`RunSpec::heal_limit`].
     pub const HEAL_LIMIT: Duration = Duration::from_secs(180);
-    /// The default for [`RunSpec::final_limit`].
-    pub const FINAL_LIMIT: Duration = Duration::from_secs(60);
+    /// The longest that a probe goes on while it makes progress.
+    pub const PROBE_LIMIT: Duration = Duration::from_secs(30 * 60);
 }
 
 /// The reason why a phase ended.
@@ -155,42 +144,11 @@ pub enum Ended {
     },
 }
 
-/// Whether the system served again after everything was healed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Recovered {
-    /// Recovery was not requested, or was interrupted.
-    Unknown,
-    /// The system recovered.
-    Yes,
-    /// The system did not recover in time.
-    No {
-        /// The time limit that passed, or the message of a panic.
-        reason: String,
-    },
-}
-
-/// The status of the final operations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Finals {
-    /// The workload has none.
-    None,
-    /// All were performed.
-    Complete,
-    /// They started but did not finish.
-    Incomplete,
-    /// They never started, because the run stopped early or every node is down.
-    Skipped,
-}
-
 /// A summary of the interpreter's run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkloadSummary {
     /// The reason why the main phase ended, or a client or generator failure in any phase.
     pub ended: Ended,
-    /// Whether the system served again.
-    pub recovered: Recovered,
-    /// The status of the final operations.
-    pub finals: Finals,
     /// The way in which the executor ended.
     pub executor: ExecutorEnd,
     /// The recording error, if any. The history is then a valid prefix of the run.

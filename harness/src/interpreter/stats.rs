@@ -1,6 +1,7 @@
 //! Live operation counts, for the display of progress.
 
-use deposed_history::OpType;
+use deposed_core::Answer;
+use deposed_history::{Op, OpType, Value};
 
 /// Operation counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,12 +39,18 @@ pub struct Progress {
     pub total: LiveCounts,
     /// Completions per second since the previous sample.
     pub rate: f64,
+    /// The completions that the store has served, which include those that it rightly declined.
+    pub served: u64,
+    /// The error of the last one that it has not.
+    pub last_error: Option<String>,
 }
 
 /// The accumulator behind [`Progress`].
 #[derive(Debug)]
 pub(super) struct Stats {
     counts: LiveCounts,
+    served: u64,
+    last_error: Value,
     /// The time of the previous sample.
     sampled_at: u64,
     /// The number of completions at that time.
@@ -52,12 +59,23 @@ pub(super) struct Stats {
 
 impl Stats {
     pub(super) fn new(now: u64) -> Self {
-        Self { counts: LiveCounts::default(), sampled_at: now, sampled_total: 0 }
+        Self {
+            counts: LiveCounts::default(),
+            served: 0,
+            last_error: Value::Nil,
+            sampled_at: now,
+            sampled_total: 0,
+        }
     }
 
     /// Counts a completion.
-    pub(super) fn completed(&mut self, kind: OpType) {
-        self.counts.add(kind);
+    pub(super) fn completed(&mut self, completion: &Op) {
+        self.counts.add(completion.kind);
+        if Answer::of_completion(completion) == Answer::Unserved {
+            self.last_error.clone_from(&completion.error);
+        } else {
+            self.served += 1;
+        }
     }
 
     /// Takes a sample and starts the next window.
@@ -66,6 +84,8 @@ impl Stats {
         let progress = Progress {
             time: now,
             total: self.counts,
+            served: self.served,
+            last_error: self.last_error.as_str().map(String::from),
             rate: (self.counts.total() - self.sampled_total) as f64 / seconds,
         };
         (self.sampled_at, self.sampled_total) = (now, self.counts.total());

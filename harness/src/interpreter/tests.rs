@@ -184,15 +184,12 @@ fn ops(fs: &[&str]) -> Box<dyn Generator> {
 fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSpec {
     let node = |n: u8| Node::new(format!("n{n}"), [127, 0, 0, n].into());
     RunSpec {
-        generator,
-        recovery: None,
+        generators: deposed_core::Generators::new(generator),
         monitor: None,
-        final_generator: None,
         clients,
         nodes: (1..=3).map(node).collect(),
         concurrency: 1,
         rate: None,
-        timed_threads: Vec::new(),
         op_timeout: LONG,
         patience: None,
         start_limit: LONG,
@@ -204,7 +201,6 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         recovery_time: Duration::from_secs(60),
         convergence_time: Duration::from_secs(60),
         cut_short: Default::default(),
-        final_limit: LONG,
         seed: 1,
     }
 }
@@ -399,17 +395,20 @@ async fn a_client_that_blocks_the_runtime_does_not_keep_the_run_from_ending() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_time_limit_ends_the_main_phase_and_final_operations_follow() {
-    let spec = RunSpec {
+    let mut spec = RunSpec {
         concurrency: 4,
         time_limit: SHORT,
         rate: Some(200.0),
-        final_generator: Some(once(op("nap")).boxed()),
         ..spec(endless("nap"), Factory::new(Connect::Works))
     };
-    let run = plain(spec).await;
+    spec.generators.final_phase = once(op("nap")).boxed();
+    let executor = concluding(&spec.control, &["n1"]);
+    let run = perform(spec, executor, Interrupt::new()).await;
     assert_eq!(run.outcome.ended, Ended::TimeLimit);
-    assert_eq!(run.outcome.finals, Finals::Complete);
-    let main = lines(run.dir.path()).iter().filter(|line| line.kind == "invoke").count() - 1;
+    let main = lines(run.dir.path())
+        .iter()
+        .filter(|line| line.kind == "invoke" && line.time < 300_000_000)
+        .count();
     assert!(main <= 100, "{main} operations in 300 ms at 200 a second");
     assert!(run.start_of(Phase::Heal) >= SHORT);
     let phase = |event: &RunEvent| match event {
@@ -421,31 +420,34 @@ async fn the_time_limit_ends_the_main_phase_and_final_operations_follow() {
     assert!(matches!(run.events.last(), Some(RunEvent::Ended(outcome)) if *outcome == run.outcome));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn final_operations_that_never_succeed_are_cut_short() {
-    let spec = RunSpec {
-        final_limit: Duration::from_millis(200),
-        final_generator: Some(endless("refuse").stagger(100.0).boxed()),
-        ..spec(ops(&["ok"]), Factory::new(Connect::Works))
-    };
-    let run = plain(spec).await;
-    assert_eq!(run.outcome.finals, Finals::Incomplete);
+/// An executor that has the final operations made on some nodes once the time is up.
+fn concluding(control: &LoadControl, nodes: &[&str]) -> Option<Task<ExecutorResult>> {
+    let control = control.clone();
+    let nodes = nodes.iter().map(|&node| node.into()).collect();
+    executor(|events, mut stop| async move {
+        stop.wait().await;
+        control.set(deposed_core::scenario::Load::Idle, None);
+        control.drained().await;
+        events.record(deposed_history::fencing::LogEvent::FinalPhase.to_op()).await.unwrap();
+        control
+            .probe(deposed_core::ServiceProbe::FinalOperations, Some(nodes), LONG)
+            .await
+            .unwrap();
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn final_operations_leave_out_nodes_that_are_down() {
-    let with = |down: Vec<String>| RunSpec {
-        concurrency: 6,
-        recovery: Some(Box::pin(async { down })),
-        final_generator: Some(endless("nap").limit(20).boxed()),
-        ..spec(ops(&["ok"]), Factory::new(Connect::Works))
-    };
-    let all = ["n1", "n2", "n3"].map(String::from).into();
-    assert_eq!(plain(with(all)).await.outcome.finals, Finals::Skipped);
-    let run = plain(with(vec!["n2".into()])).await;
-    let finals = lines(run.dir.path()).into_iter().filter(|line| line.f == "nap");
-    let nodes: std::collections::BTreeSet<_> = finals.map(|line| line.node).collect();
-    assert_eq!(Vec::from_iter(nodes), ["n1", "n3"]);
+    for up in [&[][..], &["n1", "n3"]] {
+        let mut spec =
+            RunSpec { concurrency: 6, ..spec(ops(&["ok"]), Factory::new(Connect::Works)) };
+        spec.generators.final_phase = endless("nap").limit(20).boxed();
+        let executor = concluding(&spec.control, up);
+        let run = perform(spec, executor, Interrupt::new()).await;
+        let finals = lines(run.dir.path()).into_iter().filter(|line| line.f == "nap");
+        let nodes: std::collections::BTreeSet<_> = finals.map(|line| line.node).collect();
+        assert_eq!(Vec::from_iter(nodes), up);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -475,28 +477,6 @@ async fn a_stalled_controller_is_marked_and_times_no_operation_out() {
     let mut events = Vec::from_iter(lines.map(|line| line.f + " " + &line.kind));
     events.dedup();
     assert!(events.join(", ").contains("nap invoke, stall info, nap ok"), "{events:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn final_operations_wait_until_the_system_has_recovered() {
-    let with = |heal_limit, recovery: RecoveryWait| RunSpec {
-        heal_limit,
-        recovery: Some(recovery),
-        final_generator: Some(once(op("ok")).boxed()),
-        ..spec(ops(&["ok"]), Factory::new(Connect::Works))
-    };
-    let slow = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        Vec::new()
-    };
-    let run = plain(with(LONG, Box::pin(slow))).await;
-    assert_eq!(run.outcome.recovered, Recovered::Yes);
-    assert!(lines(run.dir.path()).last().unwrap().time >= 200_000_000);
-
-    let run = plain(with(SHORT, Box::pin(std::future::pending()))).await;
-    let reason = "not within 300ms".to_owned();
-    assert_eq!(run.outcome.recovered, Recovered::No { reason });
-    assert_eq!(run.outcome.finals, Finals::Complete);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -703,11 +683,7 @@ async fn interrupted(times: usize, op_timeout: Duration) -> (Run, usize) {
     let executor = one_fault(&healed);
     let factory = Factory::new(Connect::Works);
     let interrupt = Interrupt::new();
-    let spec = RunSpec {
-        op_timeout,
-        final_generator: Some(once(op("ok")).boxed()),
-        ..spec(endless("hang"), factory.clone())
-    };
+    let spec = RunSpec { op_timeout, ..spec(endless("hang"), factory.clone()) };
     let switch = interrupt.clone();
     tokio::spawn(async move {
         factory.handshakes.until_hanging(1).await;
@@ -723,7 +699,6 @@ async fn interrupted(times: usize, op_timeout: Duration) -> (Run, usize) {
 async fn interrupted_once_it_waits_for_operations_in_flight_and_heals() {
     let (run, healed) = interrupted(1, Duration::from_secs(2)).await;
     assert_eq!(run.outcome.ended, Ended::Interrupted);
-    assert_eq!(run.outcome.finals, Finals::Skipped);
     assert_eq!(healed, 1);
     assert_eq!(
         completions(run.dir.path()).into_iter().filter(|(p, ..)| p == "0").collect::<Vec<_>>(),

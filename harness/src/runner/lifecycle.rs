@@ -35,8 +35,7 @@ use crate::cluster::claim::{Claim, claimant};
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
 use crate::interpreter::{
-    self, Ended, ExecutorEnd, ExecutorResult, Finals, Recorder, Recovered, RunSpec, Task,
-    WorkloadSummary,
+    self, Ended, ExecutorEnd, ExecutorResult, Recorder, RunSpec, Task, WorkloadSummary,
 };
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
@@ -432,7 +431,7 @@ impl Runner<'_> {
         until(self.interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
 
-    /// Runs clients and faults, waits for recovery and performs the final reads.
+    /// Runs clients and faults, the last checkpoint and the final reads.
     async fn run_workload(
         &mut self,
         Prepared { executor, clients, start_time, groups }: Prepared,
@@ -449,18 +448,6 @@ impl Runner<'_> {
             supports: self.test.system.supports().clone(),
             groups,
         });
-        let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
-        let outages = executor.own_outages();
-        let logs = self.follower.nodes();
-        let recovery = async move {
-            let unready = recover(&deployment, &outages, &logs).await;
-            let down =
-                unready.iter().filter(|(_, error)| matches!(error, SystemError::NotReady { .. }));
-            let down = down.map(|(node, _)| node.clone()).collect();
-            // The receiver is gone only if the run has ended.
-            let _ = sender.send(unready);
-            down
-        };
         let controls = self.deployment.cluster.remotes().iter().filter_map(|r| r.machine_control());
         let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
         // A wait for readiness that is cut short would blame the harness for a node that stays down.
@@ -470,12 +457,12 @@ impl Runner<'_> {
         let deployment = self.deployment.clone();
         let limits = plan.limits;
         let monitor = Monitor { deployment, limits, silences, own_outages: executor.own_outages() };
-        // The last checkpoint may fail, and be made again after each kind of repair.
-        let checkpoint_time = (limits.recovery_time() * 2 + limits.convergence_time()) * 4;
+        // Two checkpoints and the final reads may each fail, and be made again after each kind of repair.
+        let checkpoint_time = (limits.recovery_time() * 2 + limits.convergence_time() + ready_time)
+            * 12
+            + RunSpec::PROBE_LIMIT;
         let spec = RunSpec {
-            generator: generators.main,
-            recovery: Some(Box::pin(recovery)),
-            final_generator: Some(generators.final_phase),
+            generators,
             control: executor.load_control(),
             parts: self.parts(),
             monitor: Some(Box::new(|events, stop| Box::pin(monitor.run(events, stop)))),
@@ -483,22 +470,21 @@ impl Runner<'_> {
             nodes,
             concurrency,
             rate: plan.load.rate,
-            timed_threads: generators.timed_threads,
+
             op_timeout: plan.limits.op_timeout,
             patience: plan.limits.patience,
             start_limit: RunSpec::START_LIMIT,
             start_time,
             time_limit: plan.limits.time,
-            heal_limit: RunSpec::HEAL_LIMIT + boot_time + ready_time + checkpoint_time,
+            heal_limit: RunSpec::HEAL_LIMIT + boot_time + checkpoint_time,
             recovery_time: limits.recovery_time(),
             convergence_time: limits.convergence_time(),
-            final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
+
             cut_short: Arc::clone(&self.violated),
             seed: plan.seed,
         };
-        let logs = self.follower.nodes();
-        let executor: Task<ExecutorResult> =
-            Box::new(|events, stop| Box::pin(executor.run(logs.intercept(events), stop)));
+        let (sender, mut unready) = oneshot::channel();
+        let executor = self.executor_task(executor, sender);
         let events = self.events.clone();
         let sink = Box::new(move |run| events.emit(Event::Run { run }));
         self.pending.heal = true;
@@ -508,8 +494,8 @@ impl Runner<'_> {
 
         self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
         self.record.events = outcome.events;
-        if let (ExecutorEnd::Healed { unfinished }, Ending::Normal) =
-            (&outcome.executor, &self.record.ending)
+        if let ExecutorEnd::Healed { unfinished } = &outcome.executor
+            && self.record.ending.is_as_planned()
         {
             self.record
                 .unfinished
@@ -527,14 +513,32 @@ impl Runner<'_> {
                 }
             }
         }
-        if let Recovered::No { reason } = outcome.recovered {
-            self.record.unfinished.push(format!("the store did not recover: {reason}"));
-        }
-        if outcome.finals == Finals::Incomplete {
-            self.record.unfinished.push("the final phase did not finish".into());
-        }
         self.record.unfinished.iter().for_each(|reason| self.events.warn(reason.clone()));
         Ok(())
+    }
+
+    /// Returns the task that runs the executor, and then sends the nodes that are not ready at the end.
+    fn executor_task(
+        &self,
+        executor: Executor,
+        unready: oneshot::Sender<BTreeMap<String, SystemError>>,
+    ) -> Task<ExecutorResult> {
+        let deployment = self.deployment.clone();
+        let logs = self.follower.nodes();
+        Box::new(|events, stop| {
+            Box::pin(async move {
+                let load = executor.load_control();
+                let outages = executor.own_outages();
+                let result = executor.run(logs.clone().intercept(events), stop).await;
+                tokio::select! {
+                    biased;
+                    () = load.clients_stopped() => {}
+                    // The receiver is gone only if the run has ended.
+                    nodes = unready_nodes(&deployment, &outages, &logs) => drop(unready.send(nodes)),
+                }
+                result
+            })
+        })
     }
 
     /// Returns the threads of each workload, if there are several.
@@ -722,7 +726,7 @@ impl Runner<'_> {
 
 /// Heals every node, and waits until the store is ready. Returns the nodes on which it is not. The store
 /// may still fence a node meanwhile, which then gets a few more chances.
-async fn recover(
+async fn unready_nodes(
     deployment: &Deployment,
     own_outages: &OwnOutages,
     logs: &FollowedNodes,

@@ -21,6 +21,9 @@ pub(crate) struct TrialConfig {
     pub(crate) concurrency: usize,
     /// Operations per second, or `None` for as many as possible.
     pub(crate) rate: Option<f64>,
+    /// The time for which clients wait under faults, if the store is too slow for the usual one.
+    #[serde(default, with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub(crate) op_timeout: Option<Duration>,
     #[serde(with = "humantime_serde")]
     pub(crate) time: Duration,
 }

@@ -198,6 +198,7 @@ fn config_of(plan: &Plan, run: &RunSummary) -> TrialConfig {
         nodes: plan.cluster.nodes.len(),
         concurrency: plan.load.concurrency,
         rate: plan.load.rate,
+        op_timeout: None,
         time,
         faults,
     }

@@ -24,9 +24,7 @@ pub(crate) struct Played<'a> {
 impl<'a> Played<'a> {
     /// Returns the position of the experiment that was under way at a time, or had ended last.
     pub(crate) fn experiment_at(&self, time_ms: u64) -> usize {
-        let begun =
-            self.run.experiments.iter().rfind(|record| record.began_ns / NS_PER_MS <= time_ms);
-        begun.map_or(0, |record| record.experiment)
+        self.run.experiment_at(time_ms).unwrap_or(0)
     }
 
     /// Returns the positions of the experiment in which a violation appeared, and of `earlier` ones before it.

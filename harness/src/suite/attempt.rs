@@ -58,6 +58,7 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
         gap: card.shortfall(),
         findings: card.findings.iter().map(record).collect(),
         unsupported: card.unsupported_faults.iter().map(unsupported).collect(),
+        unfilled: card.unfilled().into_iter().map(|(family, _)| family.into()).collect(),
         ..RunSummary::measuring(&metrics)
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A trial's need for CPU is known only from watching it: one store idles between heartbeats, and another keeps
 //! two cores busy. So a validation starts more workers than it may need. One for each core begins at once.
-//! Any other joins when the machine has had half of an average trial to spare, and a worker steps back
-//! after a trial during which the machine had next to nothing to spare.
+//! Any other joins when the machine has had an average trial to spare, and a worker steps back
+//! after a trial during which the machine had little to spare.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// The time for which the same trials must have run before their needs count. It outlasts a setup.
 const WINDOW: Duration = Duration::from_secs(15);
 /// The share of the processors' time that is idle, below which a machine is saturated.
-const SATURATED_BELOW: f64 = 0.03;
+const SATURATED_BELOW: f64 = 0.1;
 
 /// The time that all processors of the machine have spent, in ticks.
 #[derive(Debug, Clone, Copy, Default)]
@@ -78,7 +78,7 @@ impl Admission {
                 }
                 let idle = times.idle_since(*start);
                 let of_one_trial = (1.0 - idle) / running.len() as f64;
-                idle >= of_one_trial / 2.0
+                idle >= of_one_trial.max(SATURATED_BELOW)
             }
             State::Waiting { .. } => false,
         };
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn the_number_of_jobs_follows_what_a_trial_needs() {
         for (need, least, most) in
-            [(0.1, 5.7, 6.0), (0.6, 2.8, 3.1), (0.95, 1.9, 2.1), (3.0, 1.0, 1.1)]
+            [(0.1, 5.7, 6.0), (0.6, 2.8, 3.1), (0.8, 1.9, 2.1), (0.95, 1.5, 1.9), (3.0, 1.0, 1.1)]
         {
             let jobs = mean_jobs(need);
             assert!((least..=most).contains(&jobs), "{jobs} jobs of {need} cores");

@@ -6,6 +6,7 @@
 //! that breaks under pauses says nothing about reads under pauses.
 //! The more often a finding has been seen, the more surely it is avoided.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use deposed_checkers::Verdict;
@@ -45,7 +46,7 @@ impl Avoidance {
             if !rng.random_ratio(2 * occurrences, 2 * occurrences + 1) {
                 continue;
             }
-            let known = investigate(finding, records, store);
+            let known = LazyCell::new(|| investigate(finding, records, store));
             let suspects = finding.suspect_injections();
             let showing = finding
                 .occurrences

@@ -13,6 +13,9 @@ use crate::runner::Conformance;
 pub(crate) struct ControlResults {
     /// The instruments that have failed, each with what was seen.
     pub(super) failed: BTreeMap<Instrument, String>,
+    /// Whether that is because the store could not be set up.
+    #[serde(default)]
+    pub(super) has_setup_failed: bool,
 }
 
 impl ControlResults {
@@ -23,13 +26,16 @@ impl ControlResults {
         }
         let failures = conformance.checks.iter().filter(|check| !check.passed);
         let failed = failures.filter_map(|check| Some((check.instrument()?, check.detail.clone())));
-        Ok(Self { failed: failed.collect() })
+        Ok(Self { failed: failed.collect(), has_setup_failed: false })
     }
 
     /// Returns the results of controls that could not be carried out. No instrument has been seen to work.
     pub(super) fn untried(reason: &str) -> Self {
         let why = format!("its control could not be carried out: {reason}");
-        Self { failed: Instrument::ALL.map(|instrument| (instrument, why.clone())).into() }
+        Self {
+            failed: Instrument::ALL.map(|instrument| (instrument, why.clone())).into(),
+            has_setup_failed: true,
+        }
     }
 
     /// Returns what the scorecard lacks because of these results.

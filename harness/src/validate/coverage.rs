@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_analysis::validation::Injected;
-use deposed_checkers::Verdict;
+
 use deposed_core::scenario::{Experiment, ExperimentRecord};
 use deposed_core::{CrashPoint, Effect, PointCall};
 use serde::{Deserialize, Serialize};
@@ -134,7 +134,7 @@ impl Coverage {
         let points = injection.and_then(|injection| injection.listed.as_ref());
         match &credit.goal {
             Goal::Choice { topic, name } => {
-                let is_conclusive = record.verdict() != Some(Verdict::Unknown);
+                let is_conclusive = record.is_conclusive();
                 let proven = injection
                     .filter(|injection| is_conclusive && injection.effect == Effect::Proven);
                 let count = self.count_mut(*topic, name);

@@ -47,6 +47,9 @@ pub(crate) struct Manifest {
     /// The time for all executions together.
     #[serde(with = "humantime_serde")]
     pub(crate) budget: Duration,
+    /// Whether the user has left the budget to deposed, so that it grows if the trials are slower than it assumes.
+    #[serde(default)]
+    pub(crate) has_default_budget: bool,
     /// The end of the budget in the current execution.
     pub(crate) deadline: DateTime<Utc>,
     /// The coverage of the earlier validations of the same store.
@@ -70,6 +73,7 @@ impl Manifest {
             schema: VALIDATION_SCHEMA,
             plan,
             budget,
+            has_default_budget: false,
             deadline: Utc::now() + budget,
             earlier: Coverage::default(),
             target: Vec::new(),
@@ -323,9 +327,15 @@ impl ValidationDir {
         self.run_path(number).with_extension("progress")
     }
 
-    /// Counts what all trials have done, including those that are still running.
+    /// The same file for the controls.
+    pub(super) fn controls_counts_path(&self) -> PathBuf {
+        self.path.join("controls.progress")
+    }
+
+    /// Counts what all trials have done. The operations are those of the running trials, and the step is that of the
+    /// latest of them, or of the controls.
     pub(crate) fn counts(&self) -> TrialCounts {
-        let mut total = TrialCounts::default();
+        let mut total: TrialCounts = read_json(&self.controls_counts_path()).unwrap_or_default();
         for record in &self.records {
             let own = match &record.outcome {
                 None => read_json(&self.counts_path(record.number)).unwrap_or_default(),
@@ -336,10 +346,15 @@ impl ValidationDir {
                         .applied()
                         .filter(|injection| injection.effect == Effect::Proven)
                         .count(),
+                    step: total.step.clone(),
+                    ..TrialCounts::default()
                 },
             };
             total.finished_experiments += own.finished_experiments;
             total.proven_faults += own.proven_faults;
+            total.operations += own.operations;
+            total.served += own.served;
+            total.step = own.step;
         }
         total
     }
@@ -449,7 +464,8 @@ fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
 fn read_outcome(dir: &RunDir, end: &End) -> Option<Outcome> {
     let results = dir.results().ok()?;
     let run = RunSummary::of(&results);
-    let counts = results.verdict == Verdict::Invalid || run.complete;
+    let counts = results.verdict == Verdict::Invalid
+        || run.complete && !matches!(end, End::NeverServed { .. });
     let end = if counts && !matches!(end, End::Unsupported { .. }) {
         End::Checked { verdict: verdict_of_trial(results.verdict, &run.gaps, &run.unjudged) }
     } else {

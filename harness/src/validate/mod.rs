@@ -27,6 +27,7 @@ mod remedy;
 pub(crate) mod scorecard;
 pub(crate) mod search;
 pub(crate) mod store;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod timers;

@@ -1,5 +1,7 @@
 //! The trials that follow a finding, which the [reducer](crate::shrink) chooses.
 
+use std::time::Duration;
+
 use super::findings::FindingGroup;
 use super::store::Store;
 use super::trial::{End, Purpose, Record, Trial};
@@ -7,6 +9,9 @@ use crate::shrink::{Attempt, Origin, Reduction};
 
 /// The runs that measure the rate of a finding.
 pub(super) const REPEATS: usize = 3;
+
+/// The number of later occurrences of a finding that are tried beside its first.
+const RIVALS_MAX: usize = 3;
 
 /// The state of the search for a finding's cause.
 pub(super) struct Investigation<'a> {
@@ -52,18 +57,24 @@ pub(super) fn investigate<'a>(
         let simplest = reduction.simplest.map_or(occurrence, |position| ended[position]);
         Investigation { simplest, reduction, trials: own.len(), next, confirmation }
     };
-    let known = from(first, finding.main);
-    if known.reduction.repeats.hits > 0 || known.reduction.next.is_some() {
+    let mut known = from(first, finding.main);
+    if known.reduction.repeats.hits > 0 || ended.is_empty() {
         return known;
     }
-    // The first occurrence was luck. A later one may have a trigger that is easier to repeat.
-    for (occurrence, violation) in finding.later_occurrences() {
-        let other = from(occurrence, violation);
+    // The first occurrence may have been luck. Each further try at it takes longer, and a later one may have a
+    // trigger that is easier to repeat. So the shortest trial comes next.
+    let time = |trial: &Option<Trial>| trial.as_ref().map_or(Duration::MAX, |trial| trial.estimate);
+    let later =
+        finding.later_occurrences().map(|(occurrence, violation)| from(occurrence, violation));
+    let is_open = |other: &Investigation<'_>| {
+        other.reduction.repeats.hits > 0 || other.reduction.next.is_some()
+    };
+    for other in later.filter(is_open).take(RIVALS_MAX) {
         if other.reduction.repeats.hits > 0 {
             return other;
         }
-        if other.reduction.next.is_some() {
-            return Investigation { next: other.next, confirmation: other.confirmation, ..known };
+        if time(&other.next) < time(&known.next) {
+            (known.next, known.confirmation) = (other.next, other.confirmation);
         }
     }
     known

@@ -118,6 +118,7 @@ impl<'a> Remedy<'a> {
             faults: FaultPlan::default(),
             concurrency: 0,
             rate: None,
+            op_timeout: None,
             time: PRICE_TIME,
         };
         // Stress values would distort the price, so only the options of the protection are taken over.

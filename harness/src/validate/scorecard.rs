@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::validation::{Column, GuaranteeTable, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{Column, Judgement, Scope, TrialResult};
 use deposed_analysis::{FindingRecord, RunSummary, percentile};
 use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::scenario::Scenario;
@@ -209,8 +209,9 @@ impl Validation<'_> {
     }
 
     fn failovers(&self) -> Option<Failovers> {
-        let baseline =
-            self.records.iter().filter(|record| record.trial.purpose == Purpose::Baseline);
+        let baseline = self.records.iter().filter(|record| {
+            matches!(record.trial.purpose, Purpose::Baseline | Purpose::Challenges)
+        });
         let outcomes = baseline.filter_map(Record::checked_run);
         let outcomes = outcomes.filter(|outcome| !outcome.failover_ns.is_empty());
         let mut times =
@@ -258,7 +259,7 @@ impl Validation<'_> {
             Vec::from_iter(self.manifest.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
         omissions.extend(self.faults_left_out());
-        omissions.extend(omission("workload", self.workloads_left_out(), "in no valid trial"));
+        omissions.extend(omission("workload", self.workloads_left_out(), "in no conclusive trial"));
         omissions.extend(self.spoiled_trials());
         omissions.extend(self.blind_spots());
         omissions
@@ -295,8 +296,7 @@ impl Validation<'_> {
     fn workloads_left_out(&self) -> BTreeSet<String> {
         let mut names =
             BTreeSet::from_iter(self.store.workloads.iter().map(|workload| workload.name.clone()));
-        for record in self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid))
-        {
+        for record in self.records.iter().filter(|record| record.is_conclusive()) {
             names.retain(|name| !record.trial.config.workloads.contains(name));
         }
         names
@@ -390,7 +390,12 @@ fn why_spoiled(record: &Record) -> Option<&str> {
         End::Unsupported { .. } if matches!(record.trial.purpose, Purpose::Reduction { .. }) => {
             None
         }
-        End::Unsupported { reason } | End::Failed { reason } => Some(reason),
+        End::Unsupported { reason } | End::Failed { reason } | End::NeverServed { reason } => {
+            Some(reason)
+        }
+        _ if record.was_starved() => {
+            Some("the machine was too busy to tell whether the store recovered in time")
+        }
         End::Checked { verdict: Verdict::Unknown } => {
             let run = record.checked_run().filter(|run| run.unjudged.is_empty())?;
             Some(run.gaps.first().map_or(&run.title, |gap| &gap.reason))
@@ -424,11 +429,11 @@ pub(super) fn scope(store: &Store, columns: BTreeSet<Column>, coverage: &Coverag
     }
 }
 
-/// Returns the table of a scorecard, without the ids of its findings.
-pub(super) fn table(store: &Store, scope: &Scope, records: &[Record]) -> GuaranteeTable {
+/// Returns the judgement of a scorecard, without the ids of its findings.
+pub(super) fn judgement(store: &Store, scope: &Scope, records: &[Record]) -> Judgement {
     let trials =
         Vec::from_iter(records.iter().filter_map(|record| result(store, record, &[], &[])));
-    Judgement::new(scope, &trials, None).guarantees
+    Judgement::new(scope, &trials, None)
 }
 
 /// Returns what the judgement needs of a trial that has a verdict. Each violation refers to the
@@ -448,6 +453,9 @@ fn result<'a>(
     Some(TrialResult {
         number: record.number,
         verdict,
+        was_alone: record.trial.is_alone,
+        replay_of: record.replay_of(),
+        rounds: record.replay_of().map_or(1, |_| record.rounds_played()),
         is_unreplicated: store.is_unreplicated(record.trial.config.nodes),
         run,
         finding_ids: run.findings.iter().map(id).collect(),

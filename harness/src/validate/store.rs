@@ -15,7 +15,7 @@ use crate::plan::{self, Consent, Search, Test};
 use crate::shrink::TrialConfig;
 
 /// A walk waits for writes, so most of its clients must not wait long for a node that is gone.
-const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sizes of the smallest clusters that survive the loss of one node, and of two.
 const USUAL_SIZES: [usize; 2] = [3, 5];
 
@@ -258,7 +258,7 @@ impl Store {
         if plan.faults.scenario.is_none() {
             plan.faults.faults = deposed_core::FaultPlan::none().faults;
         } else if !plan.faults.is_empty() {
-            plan.limits.op_timeout = WALK_OP_TIMEOUT;
+            plan.limits.op_timeout = config.op_timeout.unwrap_or(WALK_OP_TIMEOUT);
             plan.limits.patience = Some(self.timers.long() * 2);
         }
         if !plan.has_upgrade() {

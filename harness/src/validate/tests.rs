@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{CellResult, Column, Injected};
 use deposed_analysis::{
-    FindingRecord, GuaranteeResult, GuaranteeStatus, RunSummary, Severity, Signature,
+    FindingRecord, Gap, GapCause, GuaranteeResult, GuaranteeStatus, Impact, RunSummary, Severity,
+    Signature,
 };
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::scenario::{
@@ -410,7 +411,7 @@ fn a_guarantee_gets_trials_without_the_faults_under_which_it_is_waived() {
 }
 
 #[test]
-fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
+fn any_seed_covers_the_baseline_in_the_first_half_of_the_default_budget() {
     let mut store = store_of("etcd");
     store.timers.clock_error = Duration::from_millis(100);
     // etcd fails over in 3 s, and a lease of 3 s may end 5 s late.
@@ -436,7 +437,7 @@ fn any_seed_covers_the_baseline_in_the_first_third_of_the_default_budget() {
             outcome.run = play_with(&store, &trial.config, |_, _| false).run
         };
         let mut records = simulate_for(budget, seed, &store, &Coverage::default(), flawless);
-        records.retain(|record| record.outcome.as_ref().unwrap().ended_after <= budget / 3);
+        records.retain(|record| record.outcome.as_ref().unwrap().ended_after <= budget / 2);
         let played = faults_longer_than(timers, &records);
         assert_eq!(played[0], "pause:leader");
         for fault in &expected {
@@ -459,7 +460,7 @@ fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     let mut records = Vec::new();
     let earlier = &Coverage::default();
     let budget = slow.budget();
-    for number in 1..=store.groups().len() + 2 {
+    for number in 1..=store.groups().len() + 6 {
         let store = &store;
         let remaining = budget;
         let search =
@@ -468,8 +469,11 @@ fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     }
     let (alone, with_faults) = records.split_at(store.groups().len());
     assert!(alone.iter().all(|record| record.trial.purpose == Purpose::Contention));
-    assert!(with_faults.iter().all(|record| record.trial.purpose == Purpose::Baseline));
-    assert_ne!(with_faults[0].trial.credits, with_faults[1].trial.credits);
+    let baseline = Vec::from_iter(
+        with_faults.iter().filter(|record| record.trial.purpose != Purpose::Challenges),
+    );
+    assert!(baseline.iter().all(|record| record.trial.purpose == Purpose::Baseline));
+    assert_ne!(baseline[0].trial.credits, baseline[1].trial.credits);
 }
 
 #[test]
@@ -908,7 +912,7 @@ fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
             }
         });
         let is_repetition =
-            |record: &&Record| matches!(record.trial.purpose, Purpose::Stall { .. });
+            |record: &&Record| matches!(record.trial.purpose, Purpose::Replay { .. });
         let repeating = Vec::from_iter(records.iter().filter(is_repetition));
         let [again] = repeating[..] else { panic!("expected one repetition") };
         let scenario = again.trial.config.faults.scenario.as_ref().unwrap();
@@ -1251,4 +1255,82 @@ fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_el
         let has_remedy = |record: &&Record| record.trial.config.settings.contains_key("sync");
         assert!(records.iter().filter(has_remedy).all(|record| record.verdict().is_none()));
     });
+}
+
+#[test]
+fn the_faults_that_people_come_for_get_a_handful_of_challenges_early() {
+    for_each_seed(|seed| {
+        let half = default_budget(&TOY_STORE) / 2;
+        let mut early = healthy(seed).to_vec();
+        early.retain(|record| {
+            record.outcome.as_ref().is_some_and(|outcome| outcome.ended_after <= half)
+        });
+        let table = scorecard(&early).judgement.guarantees;
+        for family in
+            [FaultFamily::Partition, FaultFamily::Crash, FaultFamily::Pause, FaultFamily::Clock]
+        {
+            let cell = table.cell(Guarantee::Durability, family.title()).unwrap();
+            assert!(cell.challenges() >= 5, "{family:?}: {cell:?}");
+        }
+    });
+}
+
+/// Runs a validation whose first part of the baseline has a gap in its second experiment. Returns the replays too.
+fn with_one_gap(seed: u64, cause: GapCause) -> (Vec<Record>, Vec<Record>) {
+    let is_first = std::cell::Cell::new(true);
+    let records = simulate(seed, |trial, outcome| {
+        if trial.purpose == Purpose::Baseline && is_first.take() {
+            let gap = Gap::new("late")
+                .of(Guarantee::Recovery)
+                .caused_by(cause)
+                .at(outcome.run.experiments[1].began_ns);
+            outcome.run.gaps = vec![Gap { impact: Impact::Operations, ..gap }];
+            outcome.run.unjudged = outcome.run.gaps.clone();
+            outcome.end = End::Checked { verdict: Verdict::Unknown };
+        } else if matches!(trial.purpose, Purpose::Replay { .. }) {
+            *outcome = play_with(&TOY_STORE, &trial.config, |_, _| false);
+        }
+    });
+    let replays = records.iter().filter(|record| record.replay_of().is_some()).cloned().collect();
+    (records, replays)
+}
+
+#[test]
+fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
+    let (records, replays) = with_one_gap(0, GapCause::Store);
+    let [replay] = &replays[..] else { panic!("{} replays", replays.len()) };
+    assert_eq!(replay.round(), (2, 3));
+    let judgement = scorecard(&records).judgement;
+    assert_eq!((judgement.doubts.len(), judgement.seen_once[0].once_in), (0, Some(4)));
+}
+
+#[test]
+fn a_starved_trial_is_played_again_alone_and_with_less_load() {
+    let (records, replays) = with_one_gap(0, GapCause::Starved);
+    let [replay] = &replays[..] else { panic!("{} replays", replays.len()) };
+    let first = &records[replay.replay_of().unwrap() - 1].trial.config;
+    assert!(replay.trial.config.faults == first.faults && replay.trial.config.rate < first.rate);
+    let span = |record: &Record| {
+        let outcome = record.outcome.as_ref().unwrap();
+        outcome.ended_after - outcome.took..outcome.ended_after
+    };
+    let own = span(replay);
+    let overlapping =
+        records.iter().map(span).filter(|other| other.start < own.end && own.start < other.end);
+    assert_eq!(overlapping.count(), 1);
+    let judgement = scorecard(&records).judgement;
+    assert!(judgement.doubts.is_empty() && judgement.seen_once.is_empty());
+}
+
+#[test]
+fn rates_and_timeouts_follow_what_the_store_served_without_faults() {
+    let records = simulate(0, |trial, outcome| {
+        if trial.purpose == Purpose::Contention {
+            (outcome.run.throughput, outcome.run.healthy_write_latency_ns) =
+                (Some(80.0), Some(400 * NS_PER_MS));
+        }
+    });
+    let last_walk = records.iter().rfind(|record| record.trial.purpose == Purpose::Walk).unwrap();
+    let TrialConfig { rate, op_timeout, .. } = last_walk.trial.config;
+    assert_eq!((rate, op_timeout), (Some(20.0), Some(Duration::from_secs(4))));
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use deposed_analysis::validation::is_starved;
 use deposed_analysis::{FindingRecord, RunSummary};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Condition, ExperimentRecord, Repair, Scenario, StepResult};
@@ -25,11 +26,14 @@ pub(crate) struct Trial {
     /// Whether it goes on after a violation, which would probably be a known one.
     #[serde(default)]
     pub(crate) goes_on: bool,
+    /// Whether no other trial may run beside it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_alone: bool,
 }
 
 impl Trial {
     pub(super) const fn new(purpose: Purpose, config: TrialConfig, estimate: Duration) -> Self {
-        Self { purpose, config, estimate, credits: Vec::new(), goes_on: false }
+        Self { purpose, config, estimate, credits: Vec::new(), goes_on: false, is_alone: false }
     }
 
     pub(super) fn runs_any_of(&self, workloads: &[String]) -> bool {
@@ -64,6 +68,8 @@ pub(crate) enum Goal {
 pub(crate) enum Topic {
     /// An experiment of the baseline, in one variant.
     Baseline,
+    /// A column of the scorecard that a trial sets out to fill.
+    Challenge,
     /// A row of the table of situations.
     Situation,
     /// A family of faults in its relation to the move before, or to an operation.
@@ -84,6 +90,8 @@ pub(crate) enum Purpose {
     FullLoad,
     /// Does it keep them through each fault that outlasts its timers?
     Baseline,
+    /// Does each guarantee survive several partitions, crashes, pauses and clock jumps?
+    Challenges,
     /// Does it keep its leases and locks for a long time without any fault?
     Timers,
     /// Does it keep its guarantees through a fault at each of some crash points?
@@ -94,8 +102,9 @@ pub(crate) enum Purpose {
     Storms,
     /// Does it notice the bits that are flipped in each kind of its files?
     Damage,
-    /// Does the single stall of another trial recur if the steps before it are played again and again?
-    Stall { trial: usize },
+    /// Does what another trial could not judge, or its single stall, recur if the steps before it are played again?
+    #[serde(alias = "stall")]
+    Replay { trial: usize },
     /// Does a finding recur with this trial's configuration?
     Reduction { finding: FindingKey },
     /// Does it recur with the protection that the description names for it?
@@ -136,6 +145,8 @@ pub(crate) enum Focus {
     Finding(FindingKey),
     /// The rows that are left in the table of crash points, and the reduction of what they find.
     CrashPoints,
+    /// Whatever a default budget has left open: doubts, reductions, the baseline and the cells that were not reached.
+    Verdict,
 }
 
 /// The file `trials/NUMBER.json`, which is written when a trial starts and again when it ends.
@@ -192,8 +203,47 @@ impl Record {
 
     /// Whether one of its experiments was finished, in a trial that may not have hidden what came of it.
     pub(super) fn has_finished(&self, experiment: &ExperimentRecord) -> bool {
-        self.verdict().is_some_and(|verdict| verdict != Verdict::Unknown)
-            && experiment.is_finished()
+        self.is_conclusive() && experiment.is_finished()
+    }
+
+    /// Whether it has a verdict, and left at most particular guarantees open. Those get a replay.
+    pub(super) fn is_conclusive(&self) -> bool {
+        let Some(run) = self.checked_run() else { return false };
+        let is_open_in_part =
+            !run.gaps.is_empty() && run.gaps.iter().all(|gap| gap.guarantee.is_some());
+        self.verdict() != Some(Verdict::Unknown) || is_open_in_part && !self.was_starved()
+    }
+
+    /// Whether other trials took the processors that it needed, so that it counts for nothing.
+    pub(super) fn was_starved(&self) -> bool {
+        !self.trial.is_alone && self.checked_run().is_some_and(is_starved)
+    }
+
+    /// The number of the trial that it plays again, if it is a replay.
+    pub(super) const fn replay_of(&self) -> Option<usize> {
+        if let Purpose::Replay { trial } = self.trial.purpose { Some(trial) } else { None }
+    }
+
+    /// The number of times that it got through the experiments that it repeats. What was odd came in the last of them.
+    pub(super) fn rounds_played(&self) -> usize {
+        let (length, rounds) = self.round();
+        let is_played = |record: &&ExperimentRecord| match rounds {
+            1 => record.ended_ns.is_some() && !record.is_cut_off,
+            _ => record.is_finished(),
+        };
+        match length {
+            0 => 1,
+            _ => self
+                .experiments()
+                .filter(is_played)
+                .filter(|record| (record.experiment + 1) % length == 0)
+                .count(),
+        }
+    }
+
+    /// Whether the store served any operation of its load.
+    pub(super) fn has_served(&self) -> bool {
+        self.outcome.as_ref().is_some_and(|outcome| outcome.run.throughput > Some(0.0))
     }
 
     /// The number of its experiments that count as finished.
@@ -242,11 +292,17 @@ impl Record {
     }
 }
 
-/// The counts of a trial so far. While it runs, they are in the file `trials/NUMBER.progress`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The course of a trial so far. While it runs, this is in the file `trials/NUMBER.progress`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct TrialCounts {
     pub(crate) finished_experiments: usize,
     pub(crate) proven_faults: usize,
+    /// The operations that have completed, and those of them that the store has served.
+    pub(crate) operations: u64,
+    pub(crate) served: u64,
+    /// The step that it is at, such as `setup`. Empty while the load runs.
+    pub(crate) step: String,
 }
 
 /// The result of a trial.
@@ -275,6 +331,8 @@ pub(crate) enum End {
     Unsupported { reason: String },
     /// The lab, a node or a client failed.
     Failed { reason: String },
+    /// The store has served no operation in any trial, so there is nothing to validate.
+    NeverServed { reason: String },
     /// It found another build of the store than the earlier trials, and does not count.
     OtherBuild,
     /// It was interrupted, or its worker died. It may be chosen again.

@@ -1,30 +1,24 @@
 //! Runs the trials of a validation or a comparison one after another, on one set of nodes.
 
 use std::future::pending;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-
-use anyhow::anyhow;
-use deposed_analysis::Ending;
-use deposed_core::scenario::{ExperimentEvent, ExperimentRecord, Place};
-use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Op, Position};
 
 use super::admission::{Admission, CpuTimes};
 use super::controls::ControlResults;
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Target;
-use super::trial::{End, Purpose, Record, TrialCounts};
+use super::tally::Tally;
+use super::trial::{End, Purpose, Record};
 use crate::cluster::inventory::NodeSpec;
-use crate::event::{Event, Events};
-use crate::interpreter::RunEvent;
+use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::{self, Consent, Reports, Test};
 use crate::run_dir::RunDir;
 use crate::runner::{Conformance, ConformanceScope, check_conformance, run};
-use crate::suite::dir::write_json;
+use anyhow::anyhow;
+use deposed_analysis::Ending;
+
 use crate::{Failure, Registry};
 
 /// After this many failed trials in a row, the nodes themselves are taken to be broken.
@@ -68,7 +62,13 @@ impl Worker<'_> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut admission =
             Admission::new(if is_comparison { cores * COMPARED_PER_CORE } else { cores });
+        // The store may have been mended since the trials of an earlier execution.
+        let earlier = dir.records.iter().take_while(|record| record.outcome.is_some()).count();
         while self.interrupt.level() == InterruptLevel::None {
+            dir.refresh()?;
+            if let Some(reason) = dead_end(dir, &dir.records[earlier..]) {
+                return Err(Failure::infrastructure(anyhow!("{reason}")));
+            }
             let claim = dir.claim(|ValidationDir { manifest, records, .. }| {
                 let running = records
                     .iter()
@@ -141,13 +141,12 @@ impl Worker<'_> {
                 tokio::time::sleep(IDLE).await;
                 continue;
             }
-            let Some(conformance) = self.run_controls(dir.manifest.remaining(), nodes).await?
-            else {
+            let Some(conformance) = self.run_controls(dir, nodes).await? else {
                 break;
             };
             match ControlResults::of(&conformance) {
                 Ok(results) => dir.record_controls(&results)?,
-                // The trials go ahead, since a store that crashes in its setup is a finding.
+                // One trial goes ahead, since a store that crashes in its setup is a finding.
                 Err(reason) if failures + 1 == CONTROL_ATTEMPTS => {
                     dir.record_controls(&ControlResults::untried(&reason))?
                 }
@@ -157,10 +156,10 @@ impl Worker<'_> {
         Ok(false)
     }
 
-    /// Returns `None` if the controls are interrupted, or take longer than `limit`.
+    /// Returns `None` if the controls are interrupted, or take longer than the budget.
     async fn run_controls(
         &self,
-        limit: Duration,
+        dir: &ValidationDir,
         nodes: &[NodeSpec],
     ) -> Result<Option<Conformance>, Failure> {
         let mut plan = self.targets[0].base.clone();
@@ -171,14 +170,19 @@ impl Worker<'_> {
         let nodes = &nodes[..test.plan.cluster.nodes.len()];
         let own_interrupt = Interrupt::new();
         let stop = async {
-            self.interrupt.unless(InterruptLevel::Stop, tokio::time::sleep(limit)).await;
+            self.interrupt
+                .unless(InterruptLevel::Stop, tokio::time::sleep(dir.manifest.remaining()))
+                .await;
             own_interrupt.raise("the end of the validation");
             pending().await
         };
+        let tally = Tally::new(dir.controls_counts_path());
+        let events = &tally.listener(self.events.clone());
         let conformance = tokio::select! {
-            result = check_conformance(&test, ConformanceScope::Controls, nodes, self.events, &own_interrupt) => result?,
-            never = stop => never,
-        };
+        never = tally.publish(|| ()) => never,
+                    result = check_conformance(&test, ConformanceScope::Controls, nodes, events, &own_interrupt) => result?,
+                    never = stop => never,
+                };
         Ok((own_interrupt.level() == InterruptLevel::None).then_some(conformance))
     }
 
@@ -205,17 +209,24 @@ impl Worker<'_> {
         };
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir, &test);
-        let has_finished_any = Arc::new(AtomicBool::new(false));
-        let events =
-            counting(self.events.clone(), dir.counts_path(*number), has_finished_any.clone());
+        let tally = Tally::new(dir.counts_path(*number));
+        let events = tally.listener(self.events.clone());
         // A part of a trial that is counted would pass for a miss.
         let is_counted = matches!(
             trial.purpose,
             Purpose::Reduction { .. } | Purpose::Remedy { .. } | Purpose::Comparison { .. }
         );
-        let is_worth_finishing = || !is_counted && has_finished_any.load(Ordering::Relaxed);
+        let is_worth_finishing = || !is_counted && tally.counts().finished_experiments > 0;
         let own_interrupt = Interrupt::new();
+        let never_served = |time| tally.never_served(time).filter(|_| !has_served(dir));
+        let stop_unless_served = || {
+            let is_running = own_interrupt.level() == InterruptLevel::None;
+            if is_running && never_served(test.plan.limits.recovery_time()).is_some() {
+                own_interrupt.raise("a store that serves nothing");
+            }
+        };
         let result = tokio::select! {
+            never = tally.publish(stop_unless_served) => never,
             result = run(&test, nodes, &run_dir, &events, &own_interrupt) => result,
             never = self.pass_on_interrupts(&own_interrupt, is_worth_finishing) => never,
         };
@@ -223,6 +234,9 @@ impl Worker<'_> {
         Ok(match result.ending {
             // The signal that ends a worker may reach its lab first.
             _ if self.interrupt.level() != InterruptLevel::None => End::CutOff,
+            _ if let Some(reason) = never_served(Duration::ZERO) => {
+                End::NeverServed { reason: test.redactor.text(&reason) }
+            }
             // A description may be written for one size of cluster without saying so.
             Ending::CrashedInSetup if !is_own_size => End::Unsupported {
                 reason: format!("the store did not start on {} nodes", trial.config.nodes),
@@ -258,33 +272,23 @@ impl Worker<'_> {
     }
 }
 
-/// Returns a listener that passes a trial's events on, and keeps its [`TrialCounts`] in a file.
-fn counting(events: Events, path: PathBuf, has_finished_any: Arc<AtomicBool>) -> Events {
-    let mut experiments = Vec::new();
-    let mut counts = TrialCounts::default();
-    Events::new(move |event| {
-        if let Event::Run { run: RunEvent::Fault { op } } = &event {
-            let earlier = counts;
-            if let Some(event) = ExperimentEvent::parse(op) {
-                ExperimentRecord::add(&mut experiments, event, op.time);
-            }
-            counts.finished_experiments =
-                experiments.iter().filter(|record| record.is_finished()).count();
-            counts.proven_faults += usize::from(proves_planned_fault(op));
-            if counts != earlier {
-                has_finished_any.store(counts.finished_experiments > 0, Ordering::Relaxed);
-                // Only the status line depends on it.
-                let _ = write_json(&path, &counts);
-            }
-        }
-        events.emit(event);
-    })
+/// Returns whether the store has served an operation in any trial, as of now.
+fn has_served(dir: &ValidationDir) -> bool {
+    let Ok(mut now) = ValidationDir::open(&dir.path) else { return true };
+    now.refresh().is_err() || now.records.iter().any(Record::has_served) || now.counts().served > 0
 }
 
-fn proves_planned_fault(op: &Op) -> bool {
-    let history = History::from_ops(Header::default(), [op]);
-    let Some(event) = FaultEvent::parse(history.op(Position::FIRST)) else { return false };
-    event.action == FaultAction::Inject
-        && event.choice.get(Place::PARAMETER).is_some()
-        && event.evidence.is_some_and(|evidence| evidence.effect == Effect::Proven)
+/// Returns the reason why no further trial can show anything, if one of the `recent` ones has found that out.
+fn dead_end<'a>(dir: &ValidationDir, recent: &'a [Record]) -> Option<&'a str> {
+    if dir.records.iter().any(Record::has_served) {
+        return None;
+    }
+    let was_never_set_up =
+        dir.manifest.controls.as_ref().is_some_and(|controls| controls.has_setup_failed);
+    recent.iter().find_map(|record| match record.end()? {
+        End::NeverServed { reason } => Some(&**reason),
+        End::Failed { reason } if was_never_set_up => Some(reason),
+        End::Checked { .. } if was_never_set_up => Some(&record.checked_run()?.title),
+        _ => None,
+    })
 }

@@ -118,3 +118,39 @@ fn a_service_that_is_down_is_started() {
     let mut repairs = repairs(&sandbox);
     assert_eq!(repairs.as_array_mut().unwrap().pop(), Some(json!("start")));
 }
+
+#[test]
+fn a_loss_is_read_back_before_the_kill_that_would_excuse_it() {
+    let sandbox = Sandbox::new();
+    let waivers = "guarantees = { durability = 'except crash', linearizable_reads = false }";
+    run(&sandbox, "elements.clear() or journal.truncate(0)", waivers).exits(1);
+    let finding = &sandbox.json("results.json")["findings"][0];
+    assert_eq!(
+        (&finding["signature"]["anomaly"], &finding["faults"]),
+        (&json!("lost-element"), &json!(["pause"]))
+    );
+}
+
+#[test]
+fn a_start_goes_on_while_its_process_lives() {
+    let sandbox = Sandbox::new();
+    crate::toy::write_store(&sandbox, "if test -e started; then sleep 6; fi; touch started", "");
+    let description = std::fs::read_to_string(sandbox.dir.path().join("toy/system.toml")).unwrap();
+    sandbox.write("toy/system.toml", &description.replace("60s", "5s"));
+    let scenario = json!({ "steps": [{ "wait": "writes:10" }, { "inject": "kill:n1" }, { "heal": "kill:n1" }, { "wait": "ready:victim" }] });
+    sandbox.run(&format!("run toy --scenario {scenario} --time 5m")).exits(0);
+}
+
+#[test]
+fn a_store_that_serves_nothing_ends_its_validation_with_the_error() {
+    let sandbox = Sandbox::new();
+    crate::toy::write_store(
+        &sandbox,
+        "true",
+        "$reply = {id => $op->{id}, type => 'fail', error => 'no such table'}",
+    );
+    sandbox
+        .run("validate toy --jobs 1 --budget 20m")
+        .exits(3)
+        .prints(&["has served none of", "no such table"]);
+}

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed::interpreter::{
-    Ended, ExecutorEnd, ExecutorResult, Finals, Recorder, RunSpec, Task, WorkloadSummary, run,
+    Ended, ExecutorEnd, ExecutorResult, Recorder, RunSpec, Task, WorkloadSummary, run,
 };
 use deposed::interrupt::Interrupt;
 use deposed::run_dir::HISTORY;
-use deposed_core::generator::{from_fn, once};
-use deposed_core::{Client, ClientError, ClientFactory, Generator, Invocation, Node};
+use deposed_core::generator::from_fn;
+use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node};
 use deposed_history::{Header, History, OpType, Process, ReadOptions, Value, read};
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
@@ -61,15 +61,12 @@ async fn record(
         Some(Invocation::new("write", Value::Int(n)))
     });
     let spec = RunSpec {
-        generator: generator.boxed(),
-        recovery: None,
+        generators: deposed_core::Generators::new(generator),
         monitor: None,
-        final_generator: Some(once(Invocation::new("read", Value::Nil)).boxed()),
         clients: Arc::new(LoggingClients(Arc::new(Mutex::new(seen)), start)),
         nodes: vec![Node::new("n1", [127, 0, 0, 1].into())],
         concurrency: 20,
         rate: None,
-        timed_threads: Vec::new(),
         op_timeout: Duration::from_secs(5),
         patience: None,
         start_limit: RunSpec::START_LIMIT,
@@ -81,7 +78,6 @@ async fn record(
         recovery_time: Duration::from_secs(60),
         convergence_time: Duration::from_secs(60),
         cut_short: Default::default(),
-        final_limit: RunSpec::FINAL_LIMIT,
         seed: 1,
     };
     let recorder = Recorder::create(dir, Header::default()).unwrap();
@@ -199,7 +195,6 @@ fn record_on_a_full_disk(dir: &Path) {
     let Ended::NotRecorded { reason } = outcome.ended else { panic!("{:?}", outcome.ended) };
     assert!(reason.contains("history.jsonl") && reason.contains("the disk is full"), "{reason}");
     assert_eq!(outcome.record_error, Some(reason));
-    assert_eq!(outcome.finals, Finals::Skipped);
     assert_eq!(outcome.executor, ExecutorEnd::Healed { unfinished: Vec::new() });
     assert!(*healed.lock().unwrap());
 

@@ -264,6 +264,9 @@ fn one_run_one_story() {
                 number: 1,
                 verdict: results.verdict,
                 is_unreplicated: false,
+                was_alone: false,
+                replay_of: None,
+                rounds: 1,
                 run: &summary,
                 finding_ids,
             };

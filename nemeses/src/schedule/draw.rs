@@ -8,11 +8,14 @@
 //! kill           ├─────┤             ├───┤
 //! experiments └───1────┘   └─2──┘    └─3─┘ └─4──┘
 //! ```
+//!
+//! A fault under which a guarantee is waived ends the judging of that guarantee, so such faults begin only once the
+//! others have had their share of the time.
 
 use std::time::Duration;
 
 use deposed_core::scenario::{Condition, Experiment, Scenario, Step};
-use deposed_core::{FaultFamily, Target, TargetBias};
+use deposed_core::{FaultFamily, Target, TargetBias, WaiverForecast};
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
@@ -34,6 +37,7 @@ const STORM_LENGTH: u32 = 5;
 pub(crate) fn draw(
     faults: &[Fault],
     timing: &Timing,
+    forecast: &WaiverForecast,
     nodes: usize,
     seed: u64,
 ) -> Result<Scenario, String> {
@@ -46,8 +50,14 @@ pub(crate) fn draw(
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut sources = Vec::from_iter(faults.iter().map(Source::new));
     // A list that names nodes is a script, and keeps its order.
-    if timing.takes_turns() && faults.iter().all(|fault| fault.spec.named_nodes().is_empty()) {
-        sources.shuffle(&mut rng);
+    if faults.iter().all(|fault| fault.spec.named_nodes().is_empty()) {
+        if timing.takes_turns() {
+            sources.shuffle(&mut rng);
+        }
+        for source in &mut sources {
+            source.promises_ended = forecast.count_ended(source.fault.footprint().effect);
+        }
+        sources.sort_by_key(|source| source.promises_ended);
     }
     // An upgrade begins first, so that the other faults meet a mixed cluster.
     sources.sort_by_key(|source| source.series_length.is_none());
@@ -66,13 +76,15 @@ struct Source<'a> {
     rotation: Rotation,
     series_length: Option<usize>,
     injections: usize,
+    /// The number of guarantees that may not be judged after it.
+    promises_ended: usize,
 }
 
 impl<'a> Source<'a> {
     fn new(fault: &'a Fault) -> Self {
         let rotation = Rotation::new(fault.footprint().restarts_services());
         let series_length = fault.nemesis.series().map(|series| series.length);
-        Self { fault, rotation, series_length, injections: 0 }
+        Self { fault, rotation, series_length, injections: 0, promises_ended: 0 }
     }
 
     /// Returns the time of the next step of a series, unless this is none or it is over.
@@ -80,6 +92,11 @@ impl<'a> Source<'a> {
         let length = self.series_length.filter(|&length| self.injections < length)?;
         Some(timing.next_in_series(self.injections, length))
     }
+}
+
+/// Counts the faults at the start of a list that begin no probe. It is 0 if none of the others would either.
+fn count_judged(sources: &[Source<'_>]) -> usize {
+    sources.iter().position(|source| source.promises_ended > 0).unwrap_or(0)
 }
 
 /// One injection as it was drawn.
@@ -150,14 +167,23 @@ impl Drawing<'_> {
         let mut experiments = Vec::new();
         let mut expected_start = self.timing.warm_up;
         let mut dealt = 0;
+        let judged = count_judged(&others);
+        let expected_turns = self.timing.end.div_duration_f64(self.timing.usual_turn()) as usize;
+        // The last round of these goes on into the first of all faults.
+        let judged_turns = (expected_turns / others.len().max(1)).saturating_sub(1) * judged;
         loop {
             let due = series.first().and_then(|series| series.next_in_series(self.timing));
-            let has_turns_left = !others.is_empty() && dealt < count.max(others.len());
+            let has_turns_left =
+                !others.is_empty() && dealt < count.max(judged_turns + others.len());
             let (source, not_before) = match due {
                 Some(due) if !has_turns_left => (&mut series[0], Some(due)),
                 Some(due) if due <= expected_start => (&mut series[0], None),
                 _ if has_turns_left => {
-                    let next = dealt % others.len();
+                    let next = if dealt < judged_turns {
+                        dealt % judged
+                    } else {
+                        (dealt - judged_turns) % others.len()
+                    };
                     dealt += 1;
                     (&mut others[next], None)
                 }
@@ -199,8 +225,13 @@ impl Drawing<'_> {
     /// Returns the injections of all faults, each with its start and its end.
     fn timeline<'f>(&mut self, mut sources: Vec<Source<'f>>, nodes: usize) -> Vec<Timed<'f>> {
         let timing = self.timing;
-        let mut due =
-            Vec::from_iter((0..).take(sources.len()).map(|index| Some(timing.first_start(index))));
+        let judged = count_judged(&sources);
+        let judged_time = timing.end.mul_f64(judged as f64 / sources.len() as f64) / 2;
+        let first_start = |index: usize| {
+            let delay = if index < judged { Duration::ZERO } else { judged_time };
+            Some(timing.first_start(index as u32) + delay)
+        };
+        let mut due = Vec::from_iter((0..sources.len()).map(first_start));
         let mut timeline: Vec<Timed<'_>> = Vec::new();
         while let Some((planned, index)) =
             (0..due.len()).filter_map(|at| Some((due[at]?, at))).min()

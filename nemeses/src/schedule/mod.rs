@@ -11,6 +11,7 @@ pub(crate) mod fault;
 mod groups;
 mod locks;
 pub(crate) mod own_outages;
+
 mod restart;
 mod rotation;
 pub(crate) mod timing;

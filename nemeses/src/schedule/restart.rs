@@ -12,6 +12,9 @@ use crate::Result;
 
 /// The time for which readiness is still awaited after the workload has ended.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
+/// The number of times that a service gets its `ready.within`, as long as its process lives.
+const START_WAITS: u32 = 4;
+
 const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The outcome of restarting the services of one node.
@@ -19,7 +22,7 @@ pub(super) enum Restart {
     Ready,
     /// A service exited or stayed unready although no fault was active.
     Failed(String),
-    /// The run ended first. The runner's final readiness check decides.
+    /// The run ended first. The checkpoint decides.
     Undecided,
     /// A later fault may stop the node again, and will restart it.
     TakenOver,
@@ -38,6 +41,7 @@ pub(super) async fn restart(
 ) -> Restart {
     let attempts = async {
         let mut excused = BTreeSet::new();
+        let mut waits = 0;
         loop {
             let period = locks.quiet_period();
             let inherited = running_services(cx, node).await;
@@ -49,6 +53,17 @@ pub(super) async fn restart(
                 && excused.insert(service.clone())
             {
                 tracing::info!(node, service, "a process from the time of the fault has exited");
+                continue;
+            }
+            // A store that waits for its operator lives on for ever, and the checkpoint calls one.
+            if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
+                && period.is_some()
+                && waits + 1 < START_WAITS
+                && cx.system.recovery_procedure().is_none()
+                && running_services(cx, node).await.contains(service)
+            {
+                tracing::info!(node, service, "the service is still starting");
+                waits += 1;
                 continue;
             }
             match started {

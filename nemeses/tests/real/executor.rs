@@ -128,6 +128,21 @@ async fn the_seed_orders_the_faults_unless_they_name_nodes() {
 }
 
 #[tokio::test]
+async fn a_fault_that_begins_a_probe_waits_until_the_others_have_had_their_share() {
+    let (_net, cx) = cluster(1).await;
+    for seed in 0..6 {
+        let mut plan = Plan { seed, ..Plan::default() };
+        plan.faults.faults = ["kill", "pause"].map(|spec| spec.parse().unwrap()).into();
+        plan.cluster.nodes = cx.cluster.nodes().cloned().collect();
+        plan.system.guarantees.apply("durability=except crash").unwrap();
+        Nemeses::builtin().resolve(&mut plan, &*cx.system).unwrap();
+        let drawn = plan.faults.drawn.unwrap();
+        let first = Vec::from_iter(drawn.faults().take(4).map(|fault| &*fault.kind));
+        assert_eq!(first, ["pause", "pause", "pause", "kill"]);
+    }
+}
+
+#[tokio::test]
 async fn an_injection_that_fails_leaves_its_experiment_unfinished() {
     let net = Namespaces::new(1);
     let mut store = Store::new(1);

@@ -14,7 +14,7 @@ use rand::RngExt;
 use serde_json::json;
 
 use super::definition::{Definition, option, read_percent};
-use super::final_phase::{ReadBack, single, track_key, with_final_phase};
+use super::read_back::{ReadBack, track_key, with_read_back};
 
 const ACCOUNTS: WorkloadOption = option("accounts", 8, 2, "Number of accounts");
 const READS: WorkloadOption = read_percent(50);
@@ -88,5 +88,5 @@ fn generators(options: &WorkloadOptions) -> Generators {
         Some(transfer(from, to, rng.random_range(1..=100)))
     });
     let read_back = ReadBack::new(track_key, move |_| read());
-    with_final_phase(options, main, single(move || transfer(0, 1, 1)), Some(read_back))
+    with_read_back(options, main, read_back)
 }

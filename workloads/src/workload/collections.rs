@@ -16,7 +16,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::definition::{Definition, Sequence, read_percent};
-use super::final_phase::{Expected, ReadBack, single, with_final_phase};
+use super::read_back::{Expected, ReadBack, with_read_back};
 
 const SET_READS: WorkloadOption = read_percent(10);
 const COUNTER_READS: WorkloadOption = read_percent(50);
@@ -103,13 +103,12 @@ fn set(options: &WorkloadOptions) -> Generators {
     let known_size = Arc::clone(&size);
     let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
     let add = move || Invocation::new("set-add", (elements.next() + 1).into()).recorded_as("add");
-    let script = single(add.clone());
     let main = from_fn(move |_, rng| {
         let size = known_size.load(Ordering::Relaxed).max(SMALL_SET);
         Some(if rng.random_range(..100 * size) < reads * SMALL_SET { read() } else { add() })
     })
     .inspect(move |event| _ = size.fetch_add(added(event).into(), Ordering::Relaxed));
-    with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| read())))
+    with_read_back(options, main, ReadBack::new(track_elements, move |_| read()))
 }
 
 fn queue(options: &WorkloadOptions) -> Generators {
@@ -117,7 +116,6 @@ fn queue(options: &WorkloadOptions) -> Generators {
     let then_ack = options.supports.contains(Invocation::ACK);
     let dequeue = move || Invocation { then_ack, ..Invocation::new("dequeue", Value::Nil) };
     let enqueue = move || Invocation::new("enqueue", (elements.next() + 1).into());
-    let script = single(enqueue.clone());
     let mix = |dequeues_of_200: usize| {
         let enqueue = enqueue.clone();
         from_fn(move |_, rng| {
@@ -127,7 +125,7 @@ fn queue(options: &WorkloadOptions) -> Generators {
     let dequeues = options.get(DEQUEUES);
     let target = options.get(BACKLOG);
     let main = Backlog { filling: mix(dequeues), full: mix(2 * dequeues), length: 0, target };
-    with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| dequeue())))
+    with_read_back(options, main, ReadBack::new(track_elements, move |_| dequeue()))
 }
 
 /// Chooses between two generators by the length of the queue. With as many dequeues as enqueues, a
@@ -167,7 +165,7 @@ fn counter(options: &WorkloadOptions) -> Generators {
         is_complete: |count, sum| sum.iter().all(|sum| sum.as_int() <= count.as_int()),
         ..ReadBack::new(track_sum, move |_| read())
     };
-    with_final_phase(options, main, single(move || add(1)), Some(read_back))
+    with_read_back(options, main, read_back)
 }
 
 /// Expects the sum of the acknowledged increments, as the only element.

@@ -151,11 +151,6 @@ impl Sequence {
     }
 }
 
-/// Returns the key for the next step of a script: that of its earlier steps, or else a fresh one.
-pub(super) fn script_key(done: &[Op], fresh: &mut impl Iterator<Item = Value>) -> Option<Value> {
-    done.first().map(|first| key_and_payload(first).0.clone()).or_else(|| fresh.next())
-}
-
 pub(super) fn read(key: &Value) -> Invocation {
     Invocation::new("read", Value::pair(key.clone(), Value::Nil))
 }

@@ -17,7 +17,7 @@ use super::definition::Property::{Keyed, TestsFailover};
 use super::definition::{
     Definition, Sequence, key_and_payload, ops_per_key, option, read, read_percent,
 };
-use super::final_phase::{Expected, ReadBack, with_final_phase};
+use super::read_back::{Expected, ReadBack, with_read_back};
 use crate::client::LOG_PREFIX;
 
 const LONG: WorkloadOption = ops_per_key(500);
@@ -70,12 +70,6 @@ fn generators(
         let n = ids.next();
         Value::from(json!({ "id": format!("a{n}"), "value": n }))
     };
-    let final_entry = entry.clone();
-    let mut logs = (options.first_number..).map(|n| Value::from(format!("{LOG_PREFIX}final-{n}")));
-    let script = move |done: &[Op]| match done {
-        [] => Some(Invocation::new("append", Value::pair(logs.next()?, final_entry()))),
-        _ => None,
-    };
     let numbers = Sequence::starting_at(options.first_number);
     // All threads share each log, so that the clients of all nodes meet on it.
     let one_log_after_another = |_| {
@@ -102,7 +96,7 @@ fn generators(
         chosen => chosen,
     };
     let main = mix((0..at_a_time).map(one_log_after_another).collect());
-    with_final_phase(options, main, script, Some(ReadBack::new(track_appends, read)))
+    with_read_back(options, main, ReadBack::new(track_appends, read))
 }
 
 /// Expects every append that did not fail or time out. The id is taken from the invocation, because

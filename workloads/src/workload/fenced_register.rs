@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::definition::Property::{Keyed, NeedsAuditLog, TestsFailover};
 use super::definition::{Definition, Sequence, read, read_percent};
-use super::final_phase::{ReadBack, single, track_key, with_final_phase};
+use super::read_back::{ReadBack, track_key, with_read_back};
 use crate::client::VOLUME;
 
 const READS: WorkloadOption = read_percent(20);
@@ -64,10 +64,11 @@ fn generators(
         let write = json!([resource, { "token": null, "id": format!("w{n}"), "value": n }]);
         Invocation::new("fenced-write", write.into())
     };
-    let script = single(write.clone());
     let main = from_fn(move |_, rng| {
         Some(if rng.random_range(0..100) < read_percent { read(&resource.into()) } else { write() })
     });
-    let read_back = (read_percent > 0).then(|| ReadBack::new(track_key, read));
-    with_final_phase(options, main, script, read_back)
+    if read_percent == 0 {
+        return Generators::new(main);
+    }
+    with_read_back(options, main, ReadBack::new(track_key, read))
 }

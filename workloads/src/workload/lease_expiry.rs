@@ -13,8 +13,8 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::definition::Property::{Keyed, LongestTimer, NeedsFreshReads};
-use super::definition::{Definition, MS, int_field, key_and_payload, numbered_keys, option, read};
-use super::final_phase::with_final_phase;
+use super::definition::{Definition, MS, int_field, key_and_payload, option, read};
+
 use super::per_thread::{PerThread, Script};
 
 const LEASE_MS: WorkloadOption = option("lease-ms", 3000, 1, "Requested length of a lease");
@@ -43,20 +43,12 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
 
 fn generators(options: &WorkloadOptions) -> Generators {
     let lease_ms = options.get(LEASE_MS) as u32;
-    let mut keys = numbered_keys("leased-final-");
-    let script = move |done: &[Op]| match done {
-        [] => Some(put(keys.next()?, lease_ms)),
-        [put] => Some(read(key_and_payload(put).0)),
-        _ => None,
-    };
     let leases =
         |prefix| PerThread::new(Leases { prefix, lease_ms, last_key: 0, has_seen_expiry: false });
-    let Generators { main, final_phase, .. } =
-        with_final_phase(options, leases("leased-"), script, None);
     let patience_ns = u64::from(lease_ms) * MS + 2 * MAX_LATE_NS;
     let last = UntilOneExpires { leases: leases("leased-last-"), patience_ns, end: None };
     let timed_threads = (0..options.concurrency).collect();
-    Generators { main, timed_threads, final_phase: final_phase.then(last).boxed() }
+    Generators { timed_threads, final_phase: last.boxed(), ..Generators::new(leases("leased-")) }
 }
 
 /// Takes leases until one has expired. Every fault may extend all leases, so in a run with one fault

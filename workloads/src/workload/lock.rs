@@ -27,10 +27,8 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::definition::Property::{Keyed, ThreeClientsPerNode};
-use super::definition::{
-    Definition, MS, Sequence, int_field, numbered_keys, ops_per_key, option, script_key,
-};
-use super::final_phase::with_final_phase;
+use super::definition::{Definition, MS, Sequence, int_field, numbered_keys, ops_per_key, option};
+
 use super::former_holders::FormerHolder;
 use super::per_thread::{PerThread, Script};
 
@@ -90,21 +88,8 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let pairs = if options.get(SUSPEND_ONE_IN) == 0 { 0 } else { spare / 3 };
     let parts = vec![(keeping, kept.boxed()), (2 * pairs, former.boxed())];
     let main = reserve(parts, passed.boxed());
-    // The locks of the main phase may still be held.
-    let mut locks = numbered_keys("lock-final-");
-    let script = move |done: &[Op]| {
-        let token = || int_field(&done[0], "token");
-        let (name, argument) = match done.len() {
-            0 => ("acquire", json!(null)),
-            1 => ("renew", json!({ "token": token()? })),
-            2 if has_resource => ("fenced-write", guarded_write(token()?, ids.next())),
-            _ if &*done.last()?.f == "release" => return None,
-            _ => ("release", json!({ "token": token()? })),
-        };
-        Some(Invocation::new(name, Value::pair(script_key(done, &mut locks)?, argument)))
-    };
     let timed_threads = (0..keeping).collect();
-    Generators { timed_threads, ..with_final_phase(options, main, script, None) }
+    Generators { timed_threads, ..Generators::new(main) }
 }
 
 fn has_resource(options: &WorkloadOptions) -> bool {

@@ -8,14 +8,12 @@ use deposed_checkers::{Guarantee, LastWrite};
 use deposed_core::generator::from_fn;
 use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
-use deposed_history::{Op, Value};
+use deposed_history::Value;
 use rand::RngExt;
 
 use super::definition::Property::{Keyed, WritesText};
-use super::definition::{
-    Definition, Sequence, delete, distance, numbered_keys, option, read_percent, script_key,
-};
-use super::final_phase::{ReadBack, with_final_phase};
+use super::definition::{Definition, Sequence, delete, distance, option, read_percent};
+use super::read_back::{ReadBack, with_read_back};
 
 const OBJECTS: WorkloadOption =
     option("objects", 500, 1, "Keys after which the first is used again");
@@ -54,7 +52,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let objects = options.get(OBJECTS) as i64;
     let reads = options.get(READS);
     let mut used = 1;
-    let write_final = write.clone();
+
     let main = from_fn(move |_, rng| {
         used += i64::from(rng.random_ratio(1, OPS_PER_KEY));
         let number = (used - distance(rng, used.min(objects))) % objects;
@@ -67,11 +65,5 @@ fn generators(options: &WorkloadOptions) -> Generators {
             write(key)
         })
     });
-    let mut keys = numbered_keys("object-final-");
-    let script = move |done: &[Op]| match done.len() {
-        0 => Some(write_final(script_key(done, &mut keys)?)),
-        1 if can_delete => Some(delete(script_key(done, &mut keys)?)),
-        _ => None,
-    };
-    with_final_phase(options, main, script, Some(ReadBack::of_registers(read)))
+    with_read_back(options, main, ReadBack::of_registers(read))
 }

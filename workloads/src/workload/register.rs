@@ -22,10 +22,8 @@ use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 
 use super::definition::Property::{Keyed, TwoClientsPerNode};
-use super::definition::{
-    Definition, key_and_payload, numbered_keys, ops_per_key, option, read, script_key,
-};
-use super::final_phase::{ReadBack, with_final_phase};
+use super::definition::{Definition, key_and_payload, numbered_keys, ops_per_key, option, read};
+use super::read_back::{ReadBack, with_read_back};
 
 const WRITERS: WorkloadOption =
     option("clients-per-key", 5, 1, "Maximum number of writers that share a key");
@@ -120,22 +118,13 @@ fn generators(options: &WorkloadOptions) -> Generators {
         let active = active.lock().expect("not poisoned");
         Some(read(active.values().choose(rng).unwrap_or(&first_key)))
     });
-    let mut keys = numbered_keys("k-final-");
-    let script = move |done: &[Op]| {
-        let key = script_key(done, &mut keys)?;
-        match done.len() {
-            0 => Some(Invocation::new("write", Value::pair(key, 1))),
-            1 => Some(Invocation::new("cas", Value::pair(key, Value::pair(1, 2)))),
-            _ => None,
-        }
-    };
     let main = reserve(vec![(writers, writes.boxed())], reads.boxed()).inspect(move |event| {
         if let Some(trace) = traces.lock().expect("not poisoned").get_mut(key_and_payload(event).0)
         {
             trace.observe(event);
         }
     });
-    with_final_phase(options, main, script, Some(ReadBack::of_registers(read)))
+    with_read_back(options, main, ReadBack::of_registers(read))
 }
 
 /// The writers' operations on one key. [`independent`] adds the key to their values.

@@ -18,7 +18,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::definition::Property::TwoClientsPerNode;
 use super::definition::{Definition, Sequence, option, read_percent};
-use super::final_phase::{Expected, RECENT_KEYS, ReadBack, includes, single, with_final_phase};
+use super::read_back::{Expected, RECENT_KEYS, ReadBack, includes, with_read_back};
 
 const KEYS: WorkloadOption = WorkloadOption {
     name: "keys",
@@ -70,8 +70,7 @@ pub(super) const PREDICATES: Definition = Definition {
     requires: &["list-txn", RANGE_TXN],
     generators: |options| {
         let keys = Sequence::starting_at(options.first_number);
-        let main = RangeTransactions::new(options, keys.clone());
-        with_read_back(options, main, LISTS, keys)
+        with_read_back(options, RangeTransactions::new(options, keys), read_back(LISTS))
     },
     ..LIST_APPEND
 };
@@ -199,21 +198,13 @@ fn generators(options: &WorkloadOptions, objects: Objects, mix: Mix) -> Generato
     let pool = (0..mix.pool).map(|_| PoolKey::fresh(&keys)).collect();
     let writes_per_key = options.get(WRITES_PER_KEY) as i64;
     let rolls_back = objects.name == LISTS.name && options.supports.contains(ROLLBACK_TXN);
-    let main = Transactions { writes_per_key, objects, mix, rolls_back, keys: keys.clone(), pool };
-    with_read_back(options, main, objects, keys)
+    let main = Transactions { writes_per_key, objects, mix, rolls_back, keys, pool };
+    with_read_back(options, main, read_back(objects))
 }
 
-fn with_read_back(
-    options: &WorkloadOptions,
-    main: impl Generator + 'static,
-    objects: Objects,
-    keys: Sequence,
-) -> Generators {
-    let script = single(move || objects.txn(vec![step(objects.write, keys.next(), 1)]));
+fn read_back(objects: Objects) -> ReadBack {
     let read = Box::new(move |key: &Value| objects.txn(vec![step("r", key.clone(), Value::Nil)]));
-    let read_back =
-        ReadBack { track: Arc::new(objects.track), read, is_complete: objects.is_complete };
-    with_final_phase(options, main, script, Some(read_back))
+    ReadBack { track: Arc::new(objects.track), read, is_complete: objects.is_complete }
 }
 
 struct Transactions {

@@ -54,8 +54,8 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let first_writer = watchers + options.nodes.min((options.concurrency - watchers) / 2);
     let main = Phase { watchers, first_writer, can_delete, ..Phase::default() };
     let last = Phase { is_final: true, ..main.clone() };
-    let last = last.stagger(FINAL_RATE).time_limit(options.limits.convergence_time());
-    Generators { main: main.boxed(), timed_threads: Vec::new(), final_phase: last.boxed() }
+    let last = last.stagger(FINAL_RATE);
+    Generators { final_phase: last.boxed(), ..Generators::new(main) }
 }
 
 #[derive(Clone, Default)]

@@ -82,7 +82,8 @@ pub(crate) fn run_on_nodes(
     };
     let mut ops = phase(generators.main.stagger(300.0).boxed(), ops_max, false);
     let end = ops.last().unwrap().time + 1;
-    let final_reads = phase(generators.final_phase, 10_000, true);
+    let final_reads =
+        phase(generators.final_phase.then((generators.read_back)()).boxed(), 10_000, true);
     let final_phase = [LogEvent::FinalPhase.to_op()].into_iter().chain(final_reads);
     ops.extend(final_phase.map(|op| Op { time: op.time + end, ..op }));
     (0..).zip(&mut ops).for_each(|(index, op)| op.index = index);

@@ -25,7 +25,8 @@ pub(crate) async fn python(source: &str) -> Box<dyn Client> {
 
 async fn run_program(name: &str, source: &str) -> Vec<Op> {
     let mut client = python(source).await;
-    run(name, 600, |op| invoke(&mut *client, op))
+    // A lock is released only after its holder's suspension, which lasts for several leases.
+    run(name, if name == "lock" { 3000 } else { 600 }, |op| invoke(&mut *client, op))
 }
 
 /// Returns the number of functions in a workload's history.
@@ -67,7 +68,7 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
         assert_eq!(analysis.verdict, Verdict::Valid, "{name}: {analysis:?}");
         let succeeded: BTreeSet<_> =
             ops.iter().filter(|op| op.kind == OpType::Ok).map(|op| &op.f).collect();
-        assert_eq!(succeeded.len(), function_count(name), "{name}");
+        assert_eq!(succeeded.len(), function_count(name), "{name}: {succeeded:?}");
 
         let ops = run_program(name, &REFERENCE.replace(correct, buggy)).await;
         assert_eq!(check(name, &ops, &[]).verdict, Verdict::Invalid, "{name}");
@@ -386,7 +387,7 @@ fn answers_that_alternate_between_replicas_do_not_prolong_the_final_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() {
+async fn the_final_reads_go_through_every_node_without_waiting() {
     for workload in workloads().iter().filter(|workload| workload.name() != "watch") {
         let name = workload.name();
         let mut client = python(REFERENCE).await;
@@ -398,9 +399,10 @@ async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() 
             });
             let finals = final_phase(&ops);
             let ok = || finals.iter().filter(|op| op.kind == OpType::Ok);
-            let kinds: BTreeSet<_> = ok().map(|op| &op.f).collect();
+
             let nodes: BTreeSet<_> = ok().map(|op| op.process.client_id().unwrap().0 % 3).collect();
-            assert_eq!((kinds.len(), nodes.len()), (function_count(name), serving), "{name}");
+            let has_data = !matches!(name, "lock" | "external-calls");
+            assert_eq!(nodes.len(), if has_data { serving } else { 0 }, "{name}");
             // Only the expiry of a last lease is waited for, and not for ever.
             let most_ms = if name == "lease-expiry" { 13_500 } else { 500 };
             let took_ms = (ops.last().unwrap().time - finals[0].time) / 1_000_000;

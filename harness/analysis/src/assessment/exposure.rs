@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::FaultFamily;
+use deposed_core::{FaultFamily, Function};
 use deposed_history::{Call, Effect, History, Injection, Server, Value};
 
 use crate::service::{is_progress, is_write};
@@ -70,7 +70,10 @@ impl Assessment<'_> {
             }
             for call in calls_within(history, injection) {
                 let Some(node) = history.op(call.invocation()).node() else { continue };
-                let is_committed = is_write(history, call) && is_progress(history, call);
+                // A leader may renew a lease by itself, as etcd's does.
+                let is_renewal = Function::of(history, call) == Some(Function::Renew);
+                let is_committed =
+                    is_write(history, call) && is_progress(history, call) && !is_renewal;
                 let went_through_node =
                     !clients_move || is_served_by_own_node(history, call) == Some(true);
                 // A lost write is explained: its node did acknowledge it alone.

@@ -2,7 +2,7 @@
 
 use deposed_checkers::{AnomalyKind, Guarantee};
 
-use crate::recovery::{Failure, Recovery};
+use crate::recovery::Recovery;
 use crate::run::Run;
 use crate::{Impact, Interval, SECOND};
 
@@ -15,14 +15,9 @@ impl Impact {
         recovery: &Recovery,
         outages: &[Interval],
     ) -> Self {
-        let mut failures = recovery.results.iter().filter_map(|result| result.failure());
         match kind.guarantees()[0] {
             Guarantee::NoCrash if led_to_outage(kind, run, outages) => Self::Availability,
             Guarantee::NoCrash | Guarantee::Recovery if recovery.stayed_down() => {
-                Self::Availability
-            }
-            // Data that no node will read may still be there, unless the store says otherwise.
-            _ if *kind == AnomalyKind::UnreadableData && !failures.any(Failure::reports_damage) => {
                 Self::Availability
             }
             _ => Self::of_kind(kind),

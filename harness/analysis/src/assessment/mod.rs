@@ -27,6 +27,7 @@ use crate::run::Run;
 use crate::service::Service;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
+pub(crate) use challenges::missing_instrument;
 pub use exposure::FailedInjections;
 pub(crate) use status::NOT_PROMISED;
 pub use status::{GuaranteeResult, GuaranteeStatus};
@@ -88,7 +89,7 @@ impl<'a> Assessment<'a> {
         if gaps::voids_findings(run, &faults) {
             findings.clear();
         }
-        let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
+        let recovery = Recovery::new(run.plan, run.record, run.history);
         let service = Service::new(run.plan, run.history, run.checks);
         findings.sort_by_cached_key(|finding| {
             let status = (finding.status != Status::Violation, finding.status == Status::Permitted);

@@ -44,13 +44,13 @@ pub fn checkers<'a>(
     if record.ended_before_load(history) {
         checkers = vec![Box::new(crashes)];
     }
-    let recovery = Recovery::new(plan, record, history, crashes);
+    let recovery = Recovery::new(plan, record, history);
     if recovery.stalls().any(|(_, stall)| stall.doubt.is_none()) {
         let recovery = recovery.clone();
         let bound = plan.progress_bound().unwrap_or_default();
         checkers.push(Box::new(progress::Violations { recovery, bound }));
     }
-    if !recovery.violations().is_empty() {
+    if recovery.failures().any(|(.., failure)| failure.doubt.is_none()) {
         checkers.push(Box::new(recovery::Violations(recovery)));
     }
     if damage::GarbledValues::reports(history).next().is_some() {

@@ -5,7 +5,7 @@ use deposed_core::scenario::Duty;
 use deposed_history::History;
 
 use crate::SECOND;
-use crate::recovery::{Failure, Recovery, RecoveryResult, Subject};
+use crate::recovery::{Failure, Recovery, RecoveryResult};
 
 /// The checker for `no-recovery`, `unreadable-data`, and the other failures at a checkpoint.
 pub(super) struct Violations(pub(super) Recovery);
@@ -16,23 +16,25 @@ impl Checker for Violations {
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let violations = self.0.violations().into_iter();
-        let anomalies = violations.map(|(result, failure)| anomaly(history, result, failure));
+        let violations = self.0.failures().filter(|(.., failure)| failure.doubt.is_none());
+        let anomalies =
+            violations.map(|(result, duty, failure)| anomaly(history, result, duty, failure));
         let summary = "a part of the store did not come back";
         let analysis = Analysis::from_findings(self.name(), summary, anomalies.collect(), vec![]);
         analysis.about(Guarantee::Recovery)
     }
 }
 
-fn anomaly(history: &History, result: &RecoveryResult, failure: &Failure) -> Anomaly {
-    let (kind, key) = match &result.subject {
-        Subject::Keys { node: None, keys } => (AnomalyKind::UnreadableData, keys.first()),
-        Subject::Keys { keys, .. } => (AnomalyKind::NoRecovery, keys.first()),
-        Subject::Checkpoint { duty: Duty::Agree, .. } => (AnomalyKind::ReplicaDivergence, None),
-        Subject::Checkpoint { duty: Duty::CatchUp { .. }, .. } => (AnomalyKind::NoCatchUp, None),
-        Subject::Checkpoint { duty: Duty::Grant { lock }, .. } => {
-            (AnomalyKind::NoRecovery, Some(lock))
+fn anomaly(history: &History, result: &RecoveryResult, duty: &Duty, failure: &Failure) -> Anomaly {
+    let (kind, key) = match duty {
+        // Data that no node will read may still be there, unless the store says otherwise.
+        Duty::ReadBack { node: None, keys } if failure.reports_damage() => {
+            (AnomalyKind::UnreadableData, keys.first())
         }
+        Duty::ReadBack { keys, .. } => (AnomalyKind::NoRecovery, keys.first()),
+        Duty::Agree => (AnomalyKind::ReplicaDivergence, None),
+        Duty::CatchUp { .. } => (AnomalyKind::NoCatchUp, None),
+        Duty::Grant { lock } => (AnomalyKind::NoRecovery, Some(lock)),
         _ => (AnomalyKind::NoRecovery, None),
     };
     let mut sentences = Vec::new();
@@ -58,7 +60,7 @@ fn anomaly(history: &History, result: &RecoveryResult, failure: &Failure) -> Ano
     Anomaly {
         kind,
         key: key.cloned(),
-        summary: format!("for {seconds} s with no fault active, {result}"),
+        summary: format!("for {seconds} s with no fault active, {result}: {}", failure.error),
         sentences,
         witness: failure.witness.clone(),
         edges: Vec::new(),

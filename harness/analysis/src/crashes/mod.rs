@@ -271,10 +271,7 @@ impl Judge<'_> {
                         && !awaited_operator(injection) =>
                 {
                     let reason = format!("{node} was not ready in time after {}", injection.fault);
-                    self.doubt(
-                        node,
-                        Gap::new(reason).advice("if it only needs longer, raise `ready.within`"),
-                    );
+                    self.doubt(node, Gap::new(reason).at(injection.begin.time));
                 }
                 _ => {}
             }

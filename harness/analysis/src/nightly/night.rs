@@ -75,6 +75,12 @@ impl Night {
         runs.flat_map(|run| run.unsupported.keys()).map(String::as_str).collect()
     }
 
+    /// The families of faults under which a validation tried in vain to challenge some guarantee.
+    pub fn unfilled_families(&self) -> BTreeSet<&str> {
+        let runs = self.cells.iter().filter_map(|cell| cell.runs.last());
+        runs.flat_map(|run| &run.unfilled).map(String::as_str).collect()
+    }
+
     /// Counts the cells that have a status.
     pub fn count(&self, status: CellStatus) -> usize {
         self.cells.iter().filter(|cell| cell.status == status).count()

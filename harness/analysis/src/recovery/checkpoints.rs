@@ -5,9 +5,10 @@
 
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{
-    Attempt, Checkpoint, Duty, ExperimentRecord, Place, Repair, Shortfall,
+    Attempt, Duty, ExperimentRecord, Place, ReadBackOccasion, ReadBackRecord, Repair, Shortfall,
+    last_checkpoint,
 };
-use deposed_core::{Death, WrongTime, wrong_times};
+use deposed_core::{DAMAGED, Death, WrongTime, wrong_times};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
@@ -18,7 +19,15 @@ pub(super) struct Checkpoints<'a> {
     plan: &'a Plan,
     record: &'a RunRecord,
     history: &'a History,
-    experiments: Vec<ExperimentRecord>,
+    all: Vec<Checkpoint>,
+}
+
+/// The attempts at one checkpoint or read-back.
+struct Checkpoint {
+    experiment: Option<usize>,
+    /// The experiment whose faults the store had not been seen to get over before.
+    follows: Option<usize>,
+    attempts: Vec<Attempt>,
 }
 
 /// The faults of a run, which only a failed checkpoint needs.
@@ -29,7 +38,8 @@ struct Causes {
 
 /// An attempt in which the store fell short, and its surroundings.
 struct FailedAttempt<'a> {
-    experiment: usize,
+    /// As [`Checkpoint::follows`].
+    experiment: Option<usize>,
     attempt: &'a Attempt,
     /// Whether the store served once its declared procedure had been carried out.
     has_needed_operator: bool,
@@ -39,7 +49,33 @@ struct FailedAttempt<'a> {
 
 impl<'a> Checkpoints<'a> {
     pub(super) fn new(plan: &'a Plan, record: &'a RunRecord, history: &'a History) -> Self {
-        Self { plan, record, history, experiments: ExperimentRecord::all(history) }
+        let mut all = Vec::new();
+        let mut unsettled = None;
+        for record in ExperimentRecord::all(history) {
+            for checkpoint in record.checkpoints {
+                let experiment = Some(record.experiment);
+                unsettled = experiment.filter(|_| !checkpoint.has_left_store_serving());
+                all.push(Checkpoint {
+                    experiment,
+                    follows: experiment,
+                    attempts: checkpoint.attempts,
+                });
+            }
+        }
+        let mut add =
+            |follows, attempts| all.push(Checkpoint { experiment: None, follows, attempts });
+        add(unsettled, last_checkpoint(history));
+        let mut final_reads = Vec::new();
+        for ReadBackRecord { occasion, attempt, .. } in ReadBackRecord::all(history) {
+            match occasion {
+                ReadBackOccasion::BeforeExperiment => add(None, vec![attempt]),
+                // The checkpoint that has just failed says the same.
+                ReadBackOccasion::BeforeRepair => {}
+                ReadBackOccasion::Final => final_reads.push(attempt),
+            }
+        }
+        add(unsettled, final_reads);
+        Self { plan, record, history, all }
     }
 
     /// Returns one result for each failed checkpoint: its first violation, or else its most serious shortfall.
@@ -50,32 +86,24 @@ impl<'a> Checkpoints<'a> {
         let excuses = Excuses::new(self.plan, self.record, self.history);
         let causes = Causes { faults: injections(self.history), excuses };
         let mut results = Vec::new();
-        for record in &self.experiments {
-            for checkpoint in &record.checkpoints {
-                let mut own = self.judge(record.experiment, checkpoint, &causes);
-                own.sort_by_key(|result| {
-                    let doubt = result.failure().and_then(|failure| failure.doubt);
-                    (doubt.is_some(), !result.is_problem())
-                });
-                results.extend(own.into_iter().next());
-            }
+        for checkpoint in &self.all {
+            let mut own = self.judge(checkpoint, &causes);
+            own.sort_by_key(|result| {
+                let doubt = result.failure().and_then(|failure| failure.doubt);
+                (doubt.is_some(), !result.is_problem())
+            });
+            results.extend(own.into_iter().next());
         }
         results
     }
 
     /// Returns the times of the attempts in which the store fell short.
     pub(super) fn failed_times(&self) -> Vec<Interval> {
-        let checkpoints = self.experiments.iter().flat_map(|record| &record.checkpoints);
-        let attempts = checkpoints.flat_map(|checkpoint| &checkpoint.attempts);
+        let attempts = self.all.iter().flat_map(|checkpoint| &checkpoint.attempts);
         attempts.filter(|attempt| !attempt.shortfalls.is_empty()).map(time_of).collect()
     }
 
-    fn judge(
-        &self,
-        experiment: usize,
-        checkpoint: &Checkpoint,
-        causes: &Causes,
-    ) -> Vec<RecoveryResult> {
+    fn judge(&self, checkpoint: &Checkpoint, causes: &Causes) -> Vec<RecoveryResult> {
         let ends = || checkpoint.attempts.iter().map(|attempt| attempt.ended_ns);
         let repairs = ends().min().unwrap_or(0)..=ends().max().unwrap_or(0);
         let has_procedure_failed = causes.faults.iter().any(|fault| {
@@ -92,17 +120,26 @@ impl<'a> Checkpoints<'a> {
             let has_helped =
                 |later: &Attempt| later.after == Some(Repair::Operator) && !later.needs_repair();
             let has_needed_operator = checkpoint.attempts[position + 1..].iter().any(has_helped);
-            let failed =
-                FailedAttempt { experiment, attempt, has_needed_operator, has_procedure_failed };
+            let failed = FailedAttempt {
+                experiment: checkpoint.follows,
+                attempt,
+                has_needed_operator,
+                has_procedure_failed,
+            };
             for shortfall in &attempt.shortfalls {
                 let failure = Failure {
                     attempts: shortfall.attempts,
                     lasted_ns: shortfall.lasted_ns,
+                    ended_ns: attempt.ended_ns,
+                    has_ended: shortfall.has_ended,
                     error: shortfall.error.clone(),
                     witness: self.witness(shortfall, attempt, causes),
                     doubt: self.doubt(shortfall, &failed, causes),
                 };
-                let subject = Subject::Checkpoint { experiment, duty: shortfall.duty.clone() };
+                let subject = Subject::Checkpoint {
+                    experiment: checkpoint.experiment,
+                    duty: shortfall.duty.clone(),
+                };
                 results.push(RecoveryResult { subject, state: RecoveryState::Failing(failure) });
             }
         }
@@ -121,8 +158,15 @@ impl<'a> Checkpoints<'a> {
         // The repair stops the service right after the attempt, and the time of a death is not exact.
         let is_during =
             |death: &Death| death.at.overlaps(during.into()) && death.at.to_ns <= during.to as i64;
-        let has_death = failed.attempt.shortfalls.iter().any(is_down)
-            || self.record.deaths.iter().any(is_during);
+        // A read-back does not look for the nodes that the checkpoint before it has found down.
+        let attempts = self.all.iter().flat_map(|checkpoint| &checkpoint.attempts);
+        let before = attempts
+            .filter(|other| other.ended_ns <= during.from)
+            .max_by_key(|other| other.ended_ns);
+        let before = before.filter(|_| matches!(shortfall.duty, Duty::ReadBack { .. }));
+        let mut known =
+            before.into_iter().chain([failed.attempt]).flat_map(|attempt| &attempt.shortfalls);
+        let has_death = known.any(is_down) || self.record.deaths.iter().any(is_during);
         let processor_ns = shortfall.lasted_ns as f64 * self.record.processor_share(during);
         if has_death {
             Some(Doubt::Died)
@@ -132,12 +176,14 @@ impl<'a> Checkpoints<'a> {
             && !matches!(shortfall.duty, Duty::Grant { .. } | Duty::Agree)
         {
             Some(Doubt::Operator)
-        } else if shortfall.duty == Duty::WriteSteadily || !shortfall.has_worked {
+        } else if shortfall.duty.is_partial() || !shortfall.has_worked {
             Some(Doubt::Partial)
         } else if failed.has_procedure_failed || shortfall.error.starts_with("no client") {
             Some(Doubt::Harness)
         } else if shortfall.lasted_ns < recovery_ns {
             Some(Doubt::Brief)
+        } else if shortfall.error.starts_with(DAMAGED) {
+            None
         } else if shortfall.lasted_ns < recovery_ns + largest_clock_error(failed, causes) {
             Some(Doubt::WrongClock)
         } else if processor_ns < recovery_ns as f64 {
@@ -193,13 +239,15 @@ fn largest_clock_error(failed: &FailedAttempt<'_>, causes: &Causes) -> u64 {
     errors.map(WrongTime::error_ns).max().unwrap_or(0)
 }
 
-/// Returns whether reads are the only duty that the store did not meet.
+/// Returns whether the store took writes, and fell short only in reads or in single kinds of operation.
 fn has_only_reads_failing(attempt: &Attempt) -> bool {
-    attempt.shortfalls.iter().all(|shortfall| matches!(shortfall.duty, Duty::Read { .. }))
+    attempt.shortfalls.iter().all(|shortfall| {
+        matches!(shortfall.duty, Duty::Read { .. } | Duty::ReadBack { .. } | Duty::Perform { .. })
+    })
 }
 
-fn is_in(fault: &Injection, experiment: usize) -> bool {
-    Place::of(fault).is_some_and(|place| place.experiment == experiment)
+fn is_in(fault: &Injection, experiment: Option<usize>) -> bool {
+    Place::of(fault).is_some_and(|place| Some(place.experiment) == experiment)
 }
 
 const fn time_of(attempt: &Attempt) -> Interval {

@@ -7,6 +7,7 @@ use deposed_core::FaultFamily;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
+use super::doubts::{self, TrialGap};
 use super::{CellResult, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
 use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary};
@@ -98,20 +99,27 @@ pub struct TrialResult<'a> {
     pub verdict: Verdict,
     /// Whether it ran a replicated store on one node. That can break a guarantee, but shows none to hold.
     pub is_unreplicated: bool,
+    /// Whether no other trial ran beside it.
+    pub was_alone: bool,
+    /// The number of the trial that it plays again, if it is a replay.
+    pub replay_of: Option<usize>,
+    /// The number of times that it got through those experiments.
+    pub rounds: usize,
     /// The summary of its run.
     pub run: &'a RunSummary,
     /// The id by which the scorecard refers to each of that run's findings.
     pub finding_ids: Vec<String>,
 }
 
-/// A gap in one of the trials.
+/// A cell that `valid` does not need, and that the search has tried in vain to fill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TrialGap {
-    /// The trial's number.
-    pub trial: usize,
-    /// The gap.
-    #[serde(flatten)]
-    pub gap: Gap,
+pub struct UnfilledCell {
+    /// The guarantee of its row.
+    pub guarantee: Guarantee,
+    /// The heading of its column.
+    pub family: String,
+    /// The condition that the faults missed.
+    pub why: String,
 }
 
 /// Everything that is decided about a validation.
@@ -121,6 +129,13 @@ pub struct Judgement {
     pub guarantees: GuaranteeTable,
     /// The worst thing that each trial could not judge, the worst first.
     pub doubts: Vec<TrialGap>,
+    /// The oddities that did not recur when they were played again, and cannot hide a violation of safety. Their cells
+    /// have not held, but they do not affect the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub seen_once: Vec<TrialGap>,
+    /// The cells without a challenge that do not affect the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfilled: Vec<UnfilledCell>,
     /// The stalls of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<TrialGap>,
@@ -160,7 +175,7 @@ impl Judgement {
         let mut untested = scope.columns.clone();
         for trial in trials {
             trial.record_bad_news(&mut table, scope);
-            trial.record_doubts(&mut table, scope);
+
             if trial.is_evidence() {
                 for (column, injections) in trial.proven_by_column() {
                     trial.record_evidence(&mut table, scope, column, &injections);
@@ -177,11 +192,21 @@ impl Judgement {
             }
         }
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
-        let mut doubts = Vec::from_iter(trials.iter().filter_map(TrialResult::doubt));
+        let mut doubts = Vec::new();
+        let mut seen_once = Vec::new();
+        for trial in trials {
+            let gaps = doubts::remaining(trial, trials);
+            gaps.iter().for_each(|gap| trial.record_gap(&mut table, scope, gap));
+            let (open, settled): (Vec<_>, Vec<_>) = gaps.into_iter().partition(TrialGap::is_doubt);
+            doubts.extend(open.into_iter().min_by_key(|doubt| doubt.gap.impact));
+            seen_once.extend(settled);
+        }
         doubts.sort_by_key(|doubt| doubt.gap.impact);
         Self {
+            unfilled: table.cells().filter_map(unfilled).collect(),
             guarantees: table,
             doubts,
+            seen_once,
             stalls: trials.iter().flat_map(TrialResult::stalls).collect(),
             untested_families: untested.iter().map(|column| column.title().into()).collect(),
             unsupported_families: unsupported.iter().map(|column| column.title().into()).collect(),
@@ -191,7 +216,7 @@ impl Judgement {
     }
 
     /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end,
-    /// no trial casts doubt on the store, and every cell that can apply was challenged.
+    /// no trial casts doubt on the store, and no cell [lacks a challenge](Self::unchallenged) that it needs.
     pub fn verdict(&self) -> Verdict {
         if self.invalid_trials > 0 {
             Verdict::Invalid
@@ -212,25 +237,40 @@ impl Judgement {
         if has_evidence && is_complete && !is_in_doubt { Verdict::Valid } else { Verdict::Unknown }
     }
 
-    /// Returns the cells that can apply and were not challenged, each as its guarantee, the heading
-    /// of its column, and what was missing.
+    /// Returns the cells without a challenge that keep the verdict open, each as its guarantee, the heading of its
+    /// column, and what was missing.
     pub fn unchallenged(&self) -> impl Iterator<Item = (Guarantee, &str, Option<&str>)> {
         self.guarantees.cells().filter_map(|(guarantee, family, cell)| match cell {
-            CellResult::NotChallenged { why } => Some((guarantee, family, why.as_deref())),
+            CellResult::NotChallenged { why } if !self.is_unfilled(guarantee, family) => {
+                Some((guarantee, family, why.as_deref()))
+            }
             _ => None,
         })
     }
+
+    /// Returns whether a cell is among those that are [`unfilled`](Self::unfilled).
+    pub fn is_unfilled(&self, guarantee: Guarantee, family: &str) -> bool {
+        self.unfilled.iter().any(|cell| cell.guarantee == guarantee && cell.family == family)
+    }
+}
+
+/// A cell says what was missing only once a trial has had both its faults and a workload for its guarantee.
+fn unfilled((guarantee, family, cell): (Guarantee, &str, &CellResult)) -> Option<UnfilledCell> {
+    let CellResult::NotChallenged { why: Some(why) } = cell else { return None };
+    let is_needed = cell.lacks_instrument() || Column::is_required(family, guarantee);
+    (!is_needed).then(|| UnfilledCell { guarantee, family: family.into(), why: why.clone() })
 }
 
 impl TrialResult<'_> {
-    /// Returns whether its challenges count. A crash that the store got over takes nothing away from
-    /// them, or a frequent one would leave every cell empty.
+    /// Returns whether other trials took the processors that it needed. Only its violations count then.
+    pub(super) fn counts_for_nothing(&self) -> bool {
+        !self.was_alone && doubts::is_starved(self.run)
+    }
+
+    /// Returns whether its challenges count. A finding takes away only those of the guarantees whose checks it has
+    /// ended, and those have not held in the run.
     fn is_evidence(&self) -> bool {
-        let is_mild =
-            |finding: &FindingRecord| !finding.is_violation() || finding.impact != Impact::Safety;
-        self.run.findings.iter().all(is_mild)
-            && self.run.gaps.iter().all(is_local)
-            && !self.is_unreplicated
+        self.run.gaps.iter().all(is_local) && !self.is_unreplicated && !self.counts_for_nothing()
     }
 
     /// Records the guarantees that the trial broke.
@@ -266,19 +306,28 @@ impl TrialResult<'_> {
         }
     }
 
-    /// Records the guarantees that the trial could not judge, under each of its faults.
-    fn record_doubts(&self, table: &mut GuaranteeTable, scope: &Scope) {
-        for Gap { guarantee, .. } in &self.run.unjudged {
-            let mut columns = BTreeSet::from_iter(self.run.applied().flat_map(Injected::columns));
-            columns.insert(self.column_of(|_| true));
-            let rows = self.run.guarantees.iter().map(|result| result.guarantee);
-            let rows = guarantee.map_or(Vec::from_iter(rows), |only| vec![only]);
-            for row in rows {
-                for &column in columns
-                    .iter()
-                    .filter(|&&column| scope.applies(row, column) && !scope.waives(row, column))
-                {
-                    table.record(row, column, CellResult::InDoubt { trials: [self.number].into() });
+    /// Records something that the trial could not judge, under the faults of the experiment in which it arose.
+    fn record_gap(&self, table: &mut GuaranteeTable, scope: &Scope, open: &TrialGap) {
+        let experiment = open.gap.at_ms.and_then(|time| self.run.experiment_at(time));
+        let is_cause =
+            |injection: &Injected| experiment.is_none_or(|own| injection.place.experiment == own);
+        let causes = self.run.applied().filter(|injection| is_cause(injection));
+        let mut columns = BTreeSet::from_iter(causes.flat_map(Injected::columns));
+        columns.insert(self.column_of(is_cause));
+        let rows = self.run.guarantees.iter().map(|result| result.guarantee);
+        for row in open.gap.guarantee.map_or(Vec::from_iter(rows), |only| vec![only]) {
+            for &column in &columns {
+                let trials = [self.number].into();
+                match table.cell(row, column.title()) {
+                    _ if !scope.applies(row, column) || scope.waives(row, column) => {}
+                    Some(CellResult::NotApplicable { .. }) if open.gap.guarantee.is_none() => {}
+                    _ if open.is_doubt() => {
+                        table.record(row, column, CellResult::InDoubt { trials })
+                    }
+                    Some(CellResult::Held { .. } | CellResult::SeenOnce { .. }) => {
+                        table.record(row, column, CellResult::SeenOnce { trials })
+                    }
+                    _ => {}
                 }
             }
         }
@@ -315,6 +364,12 @@ impl TrialResult<'_> {
                         }
                         why => CellResult::NotChallenged { why },
                     }
+                }
+                // A workload that did not get to work has not tried to fill the cell.
+                GuaranteeStatus::NotTested { required: true, .. }
+                    if !Column::is_required(column.title(), *guarantee) =>
+                {
+                    CellResult::NotChallenged { why: None }
                 }
                 GuaranteeStatus::NotTested { reason, .. } => {
                     CellResult::NotChallenged { why: Some(reason.clone()) }
@@ -368,12 +423,7 @@ impl TrialResult<'_> {
         self.run.stalls.iter().map(|stall| {
             let gap =
                 Gap { impact: Impact::Availability, ..Gap::new(stall).of(Guarantee::Progress) };
-            TrialGap { trial: self.number, gap }
+            TrialGap { trial: self.number, gap, once_in: None }
         })
-    }
-
-    fn doubt(&self) -> Option<TrialGap> {
-        let worst = self.run.unjudged.iter().min_by_key(|gap| gap.impact)?;
-        Some(TrialGap { trial: self.number, gap: worst.clone() })
     }
 }

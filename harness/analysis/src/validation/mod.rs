@@ -1,8 +1,9 @@
 //! The verdict of a validation, which follows from the results of its trials.
 //!
-//! A trial is evidence for the guarantees that held in it, unless it broke one of safety. Whatever it
-//! could not judge is in doubt for its faults, so no number of good trials outweighs a bad one.
+//! A trial is evidence for the guarantees that held in it. Whatever it could not judge is in doubt for the faults
+//! of that experiment, until playing it again has settled that.
 
+mod doubts;
 mod judgement;
 mod needs;
 mod table;
@@ -11,6 +12,7 @@ mod tests;
 
 pub use crate::column::Column;
 pub use crate::injected::Injected;
-pub use judgement::{Judgement, Scope, TrialGap, TrialResult, verdict_of_trial};
+pub use doubts::{TrialGap, is_starved, open_gaps};
+pub use judgement::{Judgement, Scope, TrialResult, UnfilledCell, verdict_of_trial};
 pub use needs::FaultsNeeded;
 pub use table::{CellResult, GuaranteeTable, Row};

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantee;
+use deposed_core::Instrument;
 use serde::{Deserialize, Serialize};
 
+use crate::assessment::missing_instrument;
 use crate::column::Column;
 
 /// The outcome for each guarantee under each family of faults.
@@ -46,12 +48,17 @@ pub enum CellResult {
         /// The numbers of the trials.
         trials: BTreeSet<usize>,
     },
+    /// It would have held, but for something odd that did not recur when it was played again.
+    SeenOnce {
+        /// The numbers of the trials that saw it.
+        trials: BTreeSet<usize>,
+    },
     /// The system does not give the guarantee.
     Waived {
         /// The number of anomalies that would otherwise have been violations.
         anomalies: u64,
     },
-    /// A store without the guarantee would not have been caught. This prevents `valid`.
+    /// A store without the guarantee would not have been caught.
     NotChallenged {
         /// The missing condition, if a trial had the faults and a workload for the guarantee.
         why: Option<String>,
@@ -69,17 +76,24 @@ const UNTESTED: CellResult = CellResult::NotChallenged { why: None };
 
 impl CellResult {
     /// Orders outcomes so that the greater one is shown: bad news, then good news, then none.
-    const fn rank(&self) -> u8 {
+    fn rank(&self) -> u8 {
         match self {
             Self::NotChallenged { why: None } => 0,
-            Self::NotChallenged { .. } => 1,
-            Self::NotApplicable { .. } | Self::Unsupported => 2,
-            Self::Waived { anomalies: 0 } => 3,
-            Self::Held { .. } => 4,
-            Self::Waived { .. } => 5,
-            Self::InDoubt { .. } => 6,
-            Self::Violated { .. } => 7,
+            Self::NotChallenged { .. } => 1 + u8::from(self.lacks_instrument()),
+            Self::NotApplicable { .. } | Self::Unsupported => 3,
+            Self::Waived { anomalies: 0 } => 4,
+            Self::Held { .. } => 5,
+            Self::SeenOnce { .. } => 6,
+            Self::Waived { .. } => 7,
+            Self::InDoubt { .. } => 8,
+            Self::Violated { .. } => 9,
         }
+    }
+
+    /// Returns whether it has no challenge because something in the description has failed its control.
+    pub(super) fn lacks_instrument(&self) -> bool {
+        let Self::NotChallenged { why: Some(why) } = self else { return false };
+        Instrument::ALL.iter().any(|&instrument| missing_instrument(instrument) == why)
     }
 
     fn merge(&mut self, mut other: Self) {
@@ -99,7 +113,8 @@ impl CellResult {
             (Self::Violated { findings }, Self::Violated { findings: more }) => {
                 findings.extend(more);
             }
-            (Self::InDoubt { trials }, Self::InDoubt { trials: more }) => trials.extend(more),
+            (Self::InDoubt { trials }, Self::InDoubt { trials: more })
+            | (Self::SeenOnce { trials }, Self::SeenOnce { trials: more }) => trials.extend(more),
             (Self::Waived { anomalies }, Self::Waived { anomalies: more }) => *anomalies += more,
             _ => {}
         }
@@ -119,6 +134,7 @@ impl CellResult {
             Self::Held { .. } => "held",
             Self::Violated { .. } => "violated",
             Self::InDoubt { .. } => "in doubt",
+            Self::SeenOnce { .. } => "odd once",
             Self::Waived { .. } => "waived",
             Self::NotChallenged { .. } => "not challenged",
             Self::Unsupported => "not tested",

@@ -28,6 +28,7 @@ enum News {
 struct Trial {
     verdict: Verdict,
     is_unreplicated: bool,
+    replay_of: Option<usize>,
     run: crate::RunSummary,
 }
 
@@ -81,6 +82,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         _ => Severity::Permitted,
     };
     let run = crate::RunSummary {
+        complete: true,
         guarantees: vec![
             GuaranteeResult { guarantee, status },
             GuaranteeResult { guarantee: Guarantee::NoCrash, status: held },
@@ -91,7 +93,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         injections: families.iter().enumerate().map(inject).collect(),
         ..Default::default()
     };
-    Trial { verdict, is_unreplicated: false, run }
+    Trial { verdict, is_unreplicated: false, replay_of: None, run }
 }
 
 fn judge(trials: &[Trial]) -> Judgement {
@@ -102,6 +104,9 @@ fn judge(trials: &[Trial]) -> Judgement {
         number,
         verdict: trial.verdict,
         is_unreplicated: trial.is_unreplicated,
+        was_alone: trial.replay_of.is_some(),
+        replay_of: trial.replay_of,
+        rounds: 3,
         run: &trial.run,
         finding_ids: vec!["id".into()],
     });
@@ -150,7 +155,16 @@ fn a_probe_leaves_no_cell_open() {
     let verdict = probe.verdict;
     let run = &probe.run;
     let finding_ids = vec!["id".into()];
-    let result = TrialResult { number: 1, verdict, is_unreplicated: false, run, finding_ids };
+    let result = TrialResult {
+        number: 1,
+        verdict,
+        is_unreplicated: false,
+        was_alone: false,
+        replay_of: None,
+        rounds: 1,
+        run,
+        finding_ids,
+    };
     let judgement = Judgement::new(&scope, &[result], None);
     assert_eq!(
         ["partitions", "crashes"].map(|family| label(&judgement, Durability, family)),
@@ -257,7 +271,7 @@ fn a_violation_outranks_held_in_the_column_of_the_faults_that_its_trial_had() {
 fn merit(cell: Option<&CellResult>) -> u64 {
     match cell {
         Some(CellResult::Violated { .. }) => 0,
-        Some(CellResult::InDoubt { .. }) => 1,
+        Some(CellResult::InDoubt { .. } | CellResult::SeenOnce { .. }) => 1,
         Some(CellResult::Waived { anomalies: 1.. }) => 2,
         Some(
             CellResult::Waived { .. }
@@ -296,11 +310,13 @@ proptest! {
     ) {
         let mut trials = [good, any].concat();
         let before = judge(&trials);
+let is_violation = added.verdict == Verdict::Invalid;
         trials.insert(position.index(trials.len() + 1), added);
         let after = judge(&trials);
         prop_assert!(after.verdict() >= before.verdict());
         for (guarantee, family, cell) in after.guarantees.cells() {
-            prop_assert!(merit(Some(cell)) <= merit(before.guarantees.cell(guarantee, family)));
+            // A violation leaves a trial the challenges of the other guarantees.
+            prop_assert!(is_violation && guarantee == Guarantee::NoCrash || merit(Some(cell)) <= merit(before.guarantees.cell(guarantee, family)));
         }
     }
 }
@@ -359,4 +375,122 @@ fn a_fault_that_came_after_a_violation_is_not_blamed_for_it() {
     let judgement = judge(&[violated]);
     let cell = judgement.guarantees.cell(Durability, "partitions");
     assert!(matches!(cell, Some(CellResult::Violated { .. })), "{cell:?}");
+}
+
+/// A trial under a crash that could not judge one guarantee.
+fn odd(guarantee: Guarantee, impact: Impact, cause: GapCause) -> Trial {
+    let mut odd = trial(guarantee, News::Unknown(cause), &[Crash]);
+    odd.run.gaps = vec![Gap { impact, ..Gap::new("odd").of(guarantee).caused_by(cause) }];
+    odd.run.unjudged = odd.run.gaps.clone();
+    odd
+}
+
+/// Judges a complete validation with a third trial, and perhaps its replay.
+fn after_replay(
+    guarantee: Guarantee,
+    first: Trial,
+    replay: Option<Trial>,
+) -> (Verdict, &'static str, Judgement) {
+    let replay = replay.map(|replay| Trial { replay_of: Some(3), ..replay });
+    let held = trial(guarantee, News::Held, &[Partition, Crash]);
+    let judgement = judge(&[complete(), vec![first], Vec::from_iter(replay), vec![held]].concat());
+    (judgement.verdict(), label(&judgement, guarantee, "crashes"), judgement)
+}
+
+#[test]
+fn an_oddity_that_does_not_recur_stays_on_the_page_and_keeps_only_safety_open() {
+    use Guarantee::Recovery;
+    let late = || odd(Recovery, Impact::Operations, GapCause::Store);
+    let calm = |guarantee| Some(trial(guarantee, News::Held, &[Crash]));
+    let (verdict, cell, judgement) = after_replay(Recovery, late(), calm(Recovery));
+    assert_eq!(
+        (verdict, cell, judgement.seen_once[0].once_in),
+        (Verdict::Valid, "odd once", Some(4))
+    );
+
+    let failed = trial(Recovery, News::Unknown(GapCause::Harness), &[Crash]);
+    for replay in [None, Some(late()), Some(failed)] {
+        let (verdict, cell, _) = after_replay(Recovery, late(), replay);
+        assert_eq!((verdict, cell), (Verdict::Unknown, "in doubt"));
+    }
+
+    let unread = odd(Durability, Impact::Safety, GapCause::Suspicious);
+    let (verdict, cell, judgement) = after_replay(Durability, unread, calm(Durability));
+    assert_eq!(
+        (verdict, cell, judgement.doubts[0].once_in),
+        (Verdict::Unknown, "in doubt", Some(4))
+    );
+}
+
+#[test]
+fn a_starved_trial_counts_for_nothing_unless_it_is_starved_alone_too() {
+    use Guarantee::Recovery;
+    let starved = || odd(Recovery, Impact::Operations, GapCause::Starved);
+    assert_eq!(after_replay(Recovery, starved(), None).0, Verdict::Valid);
+    assert_eq!(after_replay(Recovery, starved(), Some(starved())).0, Verdict::Unknown);
+    assert_eq!(label(&judge(&[starved()]), Guarantee::NoCrash, "crashes"), "no cell");
+
+    let mut also_odd = starved();
+    also_odd.run.unjudged.push(Gap::new("garbage").caused_by(GapCause::Suspicious));
+    assert_eq!(after_replay(Recovery, also_odd, None).0, Verdict::Unknown);
+}
+
+#[test]
+fn no_replay_takes_back_a_violation() {
+    let mut violated = trial(Durability, News::Violated, &[Crash]);
+    violated
+        .run
+        .unjudged
+        .push(Gap::new("late").of(Guarantee::Recovery).caused_by(GapCause::Starved));
+    let (verdict, cell, _) =
+        after_replay(Durability, violated, Some(trial(Durability, News::Held, &[Crash])));
+    assert_eq!((verdict, cell), (Verdict::Invalid, "violated"));
+}
+
+#[test]
+fn a_finding_leaves_its_trial_the_challenges_of_the_other_guarantees() {
+    let judgement = judge(&[trial(Fencing, News::Violated, &[Crash])]);
+    assert_eq!(label(&judgement, Guarantee::NoCrash, "crashes"), "held");
+}
+
+#[test]
+fn a_doubt_concerns_only_the_faults_of_its_experiment() {
+    use deposed_core::scenario::ExperimentRecord;
+    let mut doubted = trial(Durability, News::Unknown(GapCause::Store), &[Partition, Crash]);
+    let began = |experiment: usize| ExperimentRecord {
+        experiment,
+        began_ns: experiment as u64 * crate::SECOND,
+        ..Default::default()
+    };
+    doubted.run.experiments = vec![began(0), began(1)];
+    doubted.run.injections[1].place.experiment = 1;
+    doubted.run.unjudged[0].at_ms = Some(1500);
+    let judgement = judge(&[complete(), vec![doubted]].concat());
+    assert_eq!(
+        ["partitions", "crashes"].map(|family| label(&judgement, Durability, family)),
+        ["held", "in doubt"]
+    );
+}
+
+#[test]
+fn a_cell_that_was_tried_in_vain_is_named_and_keeps_the_verdict_open_only_if_it_is_needed() {
+    use FaultFamily::{PowerLoss, Storm};
+    let instrument = crate::assessment::missing_instrument(deposed_core::Instrument::Data);
+    for (family, why, verdict) in [
+        (Storm, "no election was seen in it", Verdict::Valid),
+        (Storm, instrument, Verdict::Unknown),
+        (PowerLoss, "no write had just been acknowledged", Verdict::Unknown),
+    ] {
+        let mut tried = trial(Durability, News::Held, &[family]);
+        tried.run.injections[0].challenged.remove(&Durability);
+        let missed = [(tried.run.injections[0].fault.clone(), why.into())].into();
+        tried.run.guarantees[0].status =
+            GuaranteeStatus::NotChallenged { reason: why.into(), missed };
+        let judgement = judge(&[complete(), vec![tried]].concat());
+        assert_eq!(
+            (judgement.verdict(), judgement.unfilled.len()),
+            (verdict, usize::from(verdict == Verdict::Valid)),
+            "{why}"
+        );
+    }
 }

@@ -16,6 +16,11 @@ pub enum Duty {
         /// The node.
         node: String,
     },
+    /// Every service of a node passes its readiness check.
+    Ready {
+        /// The node.
+        node: String,
+    },
     /// Keys from before the strike can be read.
     Read {
         /// The node through which, if each node is known to serve reads. Otherwise any node will do.
@@ -26,6 +31,13 @@ pub enum Duty {
         /// The node through which, if each node is known to take writes.
         node: Option<String>,
         /// The workload whose write, if the run has several and this one's have failed.
+        workload: Option<String>,
+    },
+    /// One kind of operation gets an answer, as it did without faults.
+    Perform {
+        /// Its function, such as `cas` or `poll`.
+        function: String,
+        /// Its workload, if the run has several.
         workload: Option<String>,
     },
     /// No write fails for a second, in a store in which none failed without a fault.
@@ -42,16 +54,30 @@ pub enum Duty {
     },
     /// The same read gets the same answer through every node, once writes pause.
     Agree,
+    /// Everything that the run has written can be read.
+    ReadBack {
+        /// The node that would not read some keys, although another did. `None` if no node would.
+        node: Option<String>,
+        /// The first of those keys. Empty if the workload has a single object.
+        keys: Vec<String>,
+    },
 }
 
 impl Duty {
     /// Returns the one node that owes it, if it is not the whole store.
     pub fn node(&self) -> Option<&str> {
         match self {
-            Self::Run { node } | Self::CatchUp { node } => Some(node),
-            Self::Read { node } | Self::Write { node, .. } => node.as_deref(),
-            Self::WriteSteadily | Self::Grant { .. } | Self::Agree => None,
+            Self::Run { node } | Self::Ready { node } | Self::CatchUp { node } => Some(node),
+            Self::Read { node } | Self::Write { node, .. } | Self::ReadBack { node, .. } => {
+                node.as_deref()
+            }
+            Self::Perform { .. } | Self::WriteSteadily | Self::Grant { .. } | Self::Agree => None,
         }
+    }
+
+    /// Returns whether a store that fails only this duty still serves in part.
+    pub const fn is_partial(&self) -> bool {
+        matches!(self, Self::Perform { .. } | Self::WriteSteadily)
     }
 }
 
@@ -60,6 +86,11 @@ impl fmt::Display for Duty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Run { node } => write!(f, "{node} was down"),
+            Self::Ready { node } => write!(f, "{node} was not ready"),
+            Self::ReadBack { node: None, keys } => write!(f, "no node could read {}", name(keys)),
+            Self::ReadBack { node: Some(node), keys } => {
+                write!(f, "{node} could not read {}", name(keys))
+            }
             Self::Read { node: Some(node) } => {
                 write!(f, "{node} did not serve reads of existing keys")
             }
@@ -69,11 +100,23 @@ impl fmt::Display for Duty {
                 write!(f, "no write of the {workload} workload was accepted")
             }
             Self::Write { .. } => write!(f, "no write was accepted"),
+            Self::Perform { function, workload: Some(workload) } => {
+                write!(f, "every {function} of the {workload} workload failed")
+            }
+            Self::Perform { function, .. } => write!(f, "every {function} failed"),
             Self::WriteSteadily => write!(f, "some writes kept failing"),
             Self::Grant { lock } => write!(f, "the expired lock {lock} was not granted again"),
             Self::CatchUp { node } => write!(f, "{node} did not catch up"),
             Self::Agree => write!(f, "the nodes gave different answers to one read"),
         }
+    }
+}
+
+fn name(keys: &[String]) -> String {
+    match keys {
+        [] => "the data".into(),
+        [key] => format!("key {key}"),
+        _ => format!("some keys, such as {}", keys.join(" and ")),
     }
 }
 
@@ -115,7 +158,12 @@ impl Shortfall {
 
     /// Returns whether the store is still out of service in a way that a restart may end.
     pub const fn needs_repair(&self) -> bool {
-        !self.has_ended && !matches!(self.duty, Duty::Grant { .. } | Duty::Agree)
+        match self.duty {
+            Duty::Grant { .. } | Duty::Agree => false,
+            // No restart makes a key readable that was never written.
+            Duty::ReadBack { .. } => !self.has_ended && self.has_worked,
+            _ => !self.has_ended,
+        }
     }
 }
 
@@ -154,7 +202,7 @@ impl Repair {
 }
 
 /// One attempt to see the store recovered.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     /// The repair that came before it. The first attempt has none, nor has one after the store's own outage.
     pub after: Option<Repair>,
@@ -165,7 +213,8 @@ pub struct Attempt {
     pub ended_ns: u64,
     /// The duties that were not met in time.
     pub shortfalls: Vec<Shortfall>,
-    /// Whether the store answered clients. It cannot once they have stopped.
+    /// Whether the store answered clients, which it cannot once they have stopped. For a read-back, whether that
+    /// came to its end.
     pub has_served: bool,
     /// Whether the replicas were seen to agree.
     pub has_converged: bool,
@@ -175,6 +224,11 @@ impl Attempt {
     /// Returns whether the store met every duty in time.
     pub const fn has_passed(&self) -> bool {
         self.has_served && self.shortfalls.is_empty()
+    }
+
+    /// Returns whether the store serves now, however late.
+    pub fn has_left_store_serving(&self) -> bool {
+        self.has_served && !self.needs_repair()
     }
 
     /// Returns whether the store is still out of service in a way that a restart may end.
@@ -200,6 +254,6 @@ impl Checkpoint {
 
     /// Returns whether the store served in the end, with or without repairs.
     pub fn has_left_store_serving(&self) -> bool {
-        self.attempts.last().is_some_and(|last| last.has_served && !last.needs_repair())
+        self.attempts.last().is_some_and(Attempt::has_left_store_serving)
     }
 }

@@ -19,7 +19,10 @@ pub use checkpoint::{Attempt, Checkpoint, Duty, Repair, Shortfall};
 pub use condition::Condition;
 pub use experiment::{Experiment, ExperimentPart};
 pub use load::Load;
-pub use record::{ExperimentEvent, ExperimentRecord, Place, StepRecord, StepResult};
+pub use record::{
+    ExperimentEvent, ExperimentRecord, Place, ReadBackOccasion, ReadBackRecord, StepRecord,
+    StepResult, last_checkpoint,
+};
 pub use step::Step;
 
 /// The experiments of one run.

@@ -4,11 +4,11 @@
 //! and for each attempt of a checkpoint. [`ExperimentRecord::all`] reads them back. They are `info` events
 //! of the process `log`, since they change nothing in the cluster.
 
-use deposed_history::{History, Injection, Op, OpType, Process, Value};
+use deposed_history::{History, Injection, Moment, Op, OpType, Process, Value};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Attempt, Checkpoint, ExperimentPart, Repair};
+use super::{Attempt, Checkpoint, ExperimentPart, Repair, Shortfall};
 
 /// The `f` of the events.
 const EXPERIMENT_EVENT: &str = "experiment";
@@ -93,6 +93,91 @@ pub enum ExperimentEvent {
         /// Whether the end of the run cut it off.
         is_cut_off: bool,
     },
+    /// An attempt of the last checkpoint has ended. That follows all experiments, and a run without any.
+    CheckedLast {
+        /// The attempt.
+        attempt: Attempt,
+    },
+    /// The load has stopped, and everything that it has written is about to be read.
+    ReadBackBegan {
+        /// The reason for it.
+        occasion: ReadBackOccasion,
+    },
+    /// That has ended.
+    ReadBackEnded {
+        /// The result.
+        attempt: Attempt,
+    },
+}
+
+/// The moments at which a run reads everything back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReadBackOccasion {
+    /// Before an experiment after which durability is no longer promised.
+    BeforeExperiment,
+    /// Before such a repair. The store has just failed a checkpoint.
+    BeforeRepair,
+    /// After the last checkpoint: the final reads.
+    Final,
+}
+
+/// One read-back that a run has made.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadBackRecord {
+    /// The reason for it.
+    pub occasion: ReadBackOccasion,
+    /// The event before its first read.
+    pub began: Moment,
+    /// The event after its last read.
+    pub ended: Moment,
+    /// Its result.
+    pub attempt: Attempt,
+}
+
+impl ReadBackRecord {
+    /// Reads the read-backs of a history that have ended, in order.
+    pub fn all(history: &History) -> Vec<Self> {
+        let mut records = Vec::new();
+        let mut open = None;
+        for (at, event) in events(history) {
+            match event {
+                ExperimentEvent::ReadBackBegan { occasion } => open = Some((occasion, at)),
+                ExperimentEvent::ReadBackEnded { attempt } => {
+                    let Some((occasion, began)) = open.take() else { continue };
+                    let attempt = Attempt { ended_ns: at.time, ..attempt };
+                    records.push(Self { occasion, began, ended: at, attempt });
+                }
+                _ => {}
+            }
+        }
+        records
+    }
+
+    /// Returns whether some node answered for every key.
+    pub fn is_complete(&self) -> bool {
+        let is_unread =
+            |shortfall: &Shortfall| shortfall.needs_repair() && shortfall.duty.node().is_none();
+        self.attempt.has_served && !self.attempt.shortfalls.iter().any(is_unread)
+    }
+}
+
+/// Reads the attempts of a history's last checkpoint. There are none if the checkpoint of an experiment ended the run.
+pub fn last_checkpoint(history: &History) -> Vec<Attempt> {
+    let mut attempts = Vec::new();
+    for (at, event) in events(history) {
+        if let ExperimentEvent::CheckedLast { attempt } = event {
+            attempts.push(Attempt { ended_ns: at.time, ..attempt });
+        }
+    }
+    attempts
+}
+
+fn events(history: &History) -> impl Iterator<Item = (Moment, ExperimentEvent)> {
+    history.ops().filter(|op| is_event(op.process(), op.f())).filter_map(|op| {
+        let at = Moment { position: op.position(), time: op.time() };
+        Some((at, ExperimentEvent::of_value(&op.value().to_value())?))
+    })
 }
 
 impl ExperimentEvent {
@@ -104,6 +189,16 @@ impl ExperimentEvent {
     /// Parses a recorded event. Returns `None` for any other operation.
     pub fn parse(op: &Op) -> Option<Self> {
         is_event(op.process, &op.f).then(|| Self::of_value(&op.value))?
+    }
+
+    /// Returns the attempt whose end the event records, if any.
+    pub const fn attempt(&self) -> Option<&Attempt> {
+        match self {
+            Self::Checked { attempt, .. }
+            | Self::CheckedLast { attempt }
+            | Self::ReadBackEnded { attempt } => Some(attempt),
+            _ => None,
+        }
     }
 
     fn of_value(value: &Value) -> Option<Self> {
@@ -141,10 +236,8 @@ impl ExperimentRecord {
     /// Reads the experiments of a history, in order.
     pub fn all(history: &History) -> Vec<Self> {
         let mut records = Vec::new();
-        for op in history.ops().filter(|op| is_event(op.process(), op.f())) {
-            if let Some(event) = ExperimentEvent::of_value(&op.value().to_value()) {
-                Self::add(&mut records, event, op.time());
-            }
+        for (at, event) in events(history) {
+            Self::add(&mut records, event, at.time);
         }
         records
     }
@@ -155,7 +248,13 @@ impl ExperimentRecord {
             (ExperimentEvent::Began { experiment, name }, _) => {
                 records.push(Self { experiment, name, began_ns: time, ..Self::default() });
             }
-            (_, None) => {}
+            (_, None)
+            | (
+                ExperimentEvent::CheckedLast { .. }
+                | ExperimentEvent::ReadBackBegan { .. }
+                | ExperimentEvent::ReadBackEnded { .. },
+                _,
+            ) => {}
             (ExperimentEvent::Step(step), Some(record)) if step.result == StepResult::Done => {
                 record.turns.extend(step.turn_after.map(|injection| (injection, time)));
             }

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee, Undecided};
 use deposed_history::fencing::{FencedWrite, LogEvent};
-use deposed_history::{Header, History, Moment, OpRef, Position, Process};
+use deposed_history::{Header, History, Moment, Op, OpRef, Position, Process};
 
 use super::{ProbeStart, Waivers};
 use crate::Workload;
+use crate::scenario::{ReadBackOccasion, ReadBackRecord};
 
 impl Waivers {
     /// Returns the checkers of a workload, with the waivers applied.
@@ -48,8 +49,19 @@ impl Checker for WithWaivers<'_> {
         let probes = &self.waivers.probes;
         let parts =
             Vec::from_iter(probes.iter().map(|probe| self.check_before(probe, history, budget)));
+        let read_back = self.waivers.read_back_before_probe(history);
+        let losses = read_back.as_ref().map(|read_back| self.losses_at(read_back, history, budget));
         let waived = self.waivers.at_end();
         let mut analysis = self.checker.check_without(waived, history, budget);
+        if let Some((read_back, mut losses)) = read_back.zip(losses) {
+            // A store that is in need of a repair may only be unable to show what it has.
+            if read_back.occasion == ReadBackOccasion::BeforeRepair {
+                losses
+                    .anomalies
+                    .retain(|loss| analysis.figures.lost_writes.contains(&loss.witness[0]));
+            }
+            analysis = analysis.with_violations_of(&losses.settled(), waived);
+        }
 
         let subject = self.subject(&analysis);
         let is_probed = |guarantee: &Guarantee| self.waivers.probe_of(*guarantee).is_some();
@@ -103,6 +115,27 @@ impl WithWaivers<'_> {
             *window = (window.0.min(end.position), window.1.min(end.position));
         }
         analysis.settled()
+    }
+
+    /// Checks the history up to a read-back, as if those were its final reads, and keeps the lost writes. A mere
+    /// prefix cannot show one, since a later read might still return it.
+    fn losses_at(
+        &self,
+        read_back: &ReadBackRecord,
+        history: &History,
+        budget: &Budget,
+    ) -> Analysis {
+        let mut ops =
+            Vec::from_iter(history.prefix(read_back.ended.position).ops().map(|op| op.to_op()));
+        let began = &mut ops[read_back.began.position.index()];
+        *began = Op { index: began.index, time: began.time, ..LogEvent::FinalPhase.to_op() };
+        let part = History::from_ops(history.header().clone(), &ops);
+        let mut analysis =
+            self.checker.check_without(self.waivers.at(read_back.ended.time), &part, budget);
+        analysis.anomalies.retain(|anomaly| anomaly.kind.is_loss() && !anomaly.witness.is_empty());
+        analysis.figures.violations.retain(|kind, _| kind.is_loss());
+        analysis.anomaly_count = 0;
+        analysis
     }
 
     /// Returns the guarantees that a check decides, as far as that is known.

@@ -21,6 +21,7 @@ use deposed_history::{
     Disturbance, Effect, History, Injection, Moment, injections, leadership, state_samples,
 };
 
+use crate::scenario::ReadBackRecord;
 use crate::{DamageOutcome, excessive_clock_offset};
 
 /// The guarantees that are not promised in one history, and from when.
@@ -104,6 +105,14 @@ impl Waivers {
     pub fn probe_of(&self, guarantee: Guarantee) -> Option<&ProbeStart> {
         let first = self.probes.iter().find(|probe| probe.waived.contains(guarantee));
         first.filter(|_| !self.always.contains(guarantee))
+    }
+
+    /// Returns the last read-back before the probe of durability, if there are both.
+    pub fn read_back_before_probe(&self, history: &History) -> Option<ReadBackRecord> {
+        let probe = self.probe_of(Guarantee::Durability)?;
+        ReadBackRecord::all(history)
+            .into_iter()
+            .rfind(|record| record.ended.position < probe.begin.position)
     }
 
     /// Returns the time up to which a guarantee is judged, in nanoseconds: 0 if never, `u64::MAX` if throughout.

@@ -92,6 +92,7 @@ impl Workload for MixedWorkload {
         let shares = Self::divide(&self.0, options.concurrency, options.nodes);
         let mut main = Vec::new();
         let mut final_phase = Vec::new();
+        let mut read_backs = Vec::new();
         let mut timed_threads = Vec::new();
         let mut first_thread = 0;
         for ((part, share), index) in self.0.iter().zip(shares).zip(0..) {
@@ -103,11 +104,18 @@ impl Workload for MixedWorkload {
             first_thread += concurrency;
             main.push((concurrency, own.main));
             final_phase.push((concurrency, own.final_phase));
+            read_backs.push((concurrency, own.read_back));
         }
         Generators {
             main: side_by_side(main).boxed(),
             timed_threads,
             final_phase: side_by_side(final_phase).boxed(),
+            read_back: Box::new(move || {
+                side_by_side(
+                    read_backs.iter().map(|(threads, reads)| (*threads, reads())).collect(),
+                )
+                .boxed()
+            }),
         }
     }
 

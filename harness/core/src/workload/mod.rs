@@ -9,6 +9,7 @@ use std::time::Duration;
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 
 pub use self::mixed::MixedWorkload;
+use crate::generator::from_iter;
 use crate::limits::Limits;
 use crate::{Generator, InputError, OpSet, Thread};
 
@@ -92,17 +93,32 @@ pub trait Workload: Send + Sync {
     fn checkers(&self, guarantees: &Guarantees) -> Vec<Box<dyn Checker>>;
 }
 
-/// The generators of one run. They may share state, such as the keys that were used.
+/// The generators of one run. They may share state, such as the keys that were used. Only `main` gets the threads of
+/// nodes that are known to be down.
 pub struct Generators {
     /// The main phase. It is endless; the runner stops it at the time limit.
     pub main: Box<dyn Generator>,
     /// The threads whose operations `main` spaces by timers of its own, as it does the renewals of a
     /// lease. They would be late if they waited for their turn, so they come on top of the run's rate.
     pub timed_threads: Vec<Thread>,
-    /// The operations to perform after all faults are healed and the store is ready. To demonstrate
-    /// recovery, every kind of operation has to succeed in it and every serving node has to answer.
-    /// It does not get the threads of nodes that are known to be down.
+    /// The operations to perform once, after the last checkpoint, such as letting watchers catch up.
     pub final_phase: Box<dyn Generator>,
+    /// Creates the reads of everything that has been written so far. They end every run. They are made again after
+    /// a repair, and before a fault that ends the promise of durability.
+    pub read_back: Box<dyn Fn() -> Box<dyn Generator> + Send>,
+}
+
+impl Generators {
+    /// Creates the generators of a workload that has only a main phase.
+    pub fn new(main: impl Generator + 'static) -> Self {
+        let nothing = || from_iter([]).boxed();
+        Self {
+            main: main.boxed(),
+            timed_threads: Vec::new(),
+            final_phase: nothing(),
+            read_back: Box::new(nothing),
+        }
+    }
 }
 
 /// The declaration of an integer option of a workload.

@@ -25,10 +25,15 @@ pub(super) fn headline(night: &Night) -> String {
         Some(impact) => format!("; {none}, and the worst finding is one of {impact}"),
         None => format!("; {none}"),
     };
-    let untested = match Vec::from_iter(night.unsupported_faults()).join(", ") {
-        faults if faults.is_empty() => faults,
-        faults => format!("; not tested on these nodes: {faults}"),
-    };
+    let mut untested = String::new();
+    for (label, names) in [
+        ("not tested on these nodes", night.unsupported_faults()),
+        ("no challenge of some guarantees by", night.unfilled_families()),
+    ] {
+        if !names.is_empty() {
+            untested += &format!("; {label}: {}", Vec::from_iter(names).join(", "));
+        }
+    }
     format!("{}{}: {}{worst}{untested}", night.suite, String::from_iter(label), tally(night))
 }
 

@@ -1,7 +1,8 @@
 //! The supporting sections of a report: performance, checks, limits and collapsed appendices.
 
 use deposed_analysis::Check;
-use deposed_history::Injection;
+use deposed_core::scenario::{ReadBackRecord, last_checkpoint};
+use deposed_history::{Disturbance, Injection};
 
 use super::model::{Block, Style, Text};
 use crate::plot::performance::Performance;
@@ -35,6 +36,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     vec![
         section("Throughput and latency", plots(report)),
         section("Checks", vec![checks, collapsed("Undecided parts", vec![undecided])]),
+        section("Time that the store needed", vec![waits(report)]),
         section("Limits of this report", vec![Block::list(limits.map(Into::into))]),
         collapsed("Faults and their evidence", vec![faults(report)]),
         collapsed("Measured durations", vec![durations(report)]),
@@ -84,6 +86,30 @@ fn faults(report: &Report<'_>) -> Block {
         ["Fault", "From", "To", "Evidence of effect", "Evidence of healing"],
         all.into_iter().map(row),
     )
+}
+
+/// Lists the waits that go on for as long as the store makes progress.
+fn waits(report: &Report<'_>) -> Block {
+    let history = report.run.history;
+    let checkpoints = report.experiments.iter().flat_map(|record| &record.checkpoints);
+    let attempts = checkpoints
+        .flat_map(|checkpoint| checkpoint.attempts.clone())
+        .chain(last_checkpoint(history));
+    let restarts = report.faults.iter().filter(|fault| fault.has(Disturbance::restarts_store));
+    let restart_ns = |fault: &Injection| Some(fault.healed?.time.saturating_sub(fault.heal?.time));
+    let read_backs = ReadBackRecord::all(history);
+    let all = [
+        ("Starts after a fault", Vec::from_iter(restarts.filter_map(restart_ns))),
+        ("Checkpoints, with catching up", attempts.map(|attempt| attempt.took_ns).collect()),
+        (
+            "Reading everything back",
+            read_backs.iter().map(|record| record.attempt.took_ns).collect(),
+        ),
+    ];
+    let row = |(what, times): (&str, Vec<u64>)| {
+        Some([what.into(), count(times.len() as u64), text::duration(*times.iter().max()?)])
+    };
+    Block::table(["Wait", "Count", "Longest"], all.into_iter().filter_map(row))
 }
 
 fn durations(report: &Report<'_>) -> Block {

@@ -6,7 +6,7 @@ use deposed_checkers::Verdict;
 
 use super::model::{Block, Color, Document, Entry, Style, Text, Tile};
 use crate::scorecard::review::DEPOSING;
-use crate::scorecard::wording::{NO_TRIAL, clock_time};
+use crate::scorecard::wording::{NO_TRIAL, clause, clock_time};
 use crate::scorecard::{Scorecard, ScorecardFinding};
 use crate::text::{self, count, counted};
 
@@ -16,15 +16,13 @@ const FEW_CHALLENGES: u64 = 3;
 /// Builds the page. What a design review asks comes first, and then the table that it follows from.
 pub(crate) fn document(card: &Scorecard) -> Document {
     let findings = (1..).zip(&card.findings).map(|(number, one)| finding(number, one));
-    let mut answers = card.answers();
-    let caveats = card.caveats().join(" ");
-    answers.extend((!caveats.is_empty()).then_some(("Not shown", caveats)));
-    let answers = answers.into_iter().map(|(label, text)| (label, text.into()));
+    let answers = card.answers().into_iter().map(|(label, text)| (label, text.into()));
     let left_out = card.left_out.iter().map(|part| [&*part.what, &part.why]);
     let blocks = vec![
         Block::Tiles(tiles(card)),
         Block::Section("What broke".into(), findings.collect()),
         Block::Facts(answers.collect()),
+        Block::Section("Not shown".into(), not_shown(card)),
         Block::Section(
             "What an old leader or holder could still do".into(),
             vec![old_leader(card)],
@@ -35,6 +33,19 @@ pub(crate) fn document(card: &Scorecard) -> Document {
     ];
     let byline = format!("Scorecard · {} · deposed {}", text::date(&card.started), card.deposed);
     Document { badge: Some(badge(card)), title: card.title(), byline, blocks }
+}
+
+fn not_shown(card: &Scorecard) -> Vec<Block> {
+    let gaps =
+        card.judgement.doubts.iter().chain(&card.judgement.seen_once).chain(&card.judgement.stalls);
+    let rows = gaps.map(|open| [clause(open), open.gap.error.clone().unwrap_or_default()]);
+    vec![
+        Block::list(card.caveats()),
+        Block::Collapsed(
+            "What trials could not judge, with the errors".into(),
+            vec![Block::table(["What", "Last error"], rows)],
+        ),
+    ]
 }
 
 fn badge(card: &Scorecard) -> (Color, &'static str) {
@@ -113,6 +124,7 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
             "Held: no violation in so many challenges, which are faults during which a store without \
              the guarantee would have been caught. That is evidence and not proof, and it is gray if \
              there were fewer than three. In doubt: the store did something that may have broken it. \
+             Odd once: it did something unexplained, and not again when that was repeated. \
              Waived: the system's description does not promise it. Not tested: these faults do not work on these \
              nodes. N/a: these faults cannot challenge it."
                 .into(),
@@ -137,7 +149,7 @@ fn entry(card: &Scorecard, cell: &CellResult) -> Entry {
                 format!("{}\u{a0}×", count(n)).into(),
             ),
         },
-        CellResult::InDoubt { trials } => {
+        CellResult::InDoubt { trials } | CellResult::SeenOnce { trials } => {
             let numbers = Vec::from_iter(trials.iter().map(ToString::to_string));
             (Some(Verdict::Unknown), format!("trial {}", numbers.join(", ")).into())
         }

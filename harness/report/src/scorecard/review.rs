@@ -8,7 +8,7 @@ use deposed_core::FaultFamily;
 use super::{Failovers, Scorecard};
 use crate::summary::assumptions;
 use crate::summary::guarantees::UNFENCED_LOCK;
-use crate::text::{count, counted, duration, list};
+use crate::text::{count, counted, duration, list, sentence};
 
 /// The faults under which a leader or a lock's holder can be replaced without knowing it.
 pub(crate) const DEPOSING: [FaultFamily; 4] =
@@ -26,10 +26,16 @@ const HARMS: [(Guarantee, &str); 7] = [
 ];
 
 impl Scorecard {
-    /// Returns what the store survived, what its failovers cost, and what was assumed, with labels.
+    /// Returns the cells that could not be filled, what the store survived, what its failovers cost, and what was assumed, with labels.
     pub(crate) fn answers(&self) -> Vec<(&'static str, String)> {
         let timers = assumptions::timers(&self.timers);
+        let unfilled = Vec::from_iter(
+            self.unfilled()
+                .into_iter()
+                .map(|(family, what)| sentence(&format!("{family}: {what}"))),
+        );
         let answers = [
+            ("Scope", (!unfilled.is_empty()).then(|| unfilled.join(" "))),
             ("Survived", self.survived()),
             ("Failovers", self.failovers.as_ref().map(|failovers| failovers.describe(&timers))),
             ("Assumed", Some(self.assumed())),
@@ -188,7 +194,9 @@ impl Scorecard {
             Some(CellResult::Violated { .. }) => "seen".into(),
             Some(CellResult::Waived { anomalies: 1.. }) => "seen, and waived".into(),
             _ if is_suspect => "perhaps: see the findings".into(),
-            Some(CellResult::InDoubt { .. }) => "in doubt".into(),
+            Some(cell @ (CellResult::InDoubt { .. } | CellResult::SeenOnce { .. })) => {
+                cell.label().into()
+            }
             Some(held @ CellResult::Held { .. }) => {
                 format!("not in {}", counted(held.challenges(), "challenge"))
             }

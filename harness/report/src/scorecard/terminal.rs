@@ -44,7 +44,7 @@ impl Scorecard {
         if let more @ 1.. = caveats.len().saturating_sub(1) as u64 {
             sentences.push(format!(
                 "The page has {} on what was not shown.",
-                counted(more, "more sentence")
+                counted(more, "more item")
             ));
         }
         text + &paragraph(crate::text::verdict(self.verdict()), &sentences.join(" "))
@@ -67,6 +67,7 @@ impl Scorecard {
             }
             CellResult::Held { .. } => " +".into(),
             CellResult::InDoubt { .. } => " ?".into(),
+            CellResult::SeenOnce { .. } => " o".into(),
             CellResult::Violated { .. } => " X".into(),
             CellResult::Waived { .. } => " w".into(),
             CellResult::NotChallenged { .. } => " !".into(),
@@ -79,6 +80,6 @@ impl Scorecard {
         }
         text + " (1-9 held in so many challenges, + in ten or more, or without faults,\n  \
                 ! not challenged, X violated, ? in doubt, w waived, . does not apply,\n  \
-                - cannot be tested on these nodes)\n\n"
+                o odd once, - cannot be tested on these nodes)\n\n"
     }
 }

@@ -1,8 +1,8 @@
 //! The phrases that the scorecard's page and its terminal form share.
 
 use deposed_analysis::FailOn;
+use deposed_analysis::Impact;
 use deposed_analysis::validation::{Column, Judgement, TrialGap};
-use deposed_analysis::{Gap, Impact};
 use deposed_checkers::Verdict;
 
 use super::title::failure;
@@ -26,12 +26,27 @@ impl Scorecard {
         text
     }
 
-    /// States the result, and the families of faults that the nodes do not allow, without a full stop.
+    /// States the result and its scope, without a full stop.
     pub fn title(&self) -> String {
-        match &self.judgement.unsupported_families[..] {
-            [] => self.result(),
-            families => format!("{}; not tested on these nodes: {}", self.result(), list(families)),
+        let mut title = self.result();
+        if let families @ [_, ..] = &self.judgement.unsupported_families[..] {
+            title += &format!("; not tested on these nodes: {}", list(families));
         }
+        title
+    }
+
+    /// Names the cells that the search could not fill, with one clause for each family of faults.
+    pub fn unfilled(&self) -> Vec<(&str, String)> {
+        let mut clauses = Vec::new();
+        for family in &self.judgement.guarantees.families {
+            let cells = self.judgement.unfilled.iter().filter(|cell| cell.family == *family);
+            let titles =
+                Vec::from_iter(cells.map(|cell| format!("\"{}\"", cell.guarantee.title())));
+            if !titles.is_empty() {
+                clauses.push((&**family, format!("no challenge of {}", list(&titles))));
+            }
+        }
+        clauses
     }
 
     /// States the worst finding, or else how much the store withstood.
@@ -59,9 +74,7 @@ impl Scorecard {
             };
         }
         match (self.verdict(), self.judgement.doubts.first()) {
-            (_, Some(TrialGap { trial, gap: Gap { reason, .. } })) => {
-                format!("{store} is in doubt: in trial {trial}, {reason}")
-            }
+            (_, Some(doubt)) => format!("{store} is in doubt: {}", clause(doubt)),
             (Verdict::Valid, _) => safe,
             _ => format!("{store} was not tested enough for a verdict, with {challenges} so far"),
         }
@@ -76,9 +89,7 @@ impl Scorecard {
         match (self.judgement.verdict_apart_from_findings(fail_on), self.verdict(), doubt) {
             (Verdict::Valid, ..) => None,
             (_, Verdict::Unknown, _) => Some(self.title()),
-            (.., Some(TrialGap { trial, gap: Gap { reason, .. } })) => {
-                Some(format!("in trial {trial}, {reason}"))
-            }
+            (.., Some(doubt)) => Some(clause(doubt)),
             _ => Some("apart from its findings, the store was not tested enough".into()),
         }
     }
@@ -105,22 +116,18 @@ impl Scorecard {
         if self.verdict() == Verdict::Unknown && self.judgement.unchallenged().next().is_some() {
             sentences.push("To fill the table, use --resume with a larger --budget.".into());
         }
-        // The title of an `unknown` validation names the first.
+        // The title of an `unknown` validation names the first doubt.
         let named = usize::from(self.verdict() == Verdict::Unknown);
-        for TrialGap { trial, gap: Gap { reason, .. } } in
-            doubts.iter().take(DOUBTS_SHOWN).skip(named)
-        {
-            sentences.push(format!("In trial {trial}, {reason}."));
-        }
-        if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
-            sentences.push(format!("scorecard.json lists {more} more such trials."));
-        }
-        let stalls = &self.judgement.stalls;
-        for TrialGap { trial, gap: Gap { reason, .. } } in stalls.iter().take(DOUBTS_SHOWN) {
-            sentences.push(format!("Not counted as a violation: in trial {trial}, {reason}."));
-        }
-        if let more @ 1.. = stalls.len().saturating_sub(DOUBTS_SHOWN) {
-            sentences.push(format!("scorecard.json lists {more} more stalls of progress."));
+        for (gaps, skipped, label) in [
+            (doubts, named, "In doubt"),
+            (&self.judgement.seen_once, 0, "Unexplained"),
+            (&self.judgement.stalls, 0, "Not counted as a violation"),
+        ] {
+            let shown = gaps.iter().take(DOUBTS_SHOWN).skip(skipped);
+            sentences.extend(shown.map(|gap| format!("{label}: {}.", clause(gap))));
+            if let more @ 1.. = gaps.len().saturating_sub(DOUBTS_SHOWN) {
+                sentences.push(format!("{label}: {more} more."));
+            }
         }
         let is_mixed = |(_, family, cell): (_, &str, &CellResult)| {
             family == Column::Mixes.title()
@@ -174,6 +181,12 @@ impl Scorecard {
     pub(crate) fn number_of(&self, id: &str) -> Option<usize> {
         Some(self.findings.iter().position(|finding| finding.id() == id)? + 1)
     }
+}
+
+/// Says what a trial could not judge, without the raw error.
+pub(crate) fn clause(TrialGap { trial, gap, once_in }: &TrialGap) -> String {
+    let rate = once_in.map(|tries| format!(" (seen once in {tries} tries)"));
+    format!("in trial {trial}, {}{}", gap.brief(), rate.unwrap_or_default())
 }
 
 impl CrashPointTable {

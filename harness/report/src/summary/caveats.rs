@@ -89,11 +89,6 @@ impl Report<'_> {
             return Vec::new();
         }
         let sentence = |caveat| match caveat {
-            Caveat::WritesResumedLate { failed } => format!(
-                "Writes were still failing when the load ended ({failed} with no fault active). The \
-                 final phase wrote only to fresh keys, so this run does not show \
-                 that existing keys can be written again; raise --time."
-            ),
             Caveat::Stall(stall) => format!("Not counted as a violation: {}.", stall.describe()),
             Caveat::UncomparedReplicas => "The data of the replicas was not all compared, so one \
                 that lacks writes or holds other data may have gone unnoticed."

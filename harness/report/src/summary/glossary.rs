@@ -352,7 +352,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         ),
         Kind::UnreadableData => (
             "case{s} of unreadable data",
-            "No node would read data that the store had acknowledged, after all faults were healed.",
+            "The store reported data that it had acknowledged as damaged or missing, after all faults were healed.",
             DEFECT,
         ),
         Kind::GarbledValue => (

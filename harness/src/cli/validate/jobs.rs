@@ -7,6 +7,7 @@ use anyhow::anyhow;
 
 use super::TargetArgs;
 use super::progress::Progress;
+use crate::analysis::available_memory_bytes;
 use crate::cli::hosts::Hosts;
 use crate::cli::suite::ExecutorArgs;
 use crate::cli::{lab, note};
@@ -25,7 +26,7 @@ pub(in crate::cli) const STILL_RUNNING: &str = "an unknown cause, unless it is s
 /// The time by which the last trials may overrun the budget before they are stopped.
 const OVERRUN: Duration = Duration::from_secs(30);
 /// The memory that a lab of five nodes may need, with its checkers.
-const KIB_PER_JOB: usize = 3 << 20;
+const BYTES_PER_JOB: u64 = 3 << 30;
 /// The trials that a core carries for the lightest stores.
 const JOBS_PER_CORE_MAX: f64 = 3.0;
 /// The labs of one machine share its disk and its kernel's limits, so more are started only on request.
@@ -150,11 +151,8 @@ fn plan_workers(dir: &ValidationDir, jobs: usize, yields: bool) -> Result<SuiteD
 /// Returns a number of labs for each core of this machine, as far as its memory allows.
 fn labs_that_fit(per_core: f64) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-    let kib = available.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
     ((cores as f64 * per_core) as usize)
-        .min(kib.unwrap_or(0) / KIB_PER_JOB)
+        .min((available_memory_bytes() / BYTES_PER_JOB) as usize)
         .clamp(1, DEFAULT_JOBS_MAX)
 }
 

@@ -27,12 +27,16 @@ use crate::suite::dir::write;
 use crate::validate::baseline;
 use crate::validate::dir::{Newest, ValidationDir};
 use crate::validate::scorecard::Validation;
+use crate::validate::search::Search;
 use crate::validate::store::{Store, Target};
-use crate::validate::trial::{FindingKey, Focus};
+use crate::validate::trial::{FindingKey, Focus, Record};
 use crate::{Failure, Registry, exit};
 
 /// The time that `--budget full` allows for sites whose rows are not known yet.
 const SURVEY_TIME: Duration = Duration::from_secs(600);
+/// The least and the most by which a default budget grows if something is still open, as parts of itself.
+const EXTENSION: (f64, f64) = (0.5, 2.0);
+
 /// The trials that a core carries for most stores. The workers find the true number.
 const USUAL_JOBS_PER_CORE: f64 = 1.5;
 
@@ -53,8 +57,8 @@ const USUAL_JOBS_PER_CORE: f64 = 1.5;
 pub(super) struct Args {
     #[command(flatten)]
     target: TargetArgs,
-    /// Total time, or `full` to go on until every crash point is done [default: three times the
-    /// baseline and at least 20m, or with --resume what it was]
+    /// Total time, or `full` to go on until every crash point is done [default: 20m or more, as the
+    /// store's pace demands; with --resume what it was]
     #[arg(long, value_name = "DURATION|full", value_parser = budget)]
     budget: Option<Budget>,
     /// Continue the latest validation of the same build and settings
@@ -122,6 +126,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let _owner = sudo::UserOwned::new(&dir.path);
     dir.manifest.direct_workers(args.target.words()?, None);
     dir.manifest.focus = None;
+    dir.manifest.has_default_budget =
+        args.time().is_none() && (!args.resume || dir.manifest.has_default_budget);
     dir.start_clock(|_| args.time())?;
     if !args.resume {
         announce(&baseline, jobs, dir.manifest.budget);
@@ -129,6 +135,14 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let interrupt = &Interrupt::new();
     let _runtime = super::suite::listen(interrupt)?;
     let mut card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
+    if dir.manifest.has_default_budget
+        && card.judgement.interrupted.is_none()
+        && let Some(time) = extend_budget(&dir, &store, jobs)
+    {
+        dir.manifest.focus = Some(Focus::Verdict);
+        dir.start_clock(|used| Some(used + time))?;
+        card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
+    }
     // The rows may show further points, and may take longer than expected.
     while args.budget == Some(Budget::Full)
         && let Some(time) = time_for_open_rows(&card, jobs)
@@ -142,6 +156,31 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         }
     }
     show(args, &dir, &card, interrupt)
+}
+
+/// Returns the time that a default budget gets for what it has left open, if anything, and says so. It assumed that
+/// `jobs` trials would run at once.
+fn extend_budget(dir: &ValidationDir, store: &Store, jobs: usize) -> Option<Duration> {
+    let ValidationDir { manifest, records, .. } = dir;
+    let worked: Duration = records.iter().map(Record::cost).sum();
+    let pace = worked.div_duration_f64(manifest.budget).max(f64::MIN_POSITIVE);
+    let time = manifest.budget.mul_f64((jobs as f64 / pace - 1.0).clamp(EXTENSION.0, EXTENSION.1));
+    let search = Search {
+        store,
+        seed: manifest.plan.seed,
+        records,
+        earlier: &manifest.earlier,
+        budget: manifest.budget + time,
+        remaining: time,
+        focus: Some(Focus::Verdict),
+    };
+    search.next()?;
+    note(&format!(
+        "the budget assumed {} at once, and this store had {pace:.1}; it grows by up to {} minutes, for what is still open",
+        counted(jobs as u64, "trial"),
+        progress::clock(time)
+    ));
+    Some(time)
 }
 
 /// Returns ample time for the rest of the table of crash points, unless it is done or the search was stopped.

@@ -120,15 +120,23 @@ fn finding_keys(dir: &ValidationDir, store: &Store) -> BTreeSet<FindingKey> {
     group(&dir.records, store).iter().map(FindingGroup::key).collect()
 }
 
-/// The time, the numbers of trials, finished experiments and proven faults, and the latest trial that is running.
+/// The time, what is being done, and the numbers so far.
 fn status(dir: &ValidationDir) -> String {
+    let time = clock(dir.manifest.elapsed());
+    let TrialCounts { finished_experiments, proven_faults, operations, served, step } =
+        dir.counts();
+    let step = if step.is_empty() { step } else { format!(": {step}") };
+    if dir.manifest.controls.is_none() && dir.manifest.comparison.is_none() {
+        return format!("{time} trying the description{step}");
+    }
     let ended = dir.records.iter().filter(|record| record.verdict().is_some()).count();
-    let TrialCounts { finished_experiments, proven_faults } = dir.counts();
+    let share =
+        (served * 100).checked_div(operations).map(|percent| format!("served: {percent}%  "));
     let running = dir.records.iter().rfind(|record| record.outcome.is_none());
-    let running = running.map(|record| describe(&record.trial)).unwrap_or_default();
+    let running = running.map(|record| describe(&record.trial) + &step).unwrap_or_default();
     format!(
-        "{} trials: {ended}  experiments: {finished_experiments}  faults: {proven_faults}  {running}",
-        clock(dir.manifest.elapsed())
+        "{time} trials: {ended}  experiments: {finished_experiments}  faults: {proven_faults}  {}{running}",
+        share.unwrap_or_default()
     )
 }
 
@@ -141,7 +149,8 @@ fn describe(Trial { purpose, config, .. }: &Trial) -> String {
         Purpose::CrashPoints => "crash points".into(),
         Purpose::Storms => "storms".into(),
         Purpose::Damage => "damaged files".into(),
-        Purpose::Stall { trial } => format!("repeating the stall of trial {trial}"),
+        Purpose::Challenges => "faults on the leader".into(),
+        Purpose::Replay { trial } => format!("playing trial {trial} again"),
         Purpose::Walk => format!("walk on {}", counted(config.nodes as u64, "node")),
         Purpose::Reduction { finding } => {
             format!("reducing the finding of trial {}", finding.trial)

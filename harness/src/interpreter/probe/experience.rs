@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use deposed_core::recovery::BASELINE_WRITES_MIN;
+use deposed_core::recovery::{BASELINE_WRITES_MIN, is_conflict};
 use deposed_core::{Answer, Function, Invocation};
 
+use super::read_back::keys_of;
 use super::{Call, Seat, WorkloadName};
 
 /// The turns that a node must take with others to be no standby. A failover gives it one.
@@ -44,15 +45,26 @@ struct Tally {
     turns: u64,
     /// For a workload, the nodes that served it.
     nodes: BTreeSet<Arc<str>>,
+    /// Whether they were served as a rule at the start of the run. A store that breaks without a fault must not
+    /// lower the demands on itself.
+    was_served_at_first: bool,
 }
 
 impl Tally {
-    const fn count(&mut self, is_served: bool) {
-        if is_served { self.served += 1 } else { self.failed += 1 }
+    const fn count(&mut self, is_served: bool, is_before_faults: bool) {
+        if is_served {
+            self.served += 1
+        } else {
+            self.failed += 1
+        }
+        self.was_served_at_first |= is_before_faults
+            && self.served >= BASELINE_WRITES_MIN as u64
+            && self.is_mostly_served();
     }
 
     const fn is_mostly_served(&self) -> bool {
-        self.served > 0 && self.served >= self.failed * SERVED_PER_FAILURE
+        self.was_served_at_first
+            || self.served > 0 && self.served >= self.failed * SERVED_PER_FAILURE
     }
 }
 
@@ -61,12 +73,15 @@ impl Tally {
 pub(super) struct Experience {
     nodes: BTreeSet<Arc<str>>,
     is_disturbed: bool,
+    was_disturbed: bool,
     by_node: BTreeMap<(Access, Arc<str>), Tally>,
     by_workload: BTreeMap<(Access, WorkloadName), Tally>,
+    /// Reads are left out, since the probe makes its own.
+    by_function: BTreeMap<(WorkloadName, String), Tally>,
     /// The node that served last in the present calm time.
     last_server: BTreeMap<Access, Arc<str>>,
-    /// The workloads that have had a write acknowledged, at any time.
-    pub(super) writers: BTreeSet<WorkloadName>,
+    /// The workloads that have had a write acknowledged, at any time, each with the keys of those writes.
+    pub(super) writers: BTreeMap<WorkloadName, BTreeSet<String>>,
     /// The latest reads that succeeded, and those as of the last strike.
     pub(super) latest_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
     pub(super) old_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
@@ -83,33 +98,49 @@ impl Experience {
             self.last_server.clear();
         }
         self.is_disturbed = is_disturbed;
+        self.was_disturbed |= is_disturbed;
     }
 
     pub(super) fn observe(&mut self, call: &Call<'_>) {
-        let Some(access) = Access::of(call.request) else { return };
         let Seat { node, workload, .. } = call.seat;
         let answer = Answer::of_completion(call.completion);
+        let is_served = answer != Answer::Unserved;
+        let is_typical = !self.is_disturbed && !is_conflict(call.completion);
+        let access = Access::of(call.request);
+        if is_typical && access != Some(Access::Read) {
+            let function = (workload.clone(), call.request.f.to_string());
+            self.by_function.entry(function).or_default().count(is_served, !self.was_disturbed);
+        }
+        let Some(access) = access else { return };
         if answer == Answer::Progress && access == Access::Write {
-            self.writers.insert(workload.clone());
+            self.writers.entry(workload.clone()).or_default().extend(keys_of(call.request));
         } else if answer == Answer::Progress {
             let reads = self.latest_reads.entry(workload.clone()).or_default();
             reads.retain(|read| read.value != call.request.value);
             reads.push_front(call.request.clone());
             reads.truncate(READS_KEPT);
         }
-        if self.is_disturbed {
+        if !is_typical {
             return;
         }
-        let is_served = answer != Answer::Unserved;
         let of_node = self.by_node.entry((access, Arc::clone(node))).or_default();
         let of_workload = self.by_workload.entry((access, workload.clone())).or_default();
-        of_node.count(is_served);
-        of_workload.count(is_served);
+        of_node.count(is_served, !self.was_disturbed);
+        of_workload.count(is_served, !self.was_disturbed);
         if is_served {
             let previous = self.last_server.insert(access, Arc::clone(node));
             of_node.turns += u64::from(previous.is_some_and(|previous| previous != *node));
             of_workload.nodes.insert(Arc::clone(node));
         }
+    }
+
+    /// Returns the functions that were served as a rule, each with its workload.
+    pub(super) fn served_functions(&self) -> impl Iterator<Item = &(WorkloadName, String)> {
+        let served = self
+            .by_function
+            .iter()
+            .filter(|(_, tally)| tally.served >= SERVED_PER_FAILURE && tally.is_mostly_served());
+        served.map(|(function, _)| function)
     }
 
     /// Returns whether each of several nodes has to serve an access of a workload.

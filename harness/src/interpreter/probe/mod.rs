@@ -4,30 +4,40 @@
 //! So after every experiment the store has to do again what the [`experience`] of the calm times shows that it
 //! does. The probe begins with [`reads`] of keys from before the strike, which later writes could repair.
 //! Then the workload goes on, and its [`writes`] are watched while expired [`locks`] are asked for.
+//! The run ends with the [`read_back`] of everything.
 
 mod experience;
 mod locks;
+mod read_back;
 mod reads;
 mod streak;
 #[cfg(test)]
 mod tests;
 mod writes;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::generator::nanos;
-use deposed_core::{Context, Invocation, LoadOrder, ProbeReport, ServiceProbe, Thread};
+use deposed_core::{
+    ChaCha8Rng, Context, Generator, Invocation, LoadOrder, ProbeReport, ServiceProbe, Thread,
+};
 use deposed_history::{Op, OpType};
 
 use self::experience::Experience;
 use self::locks::{Grants, LockProbe};
+use self::read_back::ReadBackProbe;
 use self::reads::ReadProbe;
 use self::writes::WriteProbe;
 use super::RunSpec;
+use super::load::is_fragile;
 
 /// The pause before a request that has failed is made again.
 const RETRY_NS: u64 = 200_000_000;
+
+/// The least time after which a failure counts as a timeout of the client's own, and not as a refusal.
+const REFUSAL_MAX_NS: u64 = 1_000_000_000;
 
 /// The workload of a thread, if the run has several.
 pub(super) type WorkloadName = Option<Arc<str>>;
@@ -50,7 +60,7 @@ impl Seat {
         let seat = |thread: Thread| Self {
             node: Arc::clone(&spec.nodes[thread % spec.nodes.len()].name),
             workload: workloads.get(thread).cloned(),
-            is_timed: spec.timed_threads.contains(&thread),
+            is_timed: spec.generators.timed_threads.contains(&thread),
         };
         (0..spec.concurrency).map(seat).collect()
     }
@@ -82,7 +92,24 @@ struct Call<'a> {
     completion: &'a Op,
 }
 
-/// An operation that has not.
+impl Call<'_> {
+    /// Returns whether it failed for lack of an answer. A client may report a read that it gives up as a failure.
+    fn has_timed_out(&self) -> bool {
+        let took = self.completion.time.saturating_sub(self.invoked_at);
+        self.completion.kind == OpType::Info
+            || self.completion.kind == OpType::Fail && took >= REFUSAL_MAX_NS
+    }
+}
+
+/// The limits of a run that its probes apply.
+#[derive(Clone, Copy)]
+pub(super) struct Times {
+    pub(super) op_timeout: Duration,
+    pub(super) recovery: Duration,
+    pub(super) convergence: Duration,
+}
+
+/// An operation that has not completed.
 #[derive(Clone)]
 struct InFlight {
     request: Invocation,
@@ -103,22 +130,49 @@ pub(super) struct Prober {
     /// The number of the last order that was seen.
     order: u64,
     probe: Option<Probe>,
+    /// The start of that probe, the amount that it has got done, and the time at which that last grew.
+    began_at: u64,
+    progress: (usize, u64),
+    /// The time that the probe's reads get through each node on which one has timed out. The data may have grown.
+    patience: BTreeMap<Arc<str>, Duration>,
+    times: Times,
+    final_phase: Option<Box<dyn Generator>>,
+    read_back: Box<dyn Fn() -> Box<dyn Generator> + Send>,
 }
 
 enum Probe {
     Service { reads: ReadProbe, writes: WriteProbe, locks: LockProbe, writes_from: u64 },
     Agreement(ReadProbe),
+    ReadBack(ReadBackProbe),
+}
+
+impl Probe {
+    /// Returns a number that grows whenever less remains to do.
+    fn progress(&self) -> usize {
+        match self {
+            Self::Service { reads, writes, .. } => reads.count_done() + writes.count_met(),
+            Self::Agreement(_) => 0,
+            Self::ReadBack(read_back) => read_back.count_answers(),
+        }
+    }
 }
 
 impl Prober {
     pub(super) fn new(
         seats: Vec<Seat>,
-        recovery_time: Duration,
-        convergence_time: Duration,
+        times: Times,
+        final_phase: Box<dyn Generator>,
+        read_back: Box<dyn Fn() -> Box<dyn Generator> + Send>,
     ) -> Self {
         Self {
-            recovery_ns: nanos(recovery_time),
-            convergence_ns: nanos(convergence_time),
+            recovery_ns: nanos(times.recovery),
+            convergence_ns: nanos(times.convergence),
+            began_at: 0,
+            progress: (0, 0),
+            patience: BTreeMap::new(),
+            times,
+            final_phase: Some(final_phase),
+            read_back,
             experience: Experience::new(&seats),
             grants: Grants::default(),
             in_flight: vec![None; seats.len()],
@@ -134,7 +188,9 @@ impl Prober {
         self.grants.set_disturbed(order.is_disturbed, now);
         if order.number != self.order {
             self.order = order.number;
-            self.probe = order.probe.map(|kind| self.begin(kind, &order.workloads, now));
+            self.probe = order.probe.map(|kind| self.begin(kind, order, now));
+            (self.began_at, self.progress) = (now, (0, now));
+            self.patience.clear();
         }
         let is_over = match self.probe.as_mut()? {
             Probe::Service { reads, writes, locks, writes_from } => {
@@ -142,29 +198,54 @@ impl Prober {
                     *writes_from = now.min(*writes_from);
                 }
                 locks.drop_settled(&self.grants, now);
-                let writes_pending = pending_writes(&self.in_flight, &self.seats);
-                reads.is_done()
-                    && writes.is_done(*writes_from, now, writes_pending)
-                    && locks.is_done()
+                let pending = pending_of_workload(&self.in_flight, &self.seats);
+                reads.is_done() && writes.is_done(*writes_from, now, pending) && locks.is_done()
             }
             Probe::Agreement(reads) => reads.is_done() || reads.has_diverged(self.convergence_ns),
+            Probe::ReadBack(read_back) => read_back.is_done(),
         };
-        // A lock is owed only after its lease, so its time begins later than that of the other duties.
-        let is_due = |probe: &Probe| match probe {
-            Probe::Service { locks, .. } => {
-                order.is_probe_due && !locks.needs_more_time(self.recovery_ns, now)
-            }
-            Probe::Agreement(_) => order.is_probe_due,
-        };
-        let probe = self.probe.take_if(|probe| is_over || is_due(probe))?;
+        let progress = self.probe.as_ref()?.progress();
+        if progress > self.progress.0 {
+            self.progress = (progress, now);
+        }
+        if !(is_over || order.is_probe_due && self.has_stalled(now)) {
+            return None;
+        }
+        let probe = self.probe.take()?;
         let mut report = self.report(probe);
         // A duty that was left open with too few attempts for a shortfall has not been met either.
         report.has_evidence &= is_over || !report.shortfalls.is_empty();
         Some(report)
     }
 
-    fn begin(&self, kind: ServiceProbe, workloads: &[String], now: u64) -> Probe {
-        let working = Vec::from_iter(self.seats.iter().filter(|seat| seat.is_among(workloads)));
+    /// Returns whether a probe whose usual time is up has nothing to wait for.
+    fn has_stalled(&self, now: u64) -> bool {
+        let idle_ns = now.saturating_sub(self.progress.1);
+        match &self.probe {
+            _ if now.saturating_sub(self.began_at) >= nanos(RunSpec::PROBE_LIMIT) => true,
+            // A lock is owed only after its lease, so its time begins later than that of the other duties.
+            Some(Probe::Service { locks, .. }) => {
+                idle_ns >= self.recovery_ns && !locks.needs_more_time(self.recovery_ns, now)
+            }
+            Some(Probe::ReadBack(read_back)) => {
+                idle_ns >= self.convergence_ns.saturating_mul(read_back.waits())
+            }
+            Some(Probe::Agreement(_)) | None => true,
+        }
+    }
+
+    /// Returns the longest that an operation is made to wait for its answer.
+    pub(super) fn longest_patience(&self) -> Duration {
+        self.times.recovery.max(self.times.op_timeout)
+    }
+
+    fn begin(&mut self, kind: ServiceProbe, order: &LoadOrder, now: u64) -> Probe {
+        let working =
+            Vec::from_iter(self.seats.iter().filter(|seat| seat.is_among(&order.workloads)));
+        let is_up = |seat: &Seat| {
+            order.nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|node| **node == *seat.node))
+        };
+        let threads = (0..self.seats.len()).filter(|&thread| is_up(&self.seats[thread])).collect();
         match kind {
             ServiceProbe::Service { lock_grace } => Probe::Service {
                 reads: ReadProbe::of_old_keys(&self.experience, &working),
@@ -181,6 +262,13 @@ impl Prober {
             },
             ServiceProbe::Agreement => {
                 Probe::Agreement(ReadProbe::comparing(&self.experience, &working))
+            }
+            ServiceProbe::FinalOperations => Probe::ReadBack(ReadBackProbe::of_final_operations(
+                self.final_phase.take(),
+                threads,
+            )),
+            ServiceProbe::ReadBack => {
+                Probe::ReadBack(ReadBackProbe::new((self.read_back)(), threads))
             }
         }
     }
@@ -199,6 +287,10 @@ impl Prober {
                 has_evidence: reads.is_done() && reads.has_evidence(),
                 shortfalls: Vec::from_iter(reads.divergence(self.convergence_ns)),
             },
+            Probe::ReadBack(read_back) => ProbeReport {
+                has_evidence: read_back.has_evidence(),
+                shortfalls: read_back.shortfalls(&self.experience, self.recovery_ns),
+            },
         }
     }
 
@@ -208,22 +300,32 @@ impl Prober {
 
     pub(super) const fn allowed(&self, now: u64) -> Allowed {
         match &self.probe {
-            Some(Probe::Agreement(_)) => Allowed::Nothing,
+            Some(Probe::Agreement(_) | Probe::ReadBack(_)) => Allowed::Nothing,
             Some(Probe::Service { writes_from, .. }) if now < *writes_from => Allowed::TimedThreads,
             _ => Allowed::Everything,
         }
     }
 
     /// Returns the probe's next operation, if one is due and a thread is free for it.
-    pub(super) fn next(&mut self, cx: &Context<'_>) -> Option<(Thread, Invocation)> {
-        let (thread, request) = match self.probe.as_mut()? {
+    pub(super) fn next(
+        &mut self,
+        cx: &Context<'_>,
+        rng: &mut ChaCha8Rng,
+    ) -> Option<(Thread, Invocation)> {
+        let (thread, mut request) = match self.probe.as_mut()? {
             Probe::Service { reads, locks, writes_from, .. } => {
                 let may_write = cx.time >= *writes_from;
                 let read = reads.next(cx, &self.seats);
                 read.or_else(|| may_write.then(|| locks.next(cx, &self.seats, &self.grants))?)?
             }
             Probe::Agreement(reads) => reads.next(cx, &self.seats)?,
+            Probe::ReadBack(read_back) => read_back.next(cx, rng)?,
         };
+        if is_fragile(&request) {
+            request.patience = Some(self.longest_patience());
+        } else if read_back::fetches(&request) {
+            request.patience = self.patience.get(&self.seats[thread].node).copied();
+        }
         let probe = Some(self.order);
         self.in_flight[thread] =
             Some(InFlight { request: request.clone(), probe, invoked_at: 0, index: 0 });
@@ -242,7 +344,12 @@ impl Prober {
     }
 
     /// Notes an invocation or a completion.
-    pub(super) fn observe(&mut self, thread: Thread, event: &Op) {
+    pub(super) fn observe(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        let is_own =
+            self.in_flight[thread].as_ref().is_some_and(|flight| flight.probe == Some(self.order));
+        if let Some(Probe::ReadBack(read_back)) = self.probe.as_mut().filter(|_| is_own) {
+            read_back.update(cx, thread, event);
+        }
         if event.kind == OpType::Invoke {
             self.grants.resume(thread);
             if let Some(flight) = &mut self.in_flight[thread] {
@@ -266,7 +373,12 @@ impl Prober {
         if probe.is_none() {
             self.experience.observe(call);
         }
-        let is_own = probe == Some(self.order);
+        if is_own && call.has_timed_out() {
+            let doubled = (request.patience.unwrap_or(self.times.op_timeout) * 2)
+                .min(self.longest_patience());
+            let patience = self.patience.entry(Arc::clone(&call.seat.node)).or_default();
+            *patience = doubled.max(*patience);
+        }
         match &mut self.probe {
             Some(Probe::Service { reads, locks, .. }) if is_own => {
                 reads.observe(call);
@@ -274,19 +386,19 @@ impl Prober {
             }
             Some(Probe::Service { writes, .. }) if probe.is_none() => writes.observe(call),
             Some(Probe::Agreement(reads)) if is_own => reads.observe(call),
+            Some(Probe::ReadBack(read_back)) if is_own => read_back.observe(call),
             _ => {}
         }
     }
 }
 
-/// Returns the seat and the start of each write of the workload that is in flight.
-fn pending_writes<'a>(
+/// Returns the seat, the request and the start of each operation of the workload that is in flight.
+fn pending_of_workload<'a>(
     in_flight: &'a [Option<InFlight>],
     seats: &'a [Seat],
-) -> impl Iterator<Item = (&'a Seat, u64)> + Clone {
+) -> impl Iterator<Item = (&'a Seat, &'a Invocation, u64)> + Clone {
     in_flight.iter().zip(seats).filter_map(|(flight, seat)| {
         let flight = flight.as_ref().filter(|flight| flight.probe.is_none())?;
-        super::load::writes(&flight.request.f, &flight.request.value)
-            .then_some((seat, flight.invoked_at))
+        Some((seat, &flight.request, flight.invoked_at))
     })
 }

@@ -134,6 +134,14 @@ impl ReadProbe {
         self.reads.iter().all(Read::is_done)
     }
 
+    pub(super) fn count_done(&self) -> usize {
+        self.reads
+            .iter()
+            .flat_map(|read| read.through.values())
+            .filter(|asking| asking.is_served)
+            .count()
+    }
+
     /// Returns whether some node has served a read and, if answers are compared, that had one to compare.
     pub(super) fn has_evidence(&self) -> bool {
         let counts = |read: &Read, asking: &Asking| {

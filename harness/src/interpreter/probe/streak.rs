@@ -1,12 +1,11 @@
 //! The failed attempts at one duty.
 
 use deposed_core::scenario::{Duty, Shortfall};
-use deposed_history::OpType;
 
 use super::Call;
 
 /// The number of failures that are more than bad luck.
-const FAILURES_MIN: u64 = 3;
+pub(super) const FAILURES_MIN: u64 = 3;
 
 /// The attempts that have failed since a probe began. Times are in nanoseconds.
 #[derive(Debug, Clone, Default)]
@@ -29,7 +28,7 @@ impl Streak {
         self.witness.truncate(1);
         self.witness.push(call.index);
         self.error = call.completion.error.as_str().unwrap_or("no reply").to_owned();
-        self.has_timeouts |= call.completion.kind == OpType::Info;
+        self.has_timeouts |= call.has_timed_out();
     }
 
     pub(super) const fn lasted_ns(&self) -> u64 {

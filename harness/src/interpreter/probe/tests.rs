@@ -2,8 +2,11 @@
 
 use std::cell::Cell;
 
+use deposed_core::Next;
+use deposed_core::generator::from_iter;
 use deposed_core::scenario::Duty;
 use deposed_history::{Process, Value};
+use rand::SeedableRng;
 use serde_json::json;
 
 use super::*;
@@ -14,11 +17,41 @@ const SERVICE: ServiceProbe = ServiceProbe::Service { lock_grace: Duration::ZERO
 
 type Reply = Result<Value, &'static str>;
 
+const fn context(time: u64) -> Context<'static> {
+    const THREADS: &[Thread] = &[0, 1, 2, 3, 4, 5];
+    Context { time, free: THREADS, threads: THREADS, processes: &[0, 1, 2, 3, 4, 5] }
+}
+
+/// Reads a hundred keys, one a second, and never gives up on one.
+#[derive(Default)]
+struct ReadEachKey {
+    read: u64,
+    not_before: u64,
+}
+
+impl Generator for ReadEachKey {
+    fn next(&mut self, cx: &Context<'_>, _: &mut ChaCha8Rng) -> Next {
+        let op = Invocation::new("read", Value::pair(format!("k{}", self.read), Value::Nil));
+        match self.read {
+            100 => Next::Done,
+            _ if cx.time < self.not_before => Next::Pending { until: Some(self.not_before) },
+            _ => Next::Op { op, thread: 0 },
+        }
+    }
+
+    fn update(&mut self, cx: &Context<'_>, _: Thread, event: &Op) {
+        self.read += u64::from(event.kind == OpType::Ok);
+        self.not_before = cx.time + 1_000_000_000;
+    }
+}
+
 /// Three nodes with two clients each, whose operations take no time.
 struct Clients {
     prober: Prober,
     order: LoadOrder,
     now: u64,
+    /// The functions that the workload invokes in turn.
+    functions: &'static [&'static str],
     /// The functions of the operations so far.
     invoked: Vec<String>,
 }
@@ -30,8 +63,21 @@ impl Clients {
             workload: None,
             is_timed: false,
         };
-        let prober = Prober::new((0..6).map(seat).collect(), RECOVERY, RECOVERY * 2);
-        Self { prober, order: LoadOrder::default(), now: 0, invoked: Vec::new() }
+        let times = Times {
+            op_timeout: Duration::from_secs(1),
+            recovery: RECOVERY,
+            convergence: RECOVERY * 2,
+        };
+        let read_back = Box::new(|| ReadEachKey::default().boxed());
+        let prober =
+            Prober::new((0..6).map(seat).collect(), times, from_iter([]).boxed(), read_back);
+        Self {
+            prober,
+            order: LoadOrder::default(),
+            now: 0,
+            functions: &["read", "write"],
+            invoked: Vec::new(),
+        }
     }
 
     fn perform(&mut self, thread: Thread, request: &Invocation, reply: Reply) {
@@ -40,12 +86,13 @@ impl Clients {
             time: self.now,
             ..Op::new(OpType::Invoke, process, &request.f, request.value.clone())
         };
-        self.prober.observe(thread, &invocation);
+        let cx = &context(self.now);
+        self.prober.observe(cx, thread, &invocation);
         let completion = match reply {
             Ok(value) => Op { kind: OpType::Ok, value, ..invocation },
             Err(error) => Op { kind: OpType::Fail, error: error.into(), ..invocation },
         };
-        self.prober.observe(thread, &completion);
+        self.prober.observe(cx, thread, &completion);
         self.invoked.push(request.f.to_string());
     }
 
@@ -53,20 +100,14 @@ impl Clients {
     fn tick(&mut self, store: &impl Fn(usize, &Invocation) -> Reply) -> Option<ProbeReport> {
         self.now += TICK_NS;
         let report = self.prober.follow(&self.order, self.now);
-        let threads = [0, 1, 2, 3, 4, 5];
-        let cx = Context {
-            time: self.now,
-            free: &threads,
-            threads: &threads,
-            processes: &[0, 1, 2, 3, 4, 5],
-        };
-        if let Some((thread, request)) = self.prober.next(&cx) {
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
+        if let Some((thread, request)) = self.prober.next(&context(self.now), rng) {
             self.perform(thread, &request, store(thread % 3 + 1, &request));
         } else if self.prober.allowed(self.now) == Allowed::Everything {
             let tick = (self.now / TICK_NS) as usize;
             let key = Value::Int((self.now / nanos(RECOVERY)) as i64);
-            let request =
-                Invocation::new(["read", "write"][tick / 3 % 2], Value::pair(key, Value::Nil));
+            let function = self.functions[tick / 3 % self.functions.len()];
+            let request = Invocation::new(function, Value::pair(key, Value::Nil));
             self.prober.workload_invokes(tick % 3, &request);
             self.perform(tick % 3, &request, store(tick % 3 + 1, &request));
         }
@@ -133,6 +174,20 @@ fn a_healthy_store_passes_within_moments_and_is_read_before_it_is_written() {
 }
 
 #[test]
+fn each_kind_of_operation_that_was_served_is_owed_again() {
+    let is_poll = |_, request: &Invocation| &*request.f == "poll";
+    for (has_worked, expected) in [(true, &["every poll failed"][..]), (false, &[])] {
+        let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
+        clients.meet_fault(refusing(|node, request| !has_worked && is_poll(node, request)));
+        let shortfalls = clients.probe(SERVICE, refusing(is_poll)).shortfalls;
+        assert_eq!(
+            Vec::from_iter(shortfalls.iter().map(|shortfall| shortfall.duty.to_string())),
+            expected
+        );
+    }
+}
+
+#[test]
 fn each_node_owes_what_all_nodes_did_before() {
     let is_write = |request: &Invocation| &*request.f == "write";
     let is_old = |request: &Invocation| request.value.as_list().unwrap()[0] == Value::Int(0);
@@ -149,16 +204,14 @@ fn each_node_owes_what_all_nodes_did_before() {
 }
 
 #[test]
-fn a_probe_that_is_cut_short_is_no_evidence() {
+fn a_probe_goes_on_after_its_usual_time_and_is_no_evidence_if_it_is_cut_short() {
     let mut clients = Clients::new();
     clients.meet_fault(healthy);
     clients.order = LoadOrder { number: 1, probe: Some(SERVICE), ..clients.order.clone() };
-    (0..4).for_each(|_| assert_eq!(clients.tick(&healthy), None));
     clients.order.is_probe_due = true;
-    assert_eq!(
-        clients.tick(&healthy),
-        Some(ProbeReport { shortfalls: Vec::new(), has_evidence: false })
-    );
+    (0..2).for_each(|_| assert_eq!(clients.tick(&healthy), None));
+    let report = clients.prober.follow(&clients.order, clients.now + nanos(RunSpec::PROBE_LIMIT));
+    assert_eq!(report, Some(ProbeReport { shortfalls: Vec::new(), has_evidence: false }));
 }
 
 #[test]
@@ -221,4 +274,59 @@ fn nodes_have_diverged_only_if_their_different_answers_last() {
         );
         assert!(!clients.invoked[..clients.invoked.len() - 1].contains(&"write".into()));
     }
+}
+
+#[test]
+fn a_read_back_goes_on_for_as_long_as_it_makes_progress() {
+    let mut clients = Clients::new();
+    let report = clients.probe(ServiceProbe::ReadBack, healthy);
+    assert_eq!(report, ProbeReport { shortfalls: Vec::new(), has_evidence: true });
+    assert_eq!(clients.invoked[..100], ["read"; 100]);
+}
+
+#[test]
+fn a_read_back_that_is_stuck_ends_and_names_the_key() {
+    let mut clients = Clients::new();
+    clients.meet_fault(healthy);
+    let report = clients.probe(
+        ServiceProbe::ReadBack,
+        refusing(|_, read| read.value == Value::pair("k7", Value::Nil)),
+    );
+    let [shortfall] = &report.shortfalls[..] else { panic!("{report:?}") };
+    assert_eq!(shortfall.duty, Duty::ReadBack { node: None, keys: vec!["k7".into()] });
+    assert!(
+        shortfall.has_worked && shortfall.lasted_ns >= nanos(RECOVERY) * 2 && !report.has_evidence
+    );
+}
+
+#[test]
+fn aborts_that_the_store_asks_to_retry_are_no_failure_to_recover() {
+    for (error, shortfalls) in [("conflict: 40001", 0), ("read-only", 1)] {
+        let mut clients = Clients::new();
+        clients.meet_fault(healthy);
+        let writes = Cell::new(0);
+        let aborting = |node, request: &Invocation| {
+            writes.set(writes.get() + usize::from(&*request.f == "write"));
+            if &*request.f == "write" && writes.get().is_multiple_of(4) {
+                Err(error)
+            } else {
+                healthy(node, request)
+            }
+        };
+        assert_eq!(clients.probe(SERVICE, aborting).shortfalls.len(), shortfalls, "{error}");
+    }
+}
+
+#[test]
+fn a_node_that_stops_serving_without_a_fault_does_not_pass_for_a_standby() {
+    let mut clients = Clients::new();
+    let without_n2 = refusing(|node, _| node == 2);
+    (0..100).for_each(|_| _ = clients.tick(&healthy));
+    (0..1000).for_each(|_| _ = clients.tick(&without_n2));
+    clients.order.is_disturbed = true;
+    let report = clients.probe(SERVICE, without_n2);
+    assert!(
+        report.shortfalls.iter().any(|shortfall| shortfall.duty.node() == Some("n2")),
+        "{report:?}"
+    );
 }

@@ -2,15 +2,17 @@
 //!
 //! For example, a store with three shards serves every write until one primary is killed. After its restart,
 //! a third of the writes fail. Each node still acknowledges some, but no second passes without a failure.
+//!
+//! Every other operation but reads is watched here too. A store may take writes and yet fail every `cas` or `poll`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_core::Answer;
-use deposed_core::recovery::STEADY_WRITES_NS;
+use deposed_core::recovery::{STEADY_WRITES_NS, is_conflict};
 use deposed_core::scenario::{Duty, Shortfall};
+use deposed_core::{Answer, Invocation};
 
 use super::experience::{Access, Experience};
-use super::streak::Streak;
+use super::streak::{FAILURES_MIN, Streak};
 use super::{Call, Seat, WorkloadName};
 
 /// The time without a failure after which a duty is dropped that no write has met. The workload may have only
@@ -55,10 +57,16 @@ impl WriteProbe {
         duties.extend(
             experience.are_writes_flawless(workloads.iter()).then_some(Duty::WriteSteadily),
         );
+        for (workload, function) in experience.served_functions() {
+            if workloads.contains(workload) {
+                let workload = workload.as_deref().map(String::from);
+                duties.push(Duty::Perform { function: function.clone(), workload });
+            }
+        }
         Self {
             began_at: now,
             duties: duties.into_iter().map(|duty| (duty, Progress::default())).collect(),
-            writers: experience.writers.clone(),
+            writers: experience.writers.keys().cloned().collect(),
             through_all_nodes,
             acknowledged_from: 0,
             has_answer: false,
@@ -66,31 +74,37 @@ impl WriteProbe {
     }
 
     pub(super) fn observe(&mut self, call: &Call<'_>) {
-        if call.invoked_at < self.began_at || Access::of(call.request) != Some(Access::Write) {
+        if call.invoked_at < self.began_at {
             return;
         }
         let answer = Answer::of_completion(call.completion);
-        self.has_answer |= answer != Answer::Unserved;
-        if answer == Answer::Progress {
-            self.acknowledged_from = call.invoked_at.max(self.acknowledged_from);
-        }
-        // A workload owes a write of its own only once it has shown that it has one to make.
-        if call.seat.workload.is_some() && self.writers.contains(&call.seat.workload) {
-            self.duties.entry(of_workload(call.seat)).or_default();
+        if Access::of(call.request) == Some(Access::Write) {
+            self.has_answer |= answer != Answer::Unserved;
+            if answer == Answer::Progress {
+                self.acknowledged_from = call.invoked_at.max(self.acknowledged_from);
+            }
+            // A workload owes a write of its own only once it has shown that it has one to make.
+            if call.seat.workload.is_some() && self.writers.contains(&call.seat.workload) {
+                self.duties.entry(of_workload(call.seat)).or_default();
+            }
         }
         let is_owed_by_node = self.through_all_nodes.contains(&call.seat.workload);
         for (duty, progress) in self
             .duties
             .iter_mut()
-            .filter(|(duty, progress)| !progress.is_met && concerns(duty, call.seat))
+            .filter(|(duty, progress)| !progress.is_met && concerns(duty, call.seat, call.request))
         {
             match answer {
                 Answer::Unserved if duty.node().is_some() && !is_owed_by_node => {}
+                Answer::Unserved if duty.is_partial() && is_conflict(call.completion) => {}
                 Answer::Unserved => {
                     progress.is_failing = true;
                     progress.failures.add(call);
                 }
-                Answer::Declined => progress.is_failing = false,
+                Answer::Declined => {
+                    progress.is_failing = false;
+                    progress.is_met = matches!(duty, Duty::Perform { .. });
+                }
                 Answer::Progress => {
                     progress.is_failing = false;
                     progress.is_met = *duty != Duty::WriteSteadily;
@@ -100,18 +114,18 @@ impl WriteProbe {
     }
 
     /// Returns whether nothing is left to wait for. The workload has been writing since `writes_from`, and
-    /// `pending` are its writes in flight, which may yet time out.
+    /// `pending` are its operations in flight, which may yet time out.
     pub(super) fn is_done<'a>(
         &mut self,
         writes_from: u64,
         now: u64,
-        pending: impl Iterator<Item = (&'a Seat, u64)> + Clone,
+        pending: impl Iterator<Item = (&'a Seat, &'a Invocation, u64)> + Clone,
     ) -> bool {
-        let pending = pending.filter(|&(_, invoked_at)| invoked_at >= self.began_at);
+        let pending = pending.filter(|&(.., invoked_at)| invoked_at >= self.began_at);
         for (duty, progress) in self.duties.iter_mut().filter(|(_, progress)| !progress.is_met) {
             let since = writes_from.max(progress.failures.failed_at);
-            let own = pending.clone().filter(|(seat, _)| concerns(duty, seat));
-            let pending_since = own.map(|(_, invoked_at)| invoked_at).min();
+            let own = pending.clone().filter(|(seat, request, _)| concerns(duty, seat, request));
+            let pending_since = own.map(|(.., invoked_at)| invoked_at).min();
             let served_until = self.acknowledged_from.min(pending_since.unwrap_or(u64::MAX));
             let is_steady = *duty == Duty::WriteSteadily
                 && served_until >= since.saturating_add(STEADY_WRITES_NS);
@@ -123,6 +137,10 @@ impl WriteProbe {
         self.duties.values().all(|progress| progress.is_met)
     }
 
+    pub(super) fn count_met(&self) -> usize {
+        self.duties.values().filter(|progress| progress.is_met).count()
+    }
+
     pub(super) const fn has_evidence(&self) -> bool {
         self.has_answer
     }
@@ -130,7 +148,12 @@ impl WriteProbe {
     /// Returns whether a duty was dropped although its last write had failed.
     pub(super) fn has_given_up(&self) -> bool {
         self.duties.iter().any(|(duty, progress)| {
-            progress.is_met && progress.is_failing && *duty != Duty::WriteSteadily
+            let counts = match duty {
+                Duty::WriteSteadily => false,
+                Duty::Perform { .. } => progress.failures.attempts >= FAILURES_MIN,
+                _ => true,
+            };
+            counts && progress.is_met && progress.is_failing
         })
     }
 
@@ -148,11 +171,13 @@ impl WriteProbe {
         if all.first().is_some_and(|first| explains_the_rest(first, &all)) {
             all.truncate(1);
         }
-        // Any other shortfall also keeps the writes from being steady, and a few late failures are none.
-        let is_alone = all.len() == 1;
-        all.retain(|shortfall| {
-            shortfall.duty != Duty::WriteSteadily || is_alone && !shortfall.has_ended
-        });
+        // Any other shortfall explains the partial ones, and a few late failures are none.
+        if all.iter().all(|shortfall| shortfall.duty.is_partial()) {
+            all.retain(|shortfall| !shortfall.has_ended);
+            all.truncate(1);
+        } else {
+            all.retain(|shortfall| !shortfall.duty.is_partial());
+        }
         all
     }
 }
@@ -165,8 +190,15 @@ fn of_workload(seat: &Seat) -> Duty {
     Duty::Write { node: None, workload: seat.workload.as_deref().map(String::from) }
 }
 
-fn concerns(duty: &Duty, seat: &Seat) -> bool {
+fn concerns(duty: &Duty, seat: &Seat, request: &Invocation) -> bool {
+    let access = Access::of(request);
     match duty {
+        Duty::Perform { function, workload } => {
+            access != Some(Access::Read)
+                && **function == *request.f
+                && workload.as_deref() == seat.workload.as_deref()
+        }
+        _ if access != Some(Access::Write) => false,
         Duty::Write { node: Some(node), .. } => **node == *seat.node,
         Duty::Write { workload: Some(workload), .. } => seat.workload.as_deref() == Some(workload),
         _ => true,

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use deposed_analysis::CpuWait;
-use deposed_core::scenario::ExperimentEvent;
+use deposed_core::scenario::{Attempt, ExperimentEvent};
 use deposed_core::{CollectedLog, Death, EventSender, MachineSample, Span};
 use deposed_history::{FaultAction, FaultEvent, Header, History, OpType, Position};
 use deposed_nemeses::AnnouncedExits;
@@ -52,6 +52,7 @@ struct FollowedNode {
 }
 
 /// A handle on the nodes that a [`Follower`] polls.
+#[derive(Clone)]
 pub(super) struct FollowedNodes(Nodes);
 
 impl FollowedNodes {
@@ -232,8 +233,8 @@ impl FollowedNodes {
                 if let Some(step) = step.filter(|_| op.kind == OpType::Invoke) {
                     read_before(&step, &nodes).await;
                 }
-                if let Some(ExperimentEvent::Checked { attempt, .. }) = ExperimentEvent::parse(&op)
-                    && attempt.needs_repair()
+                if let Some(event) = ExperimentEvent::parse(&op)
+                    && event.attempt().is_some_and(Attempt::needs_repair)
                 {
                     Self(nodes).catch_up().await;
                 }

@@ -118,7 +118,9 @@ impl ComparisonPlan {
             let Some(outcome) = &record.outcome else { continue };
             let run = match &outcome.end {
                 End::Checked { .. } => Ok(&outcome.run),
-                End::Failed { reason } | End::Unsupported { reason } => Err(reason.as_str()),
+                End::Failed { reason }
+                | End::Unsupported { reason }
+                | End::NeverServed { reason } => Err(reason.as_str()),
                 End::OtherBuild => Err("the nodes ran another build than in the earlier trials"),
                 End::CutOff => continue,
             };

@@ -1,14 +1,17 @@
 //! Chooses the next trial from the trials so far.
 //!
-//! The [baseline] comes first. After it, each [kind](Kind) of trial gets its [share](SHARES) of the time. Near the
-//! end of the budget, the reduction of findings comes first.
+//! What a trial could not judge is [played again](replays) at once. Otherwise the [baseline] comes first, and takes
+//! turns with the [challenges] by the faults that matter most. After them, each [kind](Kind) of trial gets its
+//! [share](SHARES) of the time. Near the end of the budget, the reduction of findings comes first.
 //!
 //! The search keeps no state: its choice follows from the seed, the records of the trials and the time that is left.
 //! So several workers can share one validation, and any of them can die.
 
+mod challenges;
 mod crash_points;
 mod damage;
 mod load;
+mod replays;
 mod storms;
 mod walks;
 
@@ -17,7 +20,7 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{CellResult, Column};
 use deposed_checkers::{Guarantee, Verdict};
-use deposed_core::scenario::Scenario;
+
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
@@ -39,8 +42,9 @@ use crate::shrink::TrialConfig;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Baseline,
+    Challenges,
     Reduction,
-    Stall,
+    Replay,
     FullLoad,
     CrashPoints,
     Walk,
@@ -50,10 +54,11 @@ enum Kind {
 
 /// The share of each kind in the time. The next trial is of the kind that has had the least of its share,
 /// so one that has nothing to do leaves its time to the others.
-const SHARES: [(Kind, f64); 8] = [
+const SHARES: [(Kind, f64); 9] = [
     (Kind::Baseline, 40.0),
     (Kind::Reduction, 30.0),
-    (Kind::Stall, 15.0),
+    (Kind::Challenges, 40.0),
+    (Kind::Replay, 15.0),
     (Kind::FullLoad, 6.0),
     (Kind::CrashPoints, 30.0),
     (Kind::Walk, 35.0),
@@ -64,8 +69,10 @@ const SHARES: [(Kind, f64); 8] = [
 const SEARCH_UNTIL: f64 = 0.8;
 /// The number of times that an experiment of the baseline is tried without an answer.
 const BASELINE_TRIES: usize = 2;
-/// The number of times that the experiments which led to a stall are played again.
-const STALL_ROUNDS: usize = 8;
+/// The part of the time so far up to which challenges come before the other kinds, and that up to which replays do.
+const CHALLENGES_FIRST: f64 = 0.6;
+const REPLAYS_FIRST: f64 = 0.3;
+
 /// The length of the trial without faults, in long faults, each of which outlasts a lease.
 const TIMERS_LONG_FAULTS: u32 = 10;
 /// The least length of that trial.
@@ -90,7 +97,8 @@ impl Purpose {
                 Kind::Baseline
             }
             Self::Reduction { .. } | Self::Remedy { .. } | Self::Price { .. } => Kind::Reduction,
-            Self::Stall { .. } => Kind::Stall,
+            Self::Challenges => Kind::Challenges,
+            Self::Replay { .. } => Kind::Replay,
             Self::FullLoad => Kind::FullLoad,
             Self::CrashPoints => Kind::CrashPoints,
             Self::Walk => Kind::Walk,
@@ -117,6 +125,10 @@ pub(crate) struct Search<'a> {
 impl<'a> Search<'a> {
     /// Returns the next trial, or `None` if none fits into the remaining time.
     pub(crate) fn next(&self) -> Option<Trial> {
+        let mut running = self.records.iter().filter(|record| record.outcome.is_none());
+        if running.clone().any(|record| record.trial.is_alone) {
+            return None;
+        }
         let mut findings = group(self.records, self.store);
         if let Some(Focus::Finding(key)) = self.focus {
             findings.retain(|finding| finding.key() == key);
@@ -131,7 +143,8 @@ impl<'a> Search<'a> {
             let trial = match kind {
                 Kind::Reduction => self.reduction(&findings),
                 _ if time_left < TRIAL_TIME_MIN => None,
-                Kind::Stall => self.repeat_stall(time_left),
+                Kind::Replay => self.replay(time_left),
+                Kind::Challenges => self.challenges(&findings, time_left, rng),
                 Kind::FullLoad => Some(self.full_load(avoided, time_left, rng)),
                 Kind::Baseline => self.baseline(avoided, time_left, rng),
                 Kind::CrashPoints => self.crash_points(avoided, time_left, rng),
@@ -140,39 +153,83 @@ impl<'a> Search<'a> {
                 Kind::Damage => self.damage(avoided, time_left, rng),
             };
             let Some(mut trial) = trial else { continue };
+            // Nothing else is begun until the machine is free for it.
+            if trial.is_alone && running.next().is_some() {
+                return None;
+            }
             // These repeat an earlier trial, or are about the load itself.
-            if matches!(kind, Kind::Reduction | Kind::Stall | Kind::FullLoad) {
+            if matches!(kind, Kind::Reduction | Kind::Replay | Kind::FullLoad) {
                 return Some(trial);
             }
             if trial.purpose != Purpose::Contention {
-                self.share_load(&mut trial.config);
+                self.adapt_load(&mut trial.config);
             }
-            return Some(Trial { goes_on, ..trial });
+            return Some(Trial { goes_on: goes_on || trial.goes_on, ..trial });
         }
         None
     }
 
     /// Returns the kinds of trial that are wanted, the most urgent first.
     fn kinds_in_turn(&self) -> Vec<Kind> {
-        let used = self.budget.saturating_sub(self.remaining);
-        let first = if used < self.baseline_time() {
-            Some(Kind::Baseline)
-        } else if used > self.budget.mul_f64(SEARCH_UNTIL) {
-            Some(Kind::Reduction)
-        } else {
-            None
-        };
         let mut kinds = Vec::from(SHARES);
-        kinds.retain(|&(kind, _)| match self.focus {
-            None => true,
-            Some(Focus::Finding(_)) => kind == Kind::Reduction,
-            Some(Focus::CrashPoints) => matches!(kind, Kind::Reduction | Kind::CrashPoints),
-        });
+        match self.focus {
+            None => {}
+            Some(Focus::Finding(_)) => kinds.retain(|&(kind, _)| kind == Kind::Reduction),
+            Some(Focus::CrashPoints) => kinds.retain(|&(kind, _)| {
+                matches!(kind, Kind::Replay | Kind::Reduction | Kind::CrashPoints)
+            }),
+            Some(Focus::Verdict) => {
+                let needed = self.kinds_for_verdict();
+                kinds.retain(|(kind, _)| needed.contains(kind));
+            }
+        }
+        let urgent = self.urgent_kinds();
         kinds.sort_by_cached_key(|&(kind, share)| {
-            let spent = self.spent(|trial| trial.purpose.kind() == kind);
-            (Some(kind) != first, spent.div_f64(share))
+            let urgency = urgent.iter().position(|&other| other == kind);
+            (urgency.unwrap_or(usize::MAX), self.spent_on(kind).div_f64(share))
         });
         kinds.into_iter().map(|(kind, _)| kind).collect()
+    }
+
+    /// Returns the kinds that come before the others whatever their shares, in order.
+    fn urgent_kinds(&self) -> Vec<Kind> {
+        let used = self.budget.saturating_sub(self.remaining);
+        let is_late = used > self.budget.mul_f64(SEARCH_UNTIL);
+        let with_faults = self.spent(|trial| trial.purpose != Purpose::Contention);
+        let challenges = self.spent_on(Kind::Challenges);
+        // The time that the challenges have taken is not the baseline's.
+        let of_challenges =
+            used.mul_f64(challenges.div_duration_f64(with_faults.max(TRIAL_TIME_MIN)));
+        let conditions = [
+            (
+                Kind::Replay,
+                is_late || self.spent_on(Kind::Replay) <= with_faults.mul_f64(REPLAYS_FIRST),
+            ),
+            (Kind::Reduction, is_late),
+            (Kind::Challenges, challenges < with_faults.mul_f64(CHALLENGES_FIRST)),
+            (Kind::Baseline, self.focus.is_none() && used < self.baseline_time() + of_challenges),
+        ];
+        conditions.into_iter().filter(|&(_, is_urgent)| is_urgent).map(|(kind, _)| kind).collect()
+    }
+
+    /// Returns the kinds that can settle what keeps the verdict open.
+    fn kinds_for_verdict(&self) -> Vec<Kind> {
+        let mut columns = self.store.clusters[0].usable(self.records).columns();
+        columns.insert(Column::NoFaults);
+        let scope = scorecard::scope(self.store, columns, &self.earlier.clone().with(self.records));
+        let judgement = scorecard::judgement(self.store, &scope, self.records);
+        let mut kinds = vec![Kind::Replay, Kind::Challenges, Kind::Reduction, Kind::Baseline];
+        for &column in &scope.columns {
+            if judgement.unchallenged().any(|(_, title, _)| title == column.title()) {
+                kinds.push(match column {
+                    Column::NoFaults => Kind::FullLoad,
+                    Column::CrashPoints => Kind::CrashPoints,
+                    Column::Family(FaultFamily::Storm) => Kind::Storms,
+                    Column::Family(_) | Column::Mixes => Kind::Walk,
+                });
+            }
+        }
+        kinds
     }
 
     /// The time for which the baseline comes first. What a finding cuts short is played again, so that
@@ -324,29 +381,6 @@ impl<'a> Search<'a> {
         investigation.confirmation.or(remedy)
     }
 
-    /// A stall of progress is a violation only if it recurs, and a walk rarely does the same twice.
-    /// So this one plays the experiments that led to a single stall again and again.
-    fn repeat_stall(&self, most: Duration) -> Option<Trial> {
-        for record in self.records {
-            let purpose = Purpose::Stall { trial: record.number };
-            let has_searched = matches!(
-                record.trial.purpose,
-                Purpose::Baseline | Purpose::CrashPoints | Purpose::Walk | Purpose::Storms
-            );
-            let has_violation = record.violations().next().is_some();
-            if !has_searched || has_violation || self.trials().any(|trial| trial.purpose == purpose)
-            {
-                continue;
-            }
-            let Some(scenario) = stall_repeated(record) else { continue };
-            let time = Duration::from_secs((record.trial.config.time * 2).min(most).as_secs());
-            let mut config = TrialConfig { time, ..record.trial.config.clone() };
-            config.faults.scenario = Some(scenario);
-            return Some(Trial::new(purpose, config, time));
-        }
-        None
-    }
-
     /// A trial at the full rate: first of all workloads together, then of each on its own. Those meet
     /// the store's operations too, since few of a mix's operations are those of any one workload.
     fn full_load(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
@@ -372,7 +406,7 @@ impl<'a> Search<'a> {
     fn group_without_faults(&self, rng: &mut ChaCha8Rng) -> Option<Vec<String>> {
         let previous = self.trials().filter(|trial| trial.purpose == Purpose::FullLoad).last();
         let scope = scorecard::scope(self.store, [Column::NoFaults].into(), self.earlier);
-        let table = scorecard::table(self.store, &scope, self.records);
+        let table = scorecard::judgement(self.store, &scope, self.records).guarantees;
         let is_unchallenged = |&guarantee: &Guarantee| {
             let cell = table.cell(guarantee, Column::NoFaults.title());
             matches!(cell, Some(CellResult::NotChallenged { .. }))
@@ -465,16 +499,13 @@ impl<'a> Search<'a> {
         running.flat_map(|record| &record.trial.credits).flatten().map(|credit| &credit.goal)
     }
 
+    fn spent_on(&self, kind: Kind) -> Duration {
+        self.spent(|trial| trial.purpose.kind() == kind)
+    }
+
     fn spent(&self, on: impl Fn(&Trial) -> bool) -> Duration {
         self.records.iter().filter(|record| on(&record.trial)).map(Record::cost).sum()
     }
-}
-
-/// Returns a scenario that repeats the experiment in which a trial stalled once, together with the one before it.
-fn stall_repeated(record: &Record) -> Option<Scenario> {
-    let played = record.played()?;
-    let stalled = played.experiment_at(record.checked_run()?.single_stall_ms?);
-    played.within(stalled.saturating_sub(1)..stalled + 1, None)?.repeated(STALL_ROUNDS)
 }
 
 /// Keeps the first of some experiments, and as many more as fit into `room`. Returns their time, or `None`

@@ -18,7 +18,7 @@ use crate::validate::avoidance::Avoidance;
 use crate::validate::baseline::LongFault;
 use crate::validate::cluster::{SizedCluster, UsableFault};
 use crate::validate::coverage::Coverage;
-use crate::validate::trial::{End, Purpose, Trial};
+use crate::validate::trial::{End, Focus, Purpose, Trial};
 use crate::validate::walk::{self, Request, log_uniform};
 use crate::validate::{alternatives, scorecard};
 
@@ -38,9 +38,11 @@ const STORMS: Column = Column::Family(FaultFamily::Storm);
 
 /// A cell of the scorecard that is neither decided nor inapplicable.
 pub(super) struct OpenCell {
-    guarantee: Guarantee,
+    pub(super) guarantee: Guarantee,
     pub(super) column: Column,
     pub(super) challenges: u64,
+    /// Whether it was tried in vain, and the verdict does not need it.
+    is_unfilled: bool,
 }
 
 impl<'a> Search<'a> {
@@ -53,12 +55,13 @@ impl<'a> Search<'a> {
         let coverage = self.earlier.clone().with(self.records);
         let time = self.walk_time(most, rng);
         let tests_quorums = self.is_turn_of_quorums(cluster);
-        let (workloads, concurrency) = if !tests_quorums && rng.random_ratio(1, 8) {
-            self.one_workload(Purpose::Walk, cluster, rng)
-        } else {
-            let spoiling = &avoided.workloads | &avoided.workloads_in_walks;
-            (self.filtered(self.neediest_group(&coverage), &spoiling, rng), 0)
-        };
+        let spoiling = &avoided.workloads | &avoided.workloads_in_walks;
+        let has_one_workload = !tests_quorums && rng.random_ratio(1, 8);
+        let (workloads, concurrency) =
+            match has_one_workload.then(|| self.one_workload(Purpose::Walk, cluster, rng)) {
+                Some(alone) if alone.0.iter().all(|name| !spoiling.contains(name)) => alone,
+                _ => (self.filtered(self.neediest_group(&coverage), &spoiling, rng), 0),
+            };
 
         let (fewest, mut aims) =
             self.least_challenged(&workloads, &self.open_cells(cluster, &coverage));
@@ -97,6 +100,7 @@ impl<'a> Search<'a> {
             faults: walk.faults,
             concurrency,
             rate: Some(log_uniform(rng, RATE_MIN, RATE_MAX).round()),
+            op_timeout: None,
             time: time_limit,
         };
         Trial { credits: walk.credits, ..Trial::new(Purpose::Walk, config, time) }
@@ -154,11 +158,18 @@ impl<'a> Search<'a> {
     pub(super) fn open_cells(&self, cluster: &SizedCluster, coverage: &Coverage) -> Vec<OpenCell> {
         let scope = scorecard::scope(self.store, cluster.columns(), coverage);
         let mut open = Vec::new();
-        for (guarantee, title, cell) in scorecard::table(self.store, &scope, self.records).cells() {
+        let judgement = scorecard::judgement(self.store, &scope, self.records);
+        for (guarantee, title, cell) in judgement.guarantees.cells() {
             if matches!(cell, CellResult::NotChallenged { .. } | CellResult::Held { .. })
                 && let Some(&column) = scope.columns.iter().find(|column| column.title() == title)
             {
-                open.push(OpenCell { guarantee, column, challenges: cell.challenges() });
+                let is_unfilled = judgement.is_unfilled(guarantee, title);
+                open.push(OpenCell {
+                    guarantee,
+                    column,
+                    challenges: cell.challenges(),
+                    is_unfilled,
+                });
             }
         }
         open
@@ -177,6 +188,7 @@ impl<'a> Search<'a> {
         // These have trials of their own.
         let cells =
             cells.iter().filter(|cell| ![Column::CrashPoints, STORMS].contains(&cell.column));
+        let cells = cells.filter(|cell| !cell.is_unfilled || self.focus != Some(Focus::Verdict));
         let counts = cells.filter(is_own).map(|cell| (cell.challenges, cell.column));
         let counts = BTreeSet::from_iter(counts);
         let fewest = counts.first().map_or(u64::MAX, |count| count.0);

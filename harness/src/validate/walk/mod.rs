@@ -214,6 +214,23 @@ pub(super) fn baseline(
     planner.into_walk("baseline", true)
 }
 
+/// Plans long faults without endings. Each counts as a try at the column of its first part.
+pub(super) fn challenges(
+    cluster: &SizedCluster,
+    timers: Timers,
+    faults: &[LongFault],
+    rng: &mut ChaCha8Rng,
+) -> Walk {
+    let mut planner = Planner::new((cluster, &cluster.faults), timers, Coverage::default(), rng);
+    let p = &mut planner;
+    for fault in faults {
+        p.count_for(Topic::Challenge, fault.parts[0].0.title());
+        long::play(p, fault, false);
+        p.finish();
+    }
+    planner.into_walk("challenges", true)
+}
+
 /// Plans surveys of some sites, and then some rows of the table of crash points. Only the very first of
 /// them can be in the first start.
 pub(super) fn table<'a>(

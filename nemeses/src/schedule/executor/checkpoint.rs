@@ -1,18 +1,27 @@
 //! The checkpoint, in which a healed store proves that it has recovered, before anything is restarted.
 //!
-//! Every service must run, the clients' [probe](ServiceProbe) must pass, and where convergence is promised the
-//! replicas must catch up and agree. Each gets twice the recovery time, so that the analysis can tell a store
-//! that is stuck from one that a busy machine slows down. A store that fails is repaired and checked again.
+//! Every service must run and be ready, the clients' [probe](ServiceProbe) must pass, and where convergence is
+//! promised the replicas must catch up and agree. Each gets twice the recovery time, so that the analysis can tell a
+//! store that is stuck from one that a busy machine slows down, and more for as long as it makes progress. A store
+//! that fails is repaired and checked again.
+//!
+//! Every run ends with one more checkpoint, and with the final reads. Data that cannot be read is treated alike.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
 use deposed_core::recovery::STABLE_READS;
-use deposed_core::scenario::{Attempt, Duty, ExperimentEvent, ExperimentPart, Repair, Shortfall};
-use deposed_core::{
-    EventSender, ProbeReport, Remote, ServiceProbe, StateDetail, Stop, sample_states,
+use deposed_core::scenario::{
+    Attempt, Duty, ExperimentEvent, ExperimentPart, Load, ReadBackOccasion, Repair, Shortfall,
 };
+use deposed_core::{
+    EventSender, ProbeReport, Remote, ServiceProbe, StateDetail, Stop, SystemError, WaiverForecast,
+    sample_states,
+};
+use deposed_history::disturbance::Processes;
+use deposed_history::fencing::LogEvent;
+use deposed_history::{Disturbance, Op};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,21 +30,46 @@ use super::progress::{BACKOFF_MAX, Comparison, compare_digests};
 use super::{Executor, repair, replicas};
 use crate::Result;
 
+/// The recovery times for which a replica may go on catching up.
+const CATCH_UP_BOUND: u32 = 20;
+
+/// The time for which a node whose restart was given up is asked whether it has come up since.
+const LATE_START_CHECK: Duration = Duration::from_secs(3);
+
+/// The time for which a checkpoint also counts as the last one.
+const STILL_CURRENT: Duration = Duration::from_secs(1);
+
+/// The time for which the load runs between a read-back and the next fault, which needs fresh writes to strike.
+const RESUMPTION: Duration = Duration::from_secs(2);
+
 /// The time limits and the promises of a plan that a checkpoint applies.
 pub(super) struct Demands {
     recovery_time: Duration,
     convergence_time: Duration,
     converges: bool,
+    /// Whether the run may restart the store. One without faults has no consent to that.
+    may_repair: bool,
+    forecast: WaiverForecast,
 }
 
 impl Demands {
-    pub(super) fn of(plan: &Plan) -> Self {
+    pub(super) fn of(plan: &Plan, forecast: WaiverForecast) -> Self {
         Self {
             recovery_time: plan.limits.recovery_time(),
             convergence_time: plan.limits.convergence_time(),
             converges: plan.system.guarantees.convergence,
+            may_repair: !plan.faults.is_empty(),
+            forecast,
         }
     }
+}
+
+/// The proof that an attempt asks of the store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Proof {
+    RecoveryFrom(ExperimentPart),
+    LastRecovery,
+    ReadBack(ReadBackOccasion),
 }
 
 /// Makes the checkpoints of one run.
@@ -45,21 +79,98 @@ pub(super) struct Checker<'a> {
     stop: Stop,
     /// Whether the replicas have been seen to differ. No repair ends that, so it is not waited for again.
     have_diverged: bool,
+    /// Whether a fault has struck after which durability is not promised.
+    is_probing: bool,
+    /// The latest attempt to see the store recovered, and its end.
+    latest: Option<(Attempt, Instant)>,
 }
 
 impl<'a> Checker<'a> {
     pub(super) const fn new(executor: &'a Executor, events: EventSender, stop: Stop) -> Self {
-        Self { executor, events, stop, have_diverged: false }
+        Self { executor, events, stop, have_diverged: false, is_probing: false, latest: None }
     }
 
     /// Makes a checkpoint, and repairs the store as far as necessary. With `needs_tracer`, that includes
     /// restarting the nodes that are still traced. Returns false if the store stays out of service.
     pub(super) async fn check(&mut self, part: ExperimentPart, needs_tracer: bool) -> Result<bool> {
-        let outages = self.executor.own_outages.settle().await;
-        let mut attempt = self.attempt(part, None).await;
+        let attempt = self.prove(Proof::RecoveryFrom(part), needs_tracer).await?;
+        self.executor.load.calm_down();
+        Ok(!attempt.needs_repair())
+    }
+
+    /// Makes the last checkpoint and the final reads. Returns false if those were cut off.
+    pub(super) async fn conclude(&mut self) -> Result<bool> {
+        let Executor { load, demands, .. } = self.executor;
+        let is_known = |(attempt, ended): &(Attempt, Instant)| {
+            attempt.needs_repair() || ended.elapsed() < STILL_CURRENT
+        };
+        if !self.latest.as_ref().is_some_and(is_known) {
+            // The probe then asks for the keys and the locks that the load has used last.
+            load.disturb().await;
+            self.prove(Proof::LastRecovery, false).await?;
+        }
+        if !self.stop_load().await {
+            return Ok(true);
+        }
+        // Checkers treat the reads after this marker as final reads.
+        self.record(LogEvent::FinalPhase.to_op()).await;
+        load.probe(ServiceProbe::FinalOperations, Some(self.nodes_up()), demands.convergence_time)
+            .await;
+        let proof = Proof::ReadBack(ReadBackOccasion::Final);
+        let has_had_repairs =
+            self.latest.as_ref().is_some_and(|(attempt, _)| attempt.needs_repair());
+        let attempt = if has_had_repairs {
+            self.attempt(proof, None).await
+        } else {
+            self.prove(proof, false).await?
+        };
+        Ok(attempt.has_served)
+    }
+
+    /// Reads everything back if one of some faults may end the promise of durability, so that it excuses no
+    /// earlier loss. The load then goes on.
+    pub(super) async fn read_back_before(
+        &mut self,
+        effects: &[Disturbance],
+        occasion: ReadBackOccasion,
+    ) {
+        let Executor { load, demands, .. } = self.executor;
+        let may_begin_probe =
+            effects.iter().any(|&effect| demands.forecast.may_end_durability(effect));
+        if self.is_probing || !may_begin_probe || !self.stop_load().await {
+            return;
+        }
+        self.attempt(Proof::ReadBack(occasion), None).await;
+        load.set(Load::Normal, None);
+        if occasion == ReadBackOccasion::BeforeExperiment {
+            sleep(RESUMPTION).await;
+        }
+    }
+
+    /// Notes that a fault with this effect has struck.
+    pub(super) fn note_strike(&mut self, effect: Disturbance) {
+        self.is_probing |= self.executor.demands.forecast.ends_durability(effect);
+    }
+
+    /// Waits until no operation is in flight. Returns false if the clients have stopped for good.
+    async fn stop_load(&self) -> bool {
+        let load = &self.executor.load;
+        load.set(Load::Idle, None);
+        tokio::select! {
+            biased;
+            () = load.clients_stopped() => false,
+            () = load.drained() => true,
+        }
+    }
+
+    /// Makes an attempt, and another after each repair that may help. Returns the last.
+    async fn prove(&mut self, proof: Proof, needs_tracer: bool) -> Result<Attempt> {
+        let Executor { run, own_outages, demands, .. } = self.executor;
+        let outages = own_outages.settle().await;
+        let mut attempt = self.attempt(proof, None).await;
         // The logs are read before a failed attempt is recorded. They may show that the store exited on purpose.
-        if attempt.needs_repair() && self.executor.own_outages.settle().await != outages {
-            attempt = self.attempt(part, None).await;
+        if attempt.needs_repair() && own_outages.settle().await != outages {
+            attempt = self.attempt(proof, None).await;
         }
         for repair in [Repair::Start, Repair::Operator, Repair::Restart] {
             let mut nodes = self.nodes_for(repair, &attempt);
@@ -68,18 +179,22 @@ impl<'a> Checker<'a> {
                 && attempt.has_served
                 && !self.stop.is_set()
             {
-                nodes.extend(repair::traced_nodes(&self.executor.run).await);
+                nodes.extend(repair::traced_nodes(run).await);
                 nodes.sort();
                 nodes.dedup();
             }
-            if !nodes.is_empty() {
-                repair::perform(repair, nodes, &self.executor.run, &self.events, &self.stop)
-                    .await?;
-                attempt = self.attempt(part, Some(repair)).await;
+            if nodes.is_empty() || !demands.may_repair {
+                continue;
             }
+            let effect = Processes::Stopped.into();
+            if !matches!(proof, Proof::ReadBack(_)) {
+                self.read_back_before(&[effect], ReadBackOccasion::BeforeRepair).await;
+            }
+            repair::perform(repair, nodes, run, &self.events, &self.stop).await?;
+            self.note_strike(effect);
+            attempt = self.attempt(proof, Some(repair)).await;
         }
-        self.executor.load.set_disturbed(false);
-        Ok(!attempt.needs_repair())
+        Ok(attempt)
     }
 
     /// Returns the nodes on which a repair may help after an attempt.
@@ -111,27 +226,58 @@ impl<'a> Checker<'a> {
     }
 
     /// Makes one attempt and records it.
-    async fn attempt(&mut self, part: ExperimentPart, after: Option<Repair>) -> Attempt {
+    async fn attempt(&mut self, proof: Proof, after: Option<Repair>) -> Attempt {
         let start = Instant::now();
-        let mut attempt = Attempt {
-            after,
-            took_ns: 0,
-            ended_ns: 0,
-            shortfalls: Vec::new(),
-            has_served: false,
-            has_converged: false,
-        };
+        let mut attempt = Attempt { after, ..Attempt::default() };
         let load = &self.executor.load;
+        let examination = async {
+            match proof {
+                Proof::ReadBack(occasion) => self.read_back(occasion, &mut attempt).await,
+                _ => self.examine(&mut attempt).await,
+            }
+        };
         tokio::select! {
             biased;
             () = load.clients_stopped() => {}
-            () = self.examine(&mut attempt) => {}
+            () = examination => {}
         }
         attempt.took_ns = start.elapsed().as_nanos() as u64;
-        let event = ExperimentEvent::Checked { part, attempt: attempt.clone() };
-        // The interpreter ends the run itself if it cannot record.
-        let _ = self.events.record(event.to_op()).await;
+        let event = match (proof, attempt.clone()) {
+            (Proof::RecoveryFrom(part), attempt) => ExperimentEvent::Checked { part, attempt },
+            (Proof::LastRecovery, attempt) => ExperimentEvent::CheckedLast { attempt },
+            (Proof::ReadBack(_), attempt) => ExperimentEvent::ReadBackEnded { attempt },
+        };
+        self.record(event.to_op()).await;
+        if !matches!(proof, Proof::ReadBack(_)) {
+            self.latest = Some((attempt.clone(), Instant::now()));
+        }
         attempt
+    }
+
+    async fn record(&self, op: Op) {
+        // The interpreter ends the run itself if it cannot record.
+        let _ = self.events.record(op).await;
+    }
+
+    async fn read_back(&self, occasion: ReadBackOccasion, attempt: &mut Attempt) {
+        let Executor { load, demands, .. } = self.executor;
+        self.record(ExperimentEvent::ReadBackBegan { occasion }.to_op()).await;
+        let report = load
+            .probe(ServiceProbe::ReadBack, Some(self.nodes_up()), demands.convergence_time)
+            .await;
+        let ProbeReport { shortfalls, has_evidence } = report.unwrap_or_default();
+        (attempt.shortfalls, attempt.has_served) = (shortfalls, has_evidence);
+    }
+
+    /// Returns the nodes that the latest attempt did not find down, so that nobody waits for the others again.
+    fn nodes_up(&self) -> Vec<String> {
+        let mut nodes = self.executor.run.cx.node_names();
+        for shortfall in self.latest.iter().flat_map(|(attempt, _)| &attempt.shortfalls) {
+            if let Duty::Run { node } | Duty::Ready { node } = &shortfall.duty {
+                nodes.retain(|other| other != node);
+            }
+        }
+        nodes
     }
 
     async fn examine(&mut self, attempt: &mut Attempt) {
@@ -144,14 +290,19 @@ impl<'a> Checker<'a> {
         let awaits_operator =
             run.cx.system.recovery_procedure().is_some() && attempt.after != Some(Repair::Operator);
         let is_judged = !awaits_operator && attempt.after != Some(Repair::Restart);
-        let limit = demands.recovery_time * if is_judged { 2 } else { 1 };
+        let limit = demands.recovery_time * if is_judged || !demands.may_repair { 2 } else { 1 };
         let lock_grace = run.cx.system.info().longest_timer.unwrap_or_default();
         let Some(ProbeReport { shortfalls, has_evidence }) =
-            load.probe(ServiceProbe::Service { lock_grace }, limit + lock_grace).await
+            load.probe(ServiceProbe::Service { lock_grace }, None, limit + lock_grace).await
         else {
             return;
         };
         attempt.shortfalls = shortfalls;
+        if !attempt.needs_repair() {
+            let waits =
+                run.cx.cluster.remotes().iter().map(|remote| self.unreadiness(&**remote, limit));
+            attempt.shortfalls.extend(join_all(waits).await.into_iter().flatten());
+        }
         if attempt.needs_repair() {
             return attempt.shortfalls.extend(self.nodes_down().await);
         }
@@ -159,6 +310,28 @@ impl<'a> Checker<'a> {
             self.compare_replicas(attempt).await;
         }
         attempt.has_served = has_evidence;
+    }
+
+    /// Waits until a node passes its readiness checks, and returns the shortfall if it does not within `limit`.
+    async fn unreadiness(&self, remote: &dyn Remote, limit: Duration) -> Option<Shortfall> {
+        let run = &self.executor.run;
+        let start = Instant::now();
+        let node = remote.node().name.to_string();
+        loop {
+            // A node that cannot be asked is a failure of deposed's, which the runner reports.
+            let Err(SystemError::NotReady { reason, .. }) = run.cx.system.ready(remote).await
+            else {
+                return None;
+            };
+            if start.elapsed() >= limit || run.exited_service(&node).await.is_some() {
+                let lasted_ns = start.elapsed().as_nanos() as u64;
+                return Some(Shortfall {
+                    lasted_ns,
+                    ..Shortfall::new(Duty::Ready { node }, reason)
+                });
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Returns a shortfall for each node that lacks a service, once the store's own outages are over.
@@ -176,7 +349,11 @@ impl<'a> Checker<'a> {
                     return down("it is no member of the cluster".into());
                 }
                 if run.locks.is_given_up(&node) {
-                    return down("it did not become ready after its restart".into());
+                    let is_ready = timeout(LATE_START_CHECK, run.cx.system.ready(&**remote)).await;
+                    if !matches!(is_ready, Ok(Ok(()))) {
+                        return down("it did not become ready after its restart".into());
+                    }
+                    run.locks.note_restart(&node, true);
                 }
                 down(format!("{} has no process", run.exited_service(&node).await?))
             });
@@ -204,7 +381,8 @@ impl<'a> Checker<'a> {
             Ok(Comparison::Different) => self.have_diverged = true,
             Ok(Comparison::NoDigests) => {
                 let limit = demands.convergence_time + demands.recovery_time;
-                let report = load.probe(ServiceProbe::Agreement, limit).await.unwrap_or_default();
+                let report =
+                    load.probe(ServiceProbe::Agreement, None, limit).await.unwrap_or_default();
                 self.have_diverged = !report.shortfalls.is_empty();
                 attempt.has_converged = report.has_evidence && !self.have_diverged;
                 attempt.shortfalls.extend(report.shortfalls);
@@ -214,11 +392,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Waits until every replica has the highest position that any had at first. Returns those that stayed at
-    /// one position for the recovery time while the others went on. One that moves is merely slow.
+    /// one position for the recovery time while the others went on. One that moves is awaited.
     async fn laggards(&self) -> Vec<Shortfall> {
         let Executor { run, demands, .. } = self.executor;
         let Some(probe) = run.cx.system.state_probe() else { return Vec::new() };
         let start = Instant::now();
+        let mut progressed_at = start;
         let mut target = None;
         let mut behind = BTreeMap::<String, Standstill>::new();
         let mut pause = POLL_INTERVAL;
@@ -229,8 +408,11 @@ impl<'a> Checker<'a> {
             target = target.or(highest);
             let mut earlier = std::mem::take(&mut behind);
             for state in states.into_iter().filter(|state| Some(state.position) < target) {
-                let unchanged =
-                    earlier.remove(&state.node).filter(|before| before.position == state.position);
+                let before = earlier.remove(&state.node);
+                if before.as_ref().is_some_and(|before| before.position < state.position) {
+                    progressed_at = Instant::now();
+                }
+                let unchanged = before.filter(|before| before.position == state.position);
                 let fresh = Standstill {
                     position: state.position,
                     since: Instant::now(),
@@ -240,8 +422,10 @@ impl<'a> Checker<'a> {
                 behind.entry(state.node).or_insert(unchanged.unwrap_or(fresh)).samples += 1;
             }
             // The positions of an idle store can differ by design.
-            let is_idle = highest == target && start.elapsed() > run.timing.failover_limit;
-            if behind.is_empty() || is_idle || start.elapsed() >= demands.recovery_time * 2 {
+            let is_idle = highest == target && progressed_at.elapsed() > run.timing.failover_limit;
+            let is_late = progressed_at.elapsed() >= demands.recovery_time * 2
+                || start.elapsed() >= demands.recovery_time * CATCH_UP_BOUND;
+            if behind.is_empty() || is_idle || is_late {
                 behind.retain(|_, lag| lag.is_stuck(highest, demands.recovery_time));
                 return behind
                     .into_iter()

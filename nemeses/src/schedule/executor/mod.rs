@@ -22,8 +22,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use deposed_core::plan::Plan;
-use deposed_core::scenario::{Experiment, ExperimentEvent, ExperimentPart, Load, Place, Scenario};
-use deposed_core::{Effect, EventSender, FaultSpec, LoadControl, Node, Prolongation, Stop, System};
+use deposed_core::scenario::{
+    Experiment, ExperimentEvent, ExperimentPart, Load, Place, ReadBackOccasion, Scenario, Step,
+};
+use deposed_core::{
+    Effect, EventSender, FaultSpec, LoadControl, Node, Prolongation, Stop, System, WaiverForecast,
+};
 use futures_util::future::{join, join_all};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -63,6 +67,7 @@ impl Executor {
         let own_outages = Arc::new(OwnOutages::new(run.clone()).await?);
         let demanded = Vec::from_iter(plan.faults.demanded().into_iter().cloned());
         pool.prepare(&run.cx, &demanded).await?;
+        let demands = Demands::of(plan, WaiverForecast::new(plan, &*run.cx.system));
         Ok(Self {
             scenario: plan.faults.experiments().cloned().unwrap_or_default(),
             is_drawn: plan.faults.scenario.is_none(),
@@ -71,7 +76,7 @@ impl Executor {
             run,
             own_outages,
             load: LoadControl::default(),
-            demands: Demands::of(plan),
+            demands,
             seed: plan.seed,
             first_start: None,
         })
@@ -102,8 +107,9 @@ impl Executor {
     }
 
     /// Plays the experiments until they are over or `stop` is set. The last one is healed even if events can
-    /// no longer be recorded, and has its checkpoint if the clients still work. Returns one message for each
-    /// reason why an experiment that is not optional was not finished, or the plan's regions did not last.
+    /// no longer be recorded, and has its checkpoint if the clients still work. The last checkpoint and the
+    /// final reads follow. Returns one message for each reason why those reads, or an experiment that is not optional,
+    /// were not finished, or the plan's regions did not last.
     ///
     /// # Errors
     /// [`FaultError::NotHealed`](deposed_core::FaultError::NotHealed) if a fault may still be active. An
@@ -113,10 +119,13 @@ impl Executor {
         course.begin().await;
         let result = course.play_all().await;
         course.record_missing_faults().await;
-        drop(course.prolongation);
+        course.prolongation = None;
         result?;
         if self.is_drawn && !course.is_beyond_repair {
             stop.wait().await;
+        }
+        if !course.checker.conclude().await? {
+            course.unfinished.push("the final reads did not finish".into());
         }
         course.unfinished.extend(self.run.lost_standing_delays().await);
         Ok(course.unfinished)
@@ -200,9 +209,22 @@ impl<'a> Course<'a> {
                 }
                 break;
             }
+            // Nothing has been written before the first.
+            if index > 0 {
+                self.read_back_before(experiment, 0..experiment.ending_start()).await;
+            }
             self.play(index, experiment).await?;
         }
         Ok(())
+    }
+
+    /// Reads everything back if one of some steps may begin a probe.
+    async fn read_back_before(&mut self, experiment: &Experiment, positions: Range<usize>) {
+        let steps = experiment.steps().take(positions.end).skip(positions.start);
+        let effects = Vec::from_iter(
+            steps.filter_map(Step::fault).map(|spec| self.executor.pool.effect(spec)),
+        );
+        self.checker.read_back_before(&effects, ReadBackOccasion::BeforeExperiment).await;
     }
 
     async fn play(&mut self, index: usize, experiment: &'a Experiment) -> Result<()> {
@@ -217,6 +239,9 @@ impl<'a> Course<'a> {
             (ExperimentPart::Checkpoint, 0..ending),
             (ExperimentPart::Ending, ending..experiment.step_count()),
         ] {
+            if part == ExperimentPart::Ending && !self.is_beyond_repair {
+                self.read_back_before(experiment, positions.clone()).await;
+            }
             if self.take_steps(index, experiment, positions.clone()).await? {
                 let is_last = positions.end == experiment.step_count();
                 let needs_tracer =
@@ -299,6 +324,9 @@ impl<'a> Course<'a> {
         let begun = handles.iter().filter(|handle| handle.has_begun());
         self.recorded.extend(begun.map(|handle| handle.spec.clone()));
         results.into_iter().collect::<Result<()>>()?;
+        for handle in handles.iter().filter(|handle| handle.may_have_struck()) {
+            self.checker.note_strike(pool.effect(&handle.spec));
+        }
         Ok(handles.iter().any(Handle::may_have_struck))
     }
 

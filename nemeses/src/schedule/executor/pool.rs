@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use deposed_core::scenario::{Experiment, ExperimentPart, Role, Scenario, Step};
 use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, InputError};
+use deposed_history::Disturbance;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
 
@@ -111,6 +112,11 @@ impl Pool {
     /// Returns the reason why a fault cannot work on these nodes, if there is one.
     pub(super) fn obstacle(&self, spec: &FaultSpec) -> Option<&str> {
         self.unsupported.get(&self.entries[spec].need).map(String::as_str)
+    }
+
+    /// Returns what a fault does to its nodes.
+    pub(super) fn effect(&self, spec: &FaultSpec) -> Disturbance {
+        self.entries[spec].footprint.effect
     }
 
     /// Returns whether an experiment has a fault that cannot share a process with a clock fault's tracer.

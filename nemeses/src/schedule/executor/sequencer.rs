@@ -346,7 +346,7 @@ impl<'a> Sequencer<'a> {
         available.sort_by_key(|node| !primaries.contains(node));
         let roles = self.assignment.roles.clone();
         let view = ClusterView { nodes, available, removed, primaries, bias, roles };
-        self.load.set_disturbed(true);
+        self.load.disturb().await;
         self.assignment.is_disturbed = true;
         injection.orders.send_modify(|orders| orders.begin = Some(view));
         injection.reached(Stage::Pending).await;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::ClientError;
+use deposed_core::{CONFLICT, ClientError};
 use deposed_history::Value;
 
 use super::connection::Connection;
@@ -93,7 +93,7 @@ impl Keyspace {
         txn.success
             .push(RequestOp { delete: Some(Delete { key: first.key }), ..RequestOp::default() });
         let is_moved = self.connection.mutate(txn).await?.succeeded;
-        if is_moved { Ok(element) } else { Err(definite("conflict")) }
+        if is_moved { Ok(element) } else { Err(definite(CONFLICT)) }
     }
 
     /// Removes an element that has been delivered.
@@ -132,7 +132,7 @@ impl Keyspace {
         }
         let committed =
             commit.success.is_empty() || self.connection.mutate(commit).await?.succeeded;
-        if committed { Ok(result) } else { Err(definite("conflict")) }
+        if committed { Ok(result) } else { Err(definite(CONFLICT)) }
     }
 }
 

@@ -310,7 +310,7 @@ def perform(session, name, value):
         if operation.may_have_written and not is_certain(error):
             raise Unknown(message) from None
         time.sleep(0 if is_conflict else 0.1)
-        raise Fail(message) from None
+        raise Fail(f"conflict: {message}" if is_conflict else message) from None
     except Fail as error:
         time.sleep(0.1 if str(error) == "no primary" else 0)
         raise

@@ -16,7 +16,7 @@ use crate::client::operation::{ClientOperation, MicroOp};
 #[rustfmt::skip]
 pub(super) const OPERATIONS: &[&str] = &[
     "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add", "set-read",
-    "counter-add", "counter-read", "enqueue", "dequeue", "list-txn", "register-txn", "bank-transfer",
+    "counter-add", "counter-read", "enqueue", "dequeue", "ack", "list-txn", "register-txn", "bank-transfer",
     "bank-read", "put-leased", "acquire", "renew", "release",
 ];
 
@@ -31,6 +31,13 @@ const ACQUIRE: &str = "if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end \
 const RENEW: &str = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('PEXPIRE', KEYS[1], ARGV[2])";
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('DEL', KEYS[1])";
+
+/// The list of the elements that have been dequeued and not acknowledged. Its tag keeps it on the queue's shard.
+const DELIVERED: &str = "{queue}/delivered";
+/// Moves the first element of the queue `KEYS[1]` to the end of `KEYS[2]`, from where it is delivered again once
+/// the queue is empty.
+const DEQUEUE: &str = "local head = redis.call('LPOP', KEYS[1]) or redis.call('LPOP', KEYS[2]) \
+    if head then redis.call('RPUSH', KEYS[2], head) end return head";
 
 /// Commands that are executed atomically by one server.
 pub(super) struct Request<'a> {
@@ -139,10 +146,12 @@ impl<R: Route> RedisClient<R> {
             }
             ClientOperation::Enqueue(element) => self.change("RPUSH", "queue", element).await?,
             ClientOperation::Dequeue => {
-                let head: Option<Vec<u8>> =
-                    self.write("queue", command("LPOP", "queue", None::<i64>)).await?;
+                let mut script = cmd("EVAL");
+                script.arg(DEQUEUE).arg(2).arg("queue").arg(DELIVERED);
+                let head: Option<Vec<u8>> = self.write("queue", script).await?;
                 head.map(decode).into()
             }
+            ClientOperation::Ack(element) => self.change("LREM", DELIVERED, (0, element)).await?,
             ClientOperation::ListTxn(steps) => self.list_steps(&steps).await?,
             ClientOperation::RegisterTxn(steps) => self.register_steps(&steps).await?,
             ClientOperation::BankTransfer { from, to, amount } => {

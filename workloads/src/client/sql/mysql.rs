@@ -53,7 +53,7 @@ impl Protocol for MySql {
         for_update: "FOR UPDATE",
     };
     /// A deadlock, which is also how Galera reports a conflict between nodes.
-    const CERTAIN_ERRORS: &'static [&'static str] = &["1213"];
+    const CONFLICTS: &'static [&'static str] = &["1213"];
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError> {
         let tls = self.tls.as_ref().map(|tls| {

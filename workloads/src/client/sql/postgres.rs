@@ -58,7 +58,7 @@ impl Protocol for Postgres {
         for_update: "FOR UPDATE",
     };
     /// A serialization failure, and a deadlock.
-    const CERTAIN_ERRORS: &'static [&'static str] = &["40001", "40P01"];
+    const CONFLICTS: &'static [&'static str] = &["40001", "40P01"];
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError> {
         let mut login = self.login.clone();

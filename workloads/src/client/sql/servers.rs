@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_core::{Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, SettingError};
+use deposed_core::{
+    CONFLICT, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, SettingError,
+};
 use deposed_history::Server;
 
 use super::dialect::{Dialect, statements};
@@ -35,8 +37,8 @@ pub(super) type Row = Vec<String>;
 #[async_trait]
 pub(super) trait Protocol: Send + Sync + 'static {
     const DIALECT: Dialect<&'static str>;
-    /// The codes of the errors with which every such server refuses a `COMMIT`.
-    const CERTAIN_ERRORS: &'static [&'static str];
+    /// The codes of the errors with which every such server aborts a transaction, and asks for a retry.
+    const CONFLICTS: &'static [&'static str];
 
     async fn connect(&self, addr: SocketAddr) -> Result<Box<dyn Wire>, SqlError>;
 }
@@ -60,6 +62,7 @@ pub(super) struct SqlError {
 /// A connection to one server, with what is known of that server.
 pub(super) struct Session {
     wire: Box<dyn Wire>,
+    conflicts: &'static [&'static str],
     certain_errors: Arc<[String]>,
     /// The server's answer to `primary_query`, if the description has one.
     role: Option<Role>,
@@ -85,8 +88,11 @@ impl Session {
 
     pub(super) async fn execute(&mut self, sql: &str) -> Result<Vec<Row>, DriverError> {
         self.wire.execute(sql).await.map_err(|error| {
-            let is_certain = error.code.is_some_and(|code| self.certain_errors.contains(&code));
-            DriverError::new(is_certain, error.message)
+            let code = error.code.unwrap_or_default();
+            if self.conflicts.contains(&&*code) {
+                return DriverError::Rejected(format!("{CONFLICT}: {}", error.message));
+            }
+            DriverError::new(self.certain_errors.contains(&code), error.message)
         })
     }
 }
@@ -109,7 +115,6 @@ pub(super) fn endpoint<P: Protocol>(
     protocol: P,
     config: &EndpointConfig,
 ) -> Result<Arc<dyn Endpoint>, SettingError> {
-    let usual_errors = P::CERTAIN_ERRORS.iter().map(|&code| code.to_owned());
     let servers = Servers {
         protocol,
         nodes: nodes(config)?,
@@ -117,7 +122,7 @@ pub(super) fn endpoint<P: Protocol>(
         on_connect: config.optional("on_connect").unwrap_or_default().into(),
         primary_query: config.optional("primary_query").map(String::from),
         ready_query: config.optional("ready_query").unwrap_or("SELECT 1").into(),
-        certain_errors: usual_errors.chain(config.words("certain_errors")).collect(),
+        certain_errors: config.words("certain_errors").into_iter().collect(),
         reads_standbys: config
             .choice("replica_reads", &[("own-node", true), ("primary", false)])?,
         tables: Arc::new(Tables::new(config, Dialect::new(config, &P::DIALECT)?)?),
@@ -130,6 +135,7 @@ impl<P: Protocol> Servers<P> {
         let wire = self.protocol.connect(addr).await;
         let mut session = Session {
             wire: wire.map_err(|error| DriverError::Unknown(error.message))?,
+            conflicts: P::CONFLICTS,
             certain_errors: Arc::clone(&self.certain_errors),
             role: None,
             expires: (addr != self.own).then(|| Instant::now() + REMOTE_LIFETIME),

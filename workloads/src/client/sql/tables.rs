@@ -25,7 +25,7 @@ use crate::client::operation::{ClientOperation, MicroOp};
 #[rustfmt::skip]
 pub(super) const OPERATIONS: &[&str] = &[
     "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add", "set-read",
-    "counter-add", "counter-read", "enqueue", "dequeue", "list-txn", "range-txn", "rollback-txn",
+    "counter-add", "counter-read", "enqueue", "dequeue", "ack", "list-txn", "range-txn", "rollback-txn",
     "replica-txn", "register-txn", "bank-transfer", "bank-read",
 ];
 
@@ -205,6 +205,9 @@ impl Statements<'_> {
                 self.put(&format!("queue/{element:020}"), element).await
             }
             ClientOperation::Dequeue => self.dequeue().await,
+            ClientOperation::Ack(element) => {
+                self.delete(&delivered_key(&element.to_string())).await
+            }
             ClientOperation::ListTxn(steps) | ClientOperation::RangeTxn(steps) => {
                 self.list_steps(steps).await
             }
@@ -231,6 +234,8 @@ impl Statements<'_> {
         }
     }
 
+    /// Returns the first element, and moves it behind all others until it is acknowledged. So an element whose
+    /// delivery was lost comes again.
     async fn dequeue(&mut self) -> Result<Value, ClientError> {
         let Tables { main, dialect, .. } = self.tables;
         let sql = format!(
@@ -239,7 +244,13 @@ impl Statements<'_> {
         );
         let row = self.run(&sql).await?.pop();
         let Some([key, element]) = row.as_deref() else { return Ok(Value::Nil) };
-        self.delete(key).await?;
+        if let Value::Int(number) = decode(element)
+            && *key != delivered_key(element)
+        {
+            // In this order, a store without transactions cannot lose it in between.
+            self.put(&delivered_key(element), number).await?;
+            self.delete(key).await?;
+        }
         Ok(decode(element))
     }
 
@@ -386,6 +397,11 @@ impl Statements<'_> {
     async fn run(&mut self, sql: &str) -> Result<Vec<Row>, ClientError> {
         self.attempt.query(self.session.execute(sql)).await
     }
+}
+
+/// The key of a delivered element. Those of the others go on with a digit, and so come first.
+fn delivered_key(element: &str) -> String {
+    format!("queue/delivered-{element}")
 }
 
 fn elements(text: &str) -> impl Iterator<Item = Value> {

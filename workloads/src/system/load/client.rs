@@ -80,16 +80,18 @@ impl Kind {
     }
 }
 
-/// The operations that the file declares, or else all those of its `kind`.
+/// The operations that the file declares, or else all those of its `kind`. A bundled client that can acknowledge
+/// what it dequeues always does.
 pub(super) fn supports(file: &SystemFile, extra: &[ClientKind]) -> OpSet {
-    match &file.supports {
-        Some(declared) => declared.get_ref().clone(),
-        None => Kind::of(file, extra)
-            .iter()
-            .flat_map(|kind| kind.supports())
-            .map(|&op| op.to_owned())
-            .collect(),
+    let of_kind = Kind::of(file, extra).map_or(&[][..], Kind::supports);
+    let Some(declared) = &file.supports else {
+        return of_kind.iter().map(|&op| op.to_owned()).collect();
+    };
+    let mut operations = declared.get_ref().clone();
+    if operations.contains("dequeue") && of_kind.contains(&"ack") {
+        operations.insert("ack".into());
     }
+    operations
 }
 
 /// Renders the client, or returns `None` after recording an error. `log` is the file for the

@@ -19,12 +19,12 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 
-use self::consumers::{Consumers, Uncommitted};
+use self::consumers::Consumers;
 use self::replaced_producers::ReplacedProducers;
 use self::requests::{Requests, read, sent_records};
 use super::definition::Property::{ThreeClientsPerNode, TwoClientsPerNode};
 use super::definition::{Definition, MS, option};
-use super::final_phase::{Expected, ReadBack, with_final_phase};
+use super::read_back::{Expected, ReadBack, with_read_back};
 
 const SUSPENSION: WorkloadOption = option(
     "suspend-ms",
@@ -87,7 +87,7 @@ fn generators(options: &WorkloadOptions, requests: Requests) -> Generators {
         idle_until: BTreeMap::new(),
     };
     let read_back = ReadBack { is_complete: has_all_values, ..ReadBack::new(track_sends, read) };
-    with_final_phase(options, main, move |done| final_operation(&requests, done), Some(read_back))
+    with_read_back(options, main, read_back)
 }
 
 /// The main phase.
@@ -142,29 +142,6 @@ impl Generator for Load {
         } else if thread < self.consumer_count {
             self.idle_until.insert(thread, cx.time + self.consumers.complete(thread, event));
         }
-    }
-}
-
-/// Returns the next operation of the final phase, given those that have succeeded. The last ones send to every
-/// partition.
-fn final_operation(requests: &Requests, done: &[Op]) -> Option<Invocation> {
-    let send = |partition: Value| requests.send_step(partition);
-    if requests.is_transactional {
-        return match done {
-            [] => Some(requests::begin(requests.new_producer(), Vec::new())),
-            [begin] => Some(requests::end(begin.value.clone())),
-            [_, _] => Some(requests::txn(requests.partitions().map(send).collect())),
-            _ => None,
-        };
-    }
-    match done {
-        [] => Some(requests::poll(requests.poll_step())),
-        [poll] => {
-            let mut uncommitted = Uncommitted::default();
-            uncommitted.note(poll);
-            Some(requests::commit(uncommitted.commit_steps()))
-        }
-        [_, _, sends @ ..] => Some(requests::send(send(requests.partitions().nth(sends.len())?))),
     }
 }
 

@@ -44,10 +44,6 @@ impl Requests {
         format!("{}-{number}", self.stream).into()
     }
 
-    pub(super) fn partitions(&self) -> impl Iterator<Item = Value> {
-        (0..STREAM_PARTITIONS).map(|number| self.partition(number))
-    }
-
     pub(super) fn any_partition(&self, rng: &mut ChaCha8Rng) -> Value {
         self.partition(rng.random_range(0..STREAM_PARTITIONS))
     }
@@ -85,10 +81,6 @@ impl Requests {
 
 fn operation(name: &str, recorded: &str, value: impl Into<Value>) -> Invocation {
     Invocation::new(name, value.into()).recorded_as(recorded)
-}
-
-pub(super) fn send(step: Value) -> Invocation {
-    operation("stream-send", "send", vec![step])
 }
 
 pub(super) fn poll(step: Value) -> Invocation {

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use deposed_checkers::Guarantee;
-use deposed_core::{FaultFamily, Instrument};
+use deposed_core::{FaultFamily, Function, Instrument};
 use deposed_history::{Call, Server};
 
 use super::accesses::Access;
@@ -49,22 +49,28 @@ impl FailedInstruments {
         let acts_on_data = window.family == FaultFamily::Damage
             || window.strikes_storage
                 && matches!(window.family, FaultFamily::Disk | FaultFamily::PowerLoss);
-        for instrument in &self.0 {
-            match instrument {
-                Instrument::Client => require(
-                    !asks_node_that_was_hit,
-                    "the client cannot be trusted to stay with its node or to name its server",
-                )?,
-                Instrument::Data => require(!acts_on_data, "`data` has not passed its control")?,
-                Instrument::Digest => {
-                    require(guarantee != Convergence, "the digest has not passed its control")?
-                }
-                Instrument::Primaries => {
-                    require(guarantee != OneLeader, "[primaries] has not passed its control")?
-                }
-            }
+        for &instrument in &self.0 {
+            let relies_on_it = match instrument {
+                Instrument::Client => asks_node_that_was_hit,
+                Instrument::Data => acts_on_data,
+                Instrument::Digest => guarantee == Convergence,
+                Instrument::Primaries => guarantee == OneLeader,
+            };
+            require(!relies_on_it, missing_instrument(instrument))?;
         }
         Ok(())
+    }
+}
+
+/// Returns the condition that a challenge misses without an instrument.
+pub(crate) const fn missing_instrument(instrument: Instrument) -> &'static str {
+    match instrument {
+        Instrument::Client => {
+            "the client cannot be trusted to stay with its node or to name its server"
+        }
+        Instrument::Data => "`data` has not passed its control",
+        Instrument::Digest => "the digest has not passed its control",
+        Instrument::Primaries => "[primaries] has not passed its control",
     }
 }
 
@@ -87,7 +93,11 @@ fn client_leaves_its_node(
         let later =
             &accesses[accesses.partition_point(|access| access.time.from <= pause.during.from)..];
         later.iter().take_while(|access| access.time.from < pause.during.to).any(|access| {
+            // A client may answer these from what its node has pushed to it before.
+            let may_be_buffered =
+                matches!(access.function, Some(Function::Watch | Function::Dequeue));
             access.succeeded()
+                && !may_be_buffered
                 && access.time.to < pause.during.to
                 && paused.contains(&access.node)
                 && names_no_server(&access.call)

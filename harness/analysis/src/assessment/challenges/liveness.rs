@@ -2,7 +2,7 @@
 //! it can, and ends up with equal replicas.
 
 use deposed_history::fencing::final_phase;
-use deposed_history::{Position, state_samples};
+use deposed_history::state_samples;
 
 use super::accesses::Accesses;
 use super::checkpoint::recovery_from;
@@ -23,7 +23,7 @@ pub(super) fn convergence(assessment: &Assessment<'_>, window: &FaultWindow<'_>)
     require(passed.has_converged, "the replicas were not seen to agree at the checkpoint after it")
 }
 
-/// A fault challenges recovery if the store passed the checkpoint after it. The run needs its final phase too.
+/// A fault challenges recovery if the store passed the checkpoint after it. The store must also serve at the end.
 pub(super) fn recovery(
     assessment: &Assessment<'_>,
     accesses: &Accesses<'_>,
@@ -32,10 +32,15 @@ pub(super) fn recovery(
     if let Some(fault) = window.fault {
         return recovery_from(assessment, fault).map(drop);
     }
-    let start = final_phase(accesses.history).unwrap_or(Position::NEVER);
+    let history = accesses.history;
+    let start = final_phase(history).ok_or("the run did not reach its final phase")?;
+    let has_served = assessment.last_attempt().is_some_and(|attempt| attempt.has_served);
     let mut finals =
         accesses.all.iter().rev().take_while(|access| access.call.invocation() > start);
-    require(finals.any(|access| access.succeeded()), "no operation succeeded in the final phase")
+    require(
+        has_served || finals.any(|access| access.succeeded()),
+        "no operation succeeded in the final phase",
+    )
 }
 
 /// Progress is challenged if a fault kept the leader out, and the healthy majority served a write

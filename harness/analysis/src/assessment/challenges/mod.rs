@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use deposed_checkers::{Challenges, Guarantee};
+use deposed_core::scenario::ReadBackRecord;
 use deposed_core::{FaultFamily, SUSPENSION_OPTION, elections_in, wrong_times};
 use deposed_history::disturbance::Disk;
 use deposed_history::fencing::final_phase;
@@ -33,6 +34,7 @@ use deposed_history::{Disturbance, Effect, Injection, Position};
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
 use self::instruments::FailedInstruments;
+pub(crate) use self::instruments::missing_instrument;
 use self::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
 use super::status::GuaranteeStatus;
 use crate::column::Column;
@@ -261,8 +263,10 @@ impl<'a> Scene<'a> {
         let end = final_phase(history).filter(|_| guarantee == Guarantee::Isolation);
         let waivers = &self.assessment.waivers;
         let until = waivers.judged_until(guarantee);
-        // The final reads lie in the probe. Without them, only a read that has to be fresh shows a loss.
+        // The final reads lie in the probe. After the read-back before it, only a read that has to be fresh shows a loss.
         let needs_fresh_reads = guarantee == Guarantee::Durability && until < u64::MAX;
+        let read_back = waivers.read_back_before_probe(history).filter(ReadBackRecord::is_complete);
+        let read_back_until = read_back.map_or(0, |record| record.ended.time);
         let fresh_until = waivers.judged_until(Guarantee::LinearizableReads);
         let counts = |access: &&Access<'_>| {
             let tested = workloads.guarantees_of(history.op(access.call.invocation()).workload());
@@ -271,7 +275,7 @@ impl<'a> Scene<'a> {
             access.call.invocation() < end.unwrap_or(Position::NEVER)
                 && access.time.to <= until
                 && (!self.is_promised(guarantee) || tested.contains(&guarantee))
-                && (is_fresh || !needs_fresh_reads)
+                && (is_fresh || !needs_fresh_reads || access.time.to <= read_back_until)
         };
         Accesses::new(history, self.accesses.iter().filter(counts).collect())
     }
@@ -327,7 +331,7 @@ impl<'a> Scene<'a> {
             Guarantee::ZombieFencing => {
                 "use at least three clients; they must report a fenced commit as `stale-token`"
             }
-            Guarantee::Recovery => "give the workload a final phase",
+
             _ => "see the errors of its operations, or raise --time or --rate",
         }
     }

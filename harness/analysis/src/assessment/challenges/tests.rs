@@ -393,6 +393,8 @@ fn a_watch_must_deliver_again_without_subscribing_anew() {
         ChangeEvents,
         &[
             ("watch:1:0-2 pause:1 write:2 watch:1:2-2? heal: watch:1:2-3", "pause"),
+            // The client had that event before the pause, and has not left its node for it.
+            ("watch:1:0-1 pause:1 write:2 watch:1:1-2 heal: watch:1:2-3", "pause"),
             ("watch:1:0-2 pause:1 write:2 heal: watch:1:2-2 watch:1:0-3", "no watch"),
             ("watch:1:0-2 pause:1 write:2 heal: watch:1:1-1 watch:1:2-3", "no watch"),
             ("watch:3:0-2 pause:1 write:2 heal: watch:3:2-3", "no watch"),

@@ -1,12 +1,17 @@
 //! Gaps of a run that ended early, or whose records are incomplete.
 
 use super::Gap;
-use crate::{Assessment, Ending, GapCause};
+use crate::{Assessment, Ending, GapCause, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let record = assessment.run.record;
-    let early =
-        early_end(&record.ending).map(|reason| Gap::new(reason).caused_by(GapCause::Harness));
+    // A run that stops at a violation still makes its checkpoint and its final reads.
+    let has_violation =
+        assessment.findings.iter().any(|finding| finding.status == Status::Violation);
+    let is_whole = has_violation && record.ending.is_as_planned();
+    let early = early_end(&record.ending)
+        .filter(|_| !is_whole)
+        .map(|reason| Gap::new(reason).caused_by(GapCause::Harness));
     let missing = record.missing.iter().map(|reason| Gap::new(reason).caused_by(GapCause::Records));
     early.into_iter().chain(missing).chain(record.unfinished.iter().map(Gap::new)).collect()
 }

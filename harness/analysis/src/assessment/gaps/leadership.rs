@@ -4,7 +4,7 @@ use deposed_checkers::Guarantee;
 use deposed_history::leadership;
 
 use super::{Gap, too_little};
-use crate::{Assessment, DoubleClaim, Doubt, Ending, Interval, SECOND, Status};
+use crate::{Assessment, DoubleClaim, Doubt, Ending, GapCause, Interval, SECOND, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     // After an early end, a missing failover would only restate it.
@@ -36,7 +36,9 @@ pub(super) fn signs_of_two_leaders(assessment: &Assessment<'_>) -> Vec<Gap> {
             "check that the store keeps its term across restarts, and that [primaries] prints it",
         ));
     }
-    gaps.into_iter().map(|gap| gap.of(Guarantee::OneLeader)).collect()
+    gaps.into_iter()
+        .map(|gap| gap.of(Guarantee::OneLeader).caused_by(GapCause::Suspicious))
+        .collect()
 }
 
 fn required_failovers(assessment: &Assessment<'_>) -> u64 {
@@ -98,7 +100,7 @@ fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
             && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
     })?;
     let gap = Gap::new(format!("the leader was never replaced: {}", stall.summary));
-    Some(gap.of(Guarantee::Progress).advice(
+    Some(gap.of(Guarantee::Progress).at(stall.from_ns).advice(
         "if the store does not fail over by itself, remove failover_time or pass --min-failovers 0",
     ))
 }
@@ -149,7 +151,7 @@ fn two_writers<'a>(claims: impl Iterator<Item = &'a DoubleClaim>) -> Option<Gap>
         "{nodes} claimed to lead{group} at once from {from:.1} s to {to:.1} s and {writes}, which \
          suggests a split brain that the replies do not prove"
     );
-    Some(Gap::new(reason).advice(
+    Some(Gap::new(reason).at(claim.time.from).advice(
         "have replies name their `node` and `epoch`; if these nodes lead different shards, print \
          group=NAME in [primaries]",
     ))

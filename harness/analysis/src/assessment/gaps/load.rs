@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_checkers::Guarantee;
 use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, Effect, OpType, Outcome, PRECONDITION, leadership};
+use deposed_history::{Call, OpType, PRECONDITION, leadership};
 
 use super::{Gap, too_little};
 use crate::{Assessment, Ending, GapCause, Interval, Run, Symptom, is_write};
@@ -16,7 +16,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     if run.record.ending != Ending::Normal {
         return Vec::new();
     }
-    only_after_healing(assessment).into_iter().chain(unserved_nodes(run)).collect()
+    unserved_writes(assessment).into_iter().chain(unserved_nodes(run)).collect()
 }
 
 /// Reports the replies that a client could not parse, although no fault had cut them off.
@@ -32,37 +32,43 @@ pub(super) fn unparsed_replies(
     };
     let errors = Vec::from_iter(run.history.calls().iter().filter_map(unparsed));
     let Some(first) = errors.first() else { return Vec::new() };
-    let reason =
-        format!("the client could not parse {} of the store's replies: {first}", errors.len());
+    let reason = format!("the client could not parse {} of the store's replies", errors.len());
     let advice = "if the store returned garbage, have the client report it as `garbled: VALUE`";
-    vec![Gap::new(reason).advice(advice).of(Guarantee::Integrity).caused_by(GapCause::Suspicious)]
+    vec![
+        Gap::new(reason)
+            .quoting(first)
+            .advice(advice)
+            .of(Guarantee::Integrity)
+            .caused_by(GapCause::Suspicious),
+    ]
 }
 
-/// Reports a kind of write that succeeded only in the final phase, where nothing puts it to the test.
-fn only_after_healing(Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Gap> {
+/// Reports a kind of write that the store never served. That takes nothing away from what the other operations
+/// have shown, since a challenge rests only on those that succeeded.
+fn unserved_writes(Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Gap> {
     let history = run.history;
     let failover_ns = run.plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
     let start = final_phase(history)?;
-    let calls = history.calls();
-    let (load, finals) = calls.split_at(calls.partition_point(|call| call.invocation() < start));
-    let f = |call: &Call| history.op(call.invocation()).f();
-    let written = |calls: &[Call]| -> BTreeSet<&str> {
-        calls.iter().filter(|c| c.outcome() == Outcome::Ok && is_write(history, c)).map(f).collect()
+    let kind = |call: &Call| {
+        let op = history.op(call.invocation());
+        (op.workload(), op.f())
     };
-    let late = &written(finals) - &written(load);
-    let mut failed = load.iter().filter(|call| is_write(history, call) && late.contains(f(call)));
-    // A store has done nothing wrong if it declines, as with a lock that is held, or fails under a fault.
-    let is_unexplained = |call: &&Call| {
+    let writes =
+        history.calls().iter().filter(|call| call.invocation() < start && is_write(history, call));
+    let (mut failed, served): (Vec<_>, Vec<_>) =
+        writes.partition(|call| Answer::of(history, call) == Answer::Unserved);
+    let served = BTreeSet::from_iter(served.into_iter().map(kind));
+    failed.retain(|call| !served.contains(&kind(call)));
+    let is_calm = |call: &&&Call| {
         let failed_at = history.op(call.last_event()).time();
-        let mut applied = faults.iter().filter(|fault| fault.effect() != Effect::Skipped);
-        Answer::of(history, call) != Answer::Declined
-            && applied.all(|fault| Interval::of_fault(fault).distance(failed_at) > failover_ns)
+        faults.iter().all(|fault| Interval::of_fault(fault).distance(failed_at) > failover_ns)
     };
-    let unexplained = failed.clone().rfind(is_unexplained);
-    let last = unexplained.or_else(|| failed.next_back())?;
+    let unexplained = failed.iter().rfind(is_calm);
+    let last = unexplained.or(failed.last())?;
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
-    let reason = format!("no {} succeeded under load; the last error was: {error}", f(last));
-    Some(if unexplained.is_some() { Gap::new(reason) } else { too_little(reason) })
+    let reason = format!("no {} succeeded under load", kind(last).1);
+    let gap = if unexplained.is_some() { Gap::new(reason) } else { too_little(reason) };
+    Some(gap.quoting(error).of(Guarantee::Recovery))
 }
 
 /// Reports the nodes on which no operation succeeded.
@@ -92,9 +98,9 @@ fn unserved_nodes(Run { plan, history, .. }: Run<'_>) -> Vec<Gap> {
     nodes
         .filter(|node| !(served.contains(node) || only_primaries_serve && refused.contains(node)))
         .map(|node| match last_error.get(node) {
-            Some(error) => {
-                Gap::new(format!("{node} never served a client; the last error was: {error}"))
-            }
+            Some(error) => Gap::new(format!("{node} never served a client"))
+                .quoting(error)
+                .of(Guarantee::Recovery),
             None => too_little(format!("{node} never received an operation"))
                 .advice("raise --concurrency or --time"),
         })

@@ -82,7 +82,7 @@ impl Assessment<'_> {
         let was_cut_short = !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness);
         let casts_doubt = |gap: &&Gap| match gap.cause {
             GapCause::Suspicious => true,
-            GapCause::Store | GapCause::Harness => !was_cut_short,
+            GapCause::Store | GapCause::Starved | GapCause::Harness => !was_cut_short,
             GapCause::Records | GapCause::TooLittleTested => false,
         };
         let mut open = Vec::from_iter(self.gaps.iter().filter(casts_doubt).cloned());

@@ -1,35 +1,97 @@
 //! The gaps of a run in which the store was not shown to serve again after its faults.
+//!
+//! How soon a store recovers is a question of availability. Only data that was never read casts doubt on its safety.
 
 use deposed_checkers::Guarantee;
+use deposed_core::scenario::{Attempt, ReadBackOccasion, ReadBackRecord, last_checkpoint};
 
 use super::Gap;
-use crate::Assessment;
-use crate::recovery::{Doubt, RecoveryResult, Subject};
+use crate::recovery::{Doubt, Failure, RecoveryResult, Subject};
+use crate::{Assessment, GapCause, Interval, RunRecord, Status};
+
+/// The share of a time without a wait for a processor, below which a store has been starved.
+const STARVED_BELOW: f64 = 0.5;
+
+impl Assessment<'_> {
+    /// Returns the last attempt to see the store recovered.
+    pub(crate) fn last_attempt(&self) -> Option<Attempt> {
+        let checkpoints = self.experiments.iter().flat_map(|record| &record.checkpoints);
+        let earlier = checkpoints.flat_map(|checkpoint| &checkpoint.attempts).next_back().cloned();
+        last_checkpoint(self.run.history).pop().or(earlier)
+    }
+}
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let recovery = &assessment.recovery;
-    let Some(problem) = recovery.first_problem() else { return Vec::new() };
-    let mut gap =
-        Gap::new(format!("recovery was not shown after all faults were healed: {problem}"));
-    if !recovery.results.iter().any(leaves_data_unchecked) {
-        gap = gap.of(Guarantee::Recovery);
+    let problems = assessment.recovery.failures().filter(|(result, ..)| result.is_problem());
+    let mut gaps = Vec::from_iter(
+        problems.map(|(result, _, failure)| unexplained(assessment.run.record, result, failure)),
+    );
+    if gaps.iter().all(|gap| gap.cause == GapCause::Starved) {
+        gaps.extend(out_of_service(assessment));
     }
-    let doubt = problem.failure().and_then(|failure| failure.doubt);
-    let advice = match doubt {
-        Some(Doubt::Brief | Doubt::Partial) => "if it only needs longer, raise --recovery-time",
-        Some(Doubt::BusyMachine) => {
-            "a busy machine may have slowed the store down, so repeat the run on an idle one"
+    gaps.extend(unread_data(assessment));
+    gaps
+}
+
+/// Reports a failure at a checkpoint that is neither a violation nor explained.
+fn unexplained(record: &RunRecord, result: &RecoveryResult, failure: &Failure) -> Gap {
+    let gap = Gap::new(format!("recovery was not shown: {result}")).quoting(&failure.error);
+    let gap = gap.of(Guarantee::Recovery).at(failure.ended_ns);
+    let during =
+        Interval { from: failure.ended_ns.saturating_sub(failure.lasted_ns), to: failure.ended_ns };
+    let was_starved =
+        failure.doubt == Some(Doubt::BusyMachine) || record.processor_share(during) < STARVED_BELOW;
+    match failure.doubt {
+        // A busy machine makes a store late. That it never came back is odd all the same.
+        _ if was_starved && failure.has_ended && record.cpu_waits.is_some() => {
+            gap.caused_by(GapCause::Starved).advice("the machine was too busy to tell")
         }
         Some(Doubt::WrongClock) => {
-            "if the store relies on its clocks, declare the guarantee `clock_error`"
+            gap.advice("if the store relies on its clocks, declare the guarantee `clock_error`")
         }
-        Some(Doubt::Fault) => {
-            "a store may refuse to serve after a disk fault, a late removal or a clock beyond its bounds, so repeat the run without one"
+        Some(Doubt::SlowReads) => {
+            gap.advice("if a read only needs longer, have the client wait for its `patience_ms`")
         }
-        Some(Doubt::SlowReads) => "if a read only needs longer, raise --op-timeout",
-        _ => return vec![gap],
+        _ => gap,
+    }
+}
+
+/// Reports a store that was not in service at the end, although no finding says so.
+fn out_of_service(assessment: &Assessment<'_>) -> Option<Gap> {
+    let is_cause =
+        |guarantee: &Guarantee| matches!(guarantee, Guarantee::Recovery | Guarantee::NoCrash);
+    let mut violations =
+        assessment.findings.iter().filter(|finding| finding.status == Status::Violation);
+    if violations.any(|finding| finding.guarantees.iter().any(is_cause)) {
+        return None;
+    }
+    let last = assessment.last_attempt().filter(Attempt::needs_repair);
+    let gap = match (last, assessment.run.record.not_recovered.first_key_value()) {
+        (Some(last), _) => {
+            let shortfall = last.shortfalls.iter().find(|shortfall| shortfall.needs_repair())?;
+            Gap::new(format!("recovery was not shown: {} at the end", shortfall.duty))
+                .quoting(&shortfall.error)
+                .at(last.ended_ns)
+        }
+        (None, Some((node, error))) => {
+            Gap::new(format!("recovery was not shown: {node} was not ready at the end"))
+                .quoting(error)
+        }
+        (None, None) => return None,
     };
-    vec![gap.advice(advice)]
+    Some(gap.of(Guarantee::Recovery))
+}
+
+/// Reports acknowledged data that the last of the final reads did not get.
+fn unread_data(assessment: &Assessment<'_>) -> Option<Gap> {
+    let last = ReadBackRecord::all(assessment.run.history).pop()?;
+    let mut shortfalls = last.attempt.shortfalls.iter();
+    let unread =
+        shortfalls.find(|shortfall| shortfall.duty.node().is_none() && shortfall.has_worked);
+    let unread = unread.filter(|_| last.occasion == ReadBackOccasion::Final)?;
+    let gap = Gap::new(format!("data may be lost, since {} at the end", unread.duty))
+        .quoting(&unread.error);
+    Some(gap.of(Guarantee::Durability).caused_by(GapCause::Suspicious))
 }
 
 /// Reports stalls of writes that would be a violation but for the machine's load.
@@ -40,16 +102,5 @@ pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
     });
     let Some((_, second)) = stalls.nth(1) else { return Vec::new() };
     let gap = Gap::new(format!("more than once on a busy machine, {}", second.summary));
-    vec![gap.of(Guarantee::Progress).advice("repeat the run on an idle one")]
-}
-
-/// If reads fail, nothing shows what became of the data, and no guarantee is tested.
-fn leaves_data_unchecked(result: &RecoveryResult) -> bool {
-    result.is_problem()
-        && matches!(
-            result.subject,
-            Subject::Store
-                | Subject::Keys { node: None, .. }
-                | Subject::Operation { writes: false, .. }
-        )
+    vec![gap.of(Guarantee::Progress).at(second.from_ns).caused_by(GapCause::Starved)]
 }

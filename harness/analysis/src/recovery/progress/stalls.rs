@@ -110,7 +110,7 @@ impl<'a> Progress<'a> {
         let witness = [&attempts[..1], &last_attempts[..]].concat();
         let mut sentences = Vec::new();
         for (number, call) in (1..).zip(&witness) {
-            let f = calls.kind(call).0;
+            let f = calls.history.op(call.invocation()).f();
             let node = calls.node(call).unwrap_or("a node");
             let did = format!("tried to {f} through {node}, and got “{}”", calls.error(call));
             sentences.push(introduction(calls.history, number, call.invocation(), &did));

@@ -1,4 +1,4 @@
-//! Final reads: every key that was written is read back through every node.
+//! Every key that was written is read back through every node.
 //!
 //! Keys are read in rounds. A key is read again while its replicas disagree or lack acknowledged
 //! writes. Time counts from the last change in any answer, so that a replica which is still
@@ -15,8 +15,11 @@ use deposed_history::{Op, OpType, Value};
 use indexmap::IndexMap;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Notes, backoff};
-use crate::workload::definition::key_and_payload;
+use super::Notes;
+use crate::workload::definition::{MS, key_and_payload};
+
+/// The most reads in flight through one node. Each further one would only start another client.
+const READERS_PER_NODE: usize = 4;
 
 /// Keys without expected elements, such as registers, are read only if they are this recent.
 pub(in crate::workload) const RECENT_KEYS: usize = 1000;
@@ -31,7 +34,7 @@ pub(super) type Track = Arc<dyn Fn(&mut Expected, &Op) + Send + Sync>;
 pub(in crate::workload) struct ReadBack {
     pub(in crate::workload) track: Track,
     /// Builds the read of a key.
-    pub(in crate::workload) read: Box<dyn Fn(&Value) -> Invocation + Send>,
+    pub(in crate::workload) read: Box<dyn Fn(&Value) -> Invocation + Send + Sync>,
     /// Whether the contents of a key reflect all acknowledged writes, given what was noted.
     pub(in crate::workload) is_complete: fn(&Value, &BTreeSet<Value>) -> bool,
 }
@@ -40,7 +43,7 @@ impl ReadBack {
     /// Reads back collections, which must include the tracked elements.
     pub(in crate::workload) fn new(
         track: fn(&mut Expected, &Op),
-        read: impl Fn(&Value) -> Invocation + Send + 'static,
+        read: impl Fn(&Value) -> Invocation + Send + Sync + 'static,
     ) -> Self {
         Self { track: Arc::new(track), read: Box::new(read), is_complete: includes }
     }
@@ -57,9 +60,8 @@ pub(in crate::workload) fn includes(contents: &Value, expected: &BTreeSet<Value>
     expected.iter().all(|element| seen.contains(element))
 }
 
-pub(super) struct FinalReads {
+pub(super) struct Rounds {
     notes: Notes,
-    read_back: ReadBack,
     stage: Stage,
     /// The keys that are still being read.
     keys: Vec<Key>,
@@ -115,12 +117,11 @@ impl Key {
     }
 }
 
-impl FinalReads {
-    pub(super) fn new(notes: Notes, read_back: ReadBack) -> Self {
+impl Rounds {
+    pub(super) fn new(notes: Notes) -> Self {
         Self {
             readers: vec![Reader::default(); notes.nodes],
             notes,
-            read_back,
             stage: Stage::NotBegun,
             keys: Vec::new(),
             in_flight: BTreeMap::new(),
@@ -134,7 +135,7 @@ impl FinalReads {
         for (node, reader) in self.readers.iter_mut().enumerate() {
             reader.is_given_up = !threads.contains(&node);
         }
-        let expected = std::mem::take(&mut self.notes.seen().expected);
+        let expected = self.notes.seen().expected.clone();
         let answers = vec![None; self.readers.len()];
         self.keys = (expected.into_iter().rev().enumerate())
             .filter(|(age, (_, expected))| *age < RECENT_KEYS || !expected.is_empty())
@@ -198,7 +199,7 @@ impl FinalReads {
             found => {
                 let contents = found.map(|found| found.contents).unwrap_or_default();
                 let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&contents);
-                let is_complete = (self.read_back.is_complete)(&contents, &key.expected);
+                let is_complete = (self.notes.read_back.is_complete)(&contents, &key.expected);
                 let answer = Answer { hash, is_complete, is_withdrawn: false };
                 key.answers[node] = Some(answer);
                 key.given.insert((node, hash))
@@ -231,7 +232,7 @@ impl FinalReads {
     }
 }
 
-impl Generator for FinalReads {
+impl Generator for Rounds {
     fn next(&mut self, cx: &Context<'_>, _rng: &mut ChaCha8Rng) -> Next {
         while self.in_flight.is_empty() && self.readers.iter().all(|r| r.queue.is_empty()) {
             match self.stage {
@@ -240,13 +241,15 @@ impl Generator for FinalReads {
                 Stage::Closing => return Next::Done,
             }
         }
-        for &thread in cx.free {
+        for &thread in
+            cx.free.iter().filter(|&&thread| thread < READERS_PER_NODE * self.notes.nodes)
+        {
             let reader = &mut self.readers[thread % self.notes.nodes];
             if reader.idle_until <= cx.time
                 && let Some(index) = reader.queue.pop_front()
             {
                 self.in_flight.insert(thread, index);
-                let op = (self.read_back.read)(&self.keys[index].key);
+                let op = (self.notes.read_back.read)(&self.keys[index].key);
                 return Next::Op { op, thread };
             }
         }
@@ -264,4 +267,9 @@ impl Generator for FinalReads {
             }
         }
     }
+}
+
+/// Returns the pause before the next attempt, after `waited` nanoseconds without success.
+fn backoff(waited: u64) -> u64 {
+    (waited / 3).clamp(10 * MS, 2000 * MS)
 }

@@ -1,0 +1,119 @@
+//! Plays again what a trial could not judge. [`deposed_analysis::validation`] decides what follows from that.
+//!
+//! A stall of progress is a violation only if it recurs, and a walk rarely does the same twice. So a single stall is
+//! played again too.
+
+use std::time::Duration;
+
+use deposed_analysis::validation::open_gaps;
+
+use super::Search;
+use crate::shrink::TrialConfig;
+use crate::validate::trial::{End, Purpose, Record, Trial};
+
+/// The number of times that the experiments before something odd are played again, and those before a stall.
+const ODDITY_ROUNDS: usize = 3;
+const STALL_ROUNDS: usize = 8;
+
+/// The most replays of one trial. A further one is made only if the earlier ones had too few rounds.
+const REPLAYS_MAX: usize = 2;
+
+/// The longest chain of replays, each of which saw something else that was odd.
+const DEPTH_MAX: usize = 2;
+
+impl Search<'_> {
+    /// The next replay. What keeps the verdict open comes before stalls.
+    pub(super) fn replay(&self, most: Duration) -> Option<Trial> {
+        let open = || self.records.iter().filter(|record| self.may_replay(record));
+        let mut trial = open()
+            .find_map(|record| self.of_gaps(record))
+            .or_else(|| open().find_map(|record| self.of_stall(record)))?;
+        trial.config.time = Duration::from_secs(trial.config.time.min(most).as_secs());
+        trial.estimate = trial.estimate.min(most);
+        Some(trial)
+    }
+
+    fn replays_of(&self, record: &Record) -> impl Iterator<Item = &Record> + Clone {
+        let number = record.number;
+        self.records.iter().filter(move |other| {
+            other.replay_of() == Some(number) && other.end() != Some(&End::CutOff)
+        })
+    }
+
+    fn original_of(&self, record: &Record) -> Option<&Record> {
+        self.records.iter().find(|other| Some(other.number) == record.replay_of())
+    }
+
+    fn may_replay(&self, record: &Record) -> bool {
+        let replays = self.replays_of(record);
+        let depth =
+            std::iter::successors(self.original_of(record), |other| self.original_of(other))
+                .count();
+        record.checked_run().is_some()
+            && depth < DEPTH_MAX
+            && replays.clone().count() < REPLAYS_MAX
+            && replays.clone().all(|replay| replay.outcome.is_some())
+    }
+
+    fn of_gaps(&self, record: &Record) -> Option<Trial> {
+        let purpose = Purpose::Replay { trial: record.number };
+        let replays =
+            Vec::from_iter(self.replays_of(record).filter(|replay| replay.checked_run().is_some()));
+        if record.was_starved() {
+            let mut trial = Trial { purpose, is_alone: true, ..record.trial.clone() };
+            trial.config.rate = trial.config.rate.map(|rate| (rate / 2.0).ceil());
+            return replays.is_empty().then_some(trial);
+        }
+        // What has recurred is a doubt, however often it is played.
+        let original = self.original_of(record).filter(|original| !original.was_starved());
+        let others = replays.iter().copied().chain(original);
+        let seen =
+            Vec::from_iter(others.filter_map(Record::checked_run).flat_map(|run| &run.unjudged));
+        let gaps = open_gaps(record.checked_run()?)
+            .filter(|gap| seen.iter().all(|other| other.guarantee != gap.guarantee));
+        let times = Vec::from_iter(gaps.map(|gap| gap.at_ms));
+        let rounds: usize = replays.iter().map(|replay| replay.rounds_played()).sum();
+        if times.is_empty() || rounds >= ODDITY_ROUNDS {
+            return None;
+        }
+        let times: Option<Vec<u64>> = times.into_iter().collect();
+        let around = times.and_then(|times| repetition(record, &times, ODDITY_ROUNDS));
+        let whole = || Trial { purpose, credits: Vec::new(), ..record.trial.clone() };
+        // Alone, the machine's load is no explanation for what the replay sees.
+        Some(Trial { is_alone: true, goes_on: true, ..around.unwrap_or_else(whole) })
+    }
+
+    fn of_stall(&self, record: &Record) -> Option<Trial> {
+        let has_searched = matches!(
+            record.trial.purpose,
+            Purpose::Baseline
+                | Purpose::Challenges
+                | Purpose::CrashPoints
+                | Purpose::Walk
+                | Purpose::Storms
+        );
+        if !has_searched
+            || record.violations().next().is_some()
+            || self.replays_of(record).next().is_some()
+        {
+            return None;
+        }
+        repetition(record, &[record.checked_run()?.single_stall_ms?], STALL_ROUNDS)
+    }
+}
+
+/// Returns a trial that repeats the experiments at some times in milliseconds, together with the one before them.
+fn repetition(record: &Record, times: &[u64], rounds: usize) -> Option<Trial> {
+    let played = record.played()?;
+    let first = played.experiment_at(*times.iter().min()?).saturating_sub(1);
+    let last = played.experiment_at(*times.iter().max()?);
+    let own = played.run.experiments.iter().filter(|own| (first..=last).contains(&own.experiment));
+    let took_ns: u64 = own.filter_map(|own| Some(own.ended_ns?.saturating_sub(own.began_ns))).sum();
+    let estimate = Duration::from_nanos(took_ns) * rounds as u32;
+    let mut config = TrialConfig {
+        time: (estimate * 2).max(record.trial.config.time),
+        ..record.trial.config.clone()
+    };
+    config.faults.scenario = Some(played.within(first..last + 1, None)?.repeated(rounds)?);
+    Some(Trial::new(Purpose::Replay { trial: record.number }, config, estimate))
+}
