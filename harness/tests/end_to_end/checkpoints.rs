@@ -132,6 +132,15 @@ fn a_loss_is_read_back_before_the_kill_that_would_excuse_it() {
 }
 
 #[test]
+fn a_store_that_cannot_restart_has_no_final_reads_to_cut_off() {
+    let sandbox = Sandbox::new();
+    crate::toy::write_store(&sandbox, "test ! -e /run/booted || exit 1; touch /run/booted", "");
+    sandbox.run("run toy --faults kill --time 4s").exits(1).prints(&["1 failed restart"]);
+    let gaps = sandbox.json("results.json")["gaps"].to_string();
+    assert!(!gaps.contains("final reads"), "{gaps}");
+}
+
+#[test]
 fn a_start_goes_on_while_its_process_lives() {
     let sandbox = Sandbox::new();
     crate::toy::write_store(&sandbox, "if test -e started; then sleep 6; fi; touch started", "");

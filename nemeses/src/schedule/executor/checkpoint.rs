@@ -124,7 +124,8 @@ impl<'a> Checker<'a> {
         } else {
             self.prove(proof, false).await?
         };
-        Ok(attempt.has_served)
+        // With every node down, there was nothing to cut off. The checkpoint says why.
+        Ok(attempt.has_served || self.nodes_up().is_empty())
     }
 
     /// Reads everything back if one of some faults may end the promise of durability, so that it excuses no
