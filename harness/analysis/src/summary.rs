@@ -101,7 +101,7 @@ impl RunSummary {
             unjudged: results.unjudged.clone(),
             stalls: stalls().map(Stall::describe).collect(),
             single_stall_ms: single_stall.map(|stall| stall.from_ns / 1_000_000),
-            experiments: results.experiments.clone(),
+            experiments: experiments_begun(&results.experiments, &results.injections),
             injections: results.injections.clone(),
             unsupported: results.unsupported.clone(),
             ..Self::measuring(&results.metrics)
@@ -190,4 +190,16 @@ impl RunSummary {
     pub fn versions(&self) -> impl Iterator<Item = &str> {
         self.version.iter().chain(&self.upgraded_to).map(String::as_str)
     }
+}
+
+/// Returns the experiments of a run. A fault in the first start belongs to the first experiment, which has no record if
+/// that fault ended the setup. It has begun all the same, or else its finding would seem to need no fault.
+fn experiments_begun(
+    recorded: &[ExperimentRecord],
+    injections: &[Injected],
+) -> Vec<ExperimentRecord> {
+    if recorded.is_empty() && injections.iter().any(|injection| injection.hit.is_some()) {
+        return vec![ExperimentRecord::default()];
+    }
+    recorded.to_vec()
 }

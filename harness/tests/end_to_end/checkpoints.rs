@@ -1,5 +1,6 @@
 //! Checkpoints and repairs, on a store that does not get over a pause.
 
+use deposed_analysis::RunSummary;
 use serde_json::{Value, json};
 
 use crate::sandbox::{Finished, Sandbox};
@@ -138,6 +139,19 @@ fn a_store_that_cannot_restart_has_no_final_reads_to_cut_off() {
     sandbox.run("run toy --faults kill --time 4s").exits(1).prints(&["1 failed restart"]);
     let gaps = sandbox.json("results.json")["gaps"].to_string();
     assert!(!gaps.contains("final reads"), "{gaps}");
+}
+
+/// A validation finds a finding's faults, and the rows that it has played, through the experiments of the summary.
+#[test]
+fn a_fault_that_ends_the_setup_belongs_to_the_first_experiment() {
+    let sandbox = Sandbox::new();
+    let start = "lock=/var/lib/deposed/toy/lock; test ! -e $lock || exit 1; exec touch $lock";
+    crate::toy::write_store(&sandbox, start, "");
+    sandbox.write("first.toml", "steps = [{ inject = 'kill:first-start after create lock' }]");
+    sandbox.run("run toy --scenario first.toml").exits(1).prints(&["1 failed restart"]);
+    let summary = RunSummary::of(&serde_json::from_value(sandbox.json("results.json")).unwrap());
+    let [first] = &summary.experiments[..] else { panic!("{:?}", summary.experiments) };
+    assert!(!first.is_finished());
 }
 
 #[test]
