@@ -460,7 +460,11 @@ fn the_baseline_follows_the_timers_and_is_shared_by_the_workers() {
     let mut records = Vec::new();
     let earlier = &Coverage::default();
     let budget = slow.budget();
-    for number in 1..=store.groups().len() + 6 {
+    let others = |records: &[Record]| {
+        records.iter().filter(|record| record.trial.purpose != Purpose::Challenges).count()
+    };
+    while others(&records) < store.groups().len() + 2 {
+        let number = records.len() + 1;
         let store = &store;
         let remaining = budget;
         let search =
