@@ -22,7 +22,7 @@ use crate::{AgentError, Process, Result};
 
 /// The signal after which the waits that are under way are converted again. SIGTERM ends the tracer.
 pub(super) const CLOCKS_CHANGED: Signal = Signal::SIGUSR1;
-/// The number of events after which a busy tracer looks for those signals.
+/// The number of events after which a busy tracer gives every thread a turn, and looks for those signals.
 const BATCH: usize = 64;
 
 pub(super) struct Tracer {
@@ -158,8 +158,21 @@ impl Tracer {
                 Err(error) => return Err(error),
             }
         }
+        self.give_each_a_turn();
         raise(Signal::SIGCHLD)?;
         Ok(true)
+    }
+
+    /// Handles one event of each thread that has any.
+    ///
+    /// The kernel reports the thread that was attached last first. So while the newer threads keep the tracer busy, an
+    /// older one would never run, and the store would be blamed for that.
+    fn give_each_a_turn(&mut self) {
+        for tid in Vec::from_iter(self.threads.keys().copied()) {
+            if let Some(event) = ptrace::pending_event_of(tid) {
+                let _ = self.handle(tid, event);
+            }
+        }
     }
 
     fn handle(&mut self, tid: Tid, event: Event) -> io::Result<()> {

@@ -201,7 +201,7 @@ pub(crate) fn listen(tid: Tid) -> io::Result<()> {
 /// The event is reported again until the thread is resumed or [`consume`] is called. That way the
 /// kernel still delivers a pending signal if the tracer is killed.
 pub(crate) fn next_event() -> io::Result<Option<(Tid, Event)>> {
-    match event(0) {
+    match event(None, 0) {
         Err(error) if error.raw_os_error() == Some(libc::ECHILD) => Ok(None),
         result => result,
     }
@@ -209,15 +209,21 @@ pub(crate) fn next_event() -> io::Result<Option<(Tid, Event)>> {
 
 /// Like [`next_event`], but returns `None` rather than wait, and fails with `ECHILD` if there are no threads.
 pub(crate) fn pending_event() -> io::Result<Option<(Tid, Event)>> {
-    event(libc::WNOHANG)
+    event(None, libc::WNOHANG)
 }
 
-fn event(flags: i32) -> io::Result<Option<(Tid, Event)>> {
+/// Returns the pending event of one thread, if it has any.
+pub(crate) fn pending_event_of(tid: Tid) -> Option<Event> {
+    Some(event(Some(tid), libc::WNOHANG).ok()??.1)
+}
+
+fn event(of: Option<Tid>, flags: i32) -> io::Result<Option<(Tid, Event)>> {
+    let (selector, id) = of.map_or((libc::P_ALL, 0), |tid| (libc::P_PID, tid.cast_unsigned()));
     // SAFETY: the structure consists of plain numbers, for which zero is a value.
     let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
     let flags = flags | libc::WEXITED | libc::WNOWAIT | libc::__WALL | libc::__WNOTHREAD;
     // SAFETY: `info` outlives the call.
-    while unsafe { libc::waitid(libc::P_ALL, 0, &raw mut info, flags) } == -1 {
+    while unsafe { libc::waitid(selector, id, &raw mut info, flags) } == -1 {
         let error = io::Error::last_os_error();
         if error.kind() != io::ErrorKind::Interrupted {
             return Err(error);

@@ -163,6 +163,20 @@ fn busy_threads_and_signal_handlers_survive_patching() {
 }
 
 #[test]
+fn a_thread_runs_while_newer_ones_keep_the_tracer_busy() {
+    let mut node = Node::new();
+    let mut store = Store::wall("calls=16");
+    store.keep_time(&mut node);
+    change_clocks(&mut node, jump(600));
+    for _ in 0..200 {
+        store.assert_ahead(600 * SECOND);
+    }
+    drop(store);
+    node.undo();
+    node.undo_as(TIMEKEEPER);
+}
+
+#[test]
 fn children_and_new_programs_have_the_same_clock_from_their_start() {
     let date = Store::new("while read -r _; do date +%s%N; done");
     for mut store in [Store::wall("fork"), date] {

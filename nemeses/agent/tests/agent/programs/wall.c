@@ -1,5 +1,6 @@
 // For each input line, prints the wall clock in nanoseconds from each C library function. With
-// `spin=N`, N threads and a 1 kHz signal handler read the clock continuously. With `fork`, a child
+// `spin=N`, N threads and a 1 kHz signal handler read the clock continuously. With `calls=N`, N
+// threads make system calls continuously, and the program ends after a minute. With `fork`, a child
 // prints.
 #include <pthread.h>
 #include <signal.h>
@@ -28,16 +29,26 @@ static void interrupted(int unused) {
     clock_gettime(CLOCK_REALTIME, &spec);
 }
 
+static void *call(void *unused) {
+    (void)unused;
+    for (;;)
+        getppid();
+}
+
+static void start_threads(int threads, void *(*work)(void *)) {
+    for (; threads > 0; threads--) {
+        pthread_t thread;
+        if (pthread_create(&thread, NULL, work, NULL) != 0)
+            exit(1);
+    }
+}
+
 static void spin_threads(int threads) {
     struct sigaction action = {.sa_handler = interrupted, .sa_flags = SA_RESTART};
     struct itimerval often = {{0, 1000}, {0, 1000}};
     sigaction(SIGALRM, &action, NULL);
     setitimer(ITIMER_REAL, &often, NULL);
-    for (; threads > 0; threads--) {
-        pthread_t thread;
-        if (pthread_create(&thread, NULL, spin, NULL) != 0)
-            exit(1);
-    }
+    start_threads(threads, spin);
 }
 
 static void print_time(void) {
@@ -56,6 +67,10 @@ int main(int argc, char **argv) {
     const char *mode = argc > 1 ? argv[1] : "";
     if (strncmp(mode, "spin=", 5) == 0)
         spin_threads(atoi(mode + 5));
+    if (strncmp(mode, "calls=", 6) == 0) {
+        alarm(60);
+        start_threads(atoi(mode + 6), call);
+    }
     for (int c; (c = getchar()) != EOF;) {
         if (c != '\n')
             continue;
