@@ -6,7 +6,7 @@ use std::time::Duration;
 use deposed_agent::claim::KeepStore;
 use deposed_agent::deployment::{
     ChangeRecord, DeploymentId, Directory, DirectoryKind, HostNames, ListLeftovers, RecordChange,
-    RemoveLeftover,
+    RegisterService, RemoveLeftover, ServiceAction, ServiceSpec, Step, Steps,
 };
 
 use crate::claim::claim_of;
@@ -74,6 +74,24 @@ fn nothing_is_deleted_through_a_mount() {
     machine.sh("umount /srv/data/below");
     machine.ask(&tear_down("a"));
     assert_eq!(machine.sh("cat /srv/theirs/file; ls /srv"), "keep\ngiven\ntheirs");
+}
+
+/// The parent of a service writes the file of its exits, which would keep that directory from being removed.
+#[test]
+fn a_teardown_waits_until_the_exit_of_a_service_is_recorded() {
+    let mut machine = machine();
+    let id = DeploymentId::new("slow-parent", "n1").service("main");
+    let spec = ServiceSpec {
+        log_file: "/srv/log".into(),
+        bootstrap: "echo $PPID >/srv/new; mv /srv/new /srv/parent; exec sleep 600".into(),
+        ..ServiceSpec::default()
+    };
+    machine.ask(&RegisterService { id: id.clone(), spec, upgraded: None });
+    machine.ask(&Steps(vec![Step::Service(id, ServiceAction::Bootstrap)]));
+    machine.sh("until test -e /srv/parent; do sleep 0.1; done; kill -STOP $(cat /srv/parent)
+                setsid -f sh -c 'sleep 1; touch /srv/resumed; kill -CONT $(cat /srv/parent)' >/dev/null 2>&1");
+    machine.ask(&tear_down("slow-parent"));
+    machine.sh("test -e /srv/resumed");
 }
 
 #[test]

@@ -33,6 +33,8 @@ pub(in crate::deployment) const MAIN: &str = "main";
 const REGISTRATION_TIME: Duration = Duration::from_secs(10);
 /// The longest time for which a tracer can hold up a start.
 const GATE_TIME: Duration = Duration::from_secs(10);
+/// The time that a parent gets to finish once its service has gone. It may have a core dump to move.
+const PARENT_TIME: Duration = Duration::from_secs(10);
 
 /// The occasions on which a service starts, each of which has its command.
 #[derive(Clone, Copy)]
@@ -98,6 +100,9 @@ pub(in crate::deployment) fn act_as_parent(service: &Service, start: &str) -> Re
     // The store must not inherit the watchdog's protection from the OOM killer.
     let _ = fs::write("/proc/self/oom_score_adj", "0");
     let failed = |error: io::Error| service.error("start", error);
+    // `await_parents` waits for this lock, which ends with the process.
+    let presence = File::create(service.run_file("parents")).map_err(failed)?;
+    presence.lock_shared().map_err(failed)?;
     let mut command = agent(service, MAIN, start)?;
     let (output, copier) = open_output(service).map_err(failed)?;
     command.stdout(output.try_clone().map_err(failed)?).stderr(output);
@@ -113,6 +118,13 @@ pub(in crate::deployment) fn act_as_parent(service: &Service, start: &str) -> Re
         if status.is_program_error() { core_dumps::move_out_of_data(service) } else { Ok(()) };
     let _ = copier.map(std::thread::JoinHandle::join);
     moved
+}
+
+/// Waits until the parents of a service that has gone have ended. They write into its directories until then.
+pub(super) fn await_parents(service: &Service) {
+    if let Ok(presence) = File::open(service.run_file("parents")) {
+        wait_until(PARENT_TIME, || presence.try_lock().is_ok());
+    }
 }
 
 /// Opens the service's standard output. Images are written for a pipe: on a file, `echo >/dev/stderr`

@@ -239,6 +239,7 @@ impl Service {
             return unit.release();
         }
         self.shut_down()?;
+        launch::await_parents(self);
         launch::remove_cgroup(self)
     }
 
