@@ -218,7 +218,6 @@ impl Interpreter {
             unacknowledged: Vec::new(),
             time_limit: nanos(spec.time_limit),
             heal_limit: nanos(spec.heal_limit),
-
             stats: Stats::new(now),
             takeovers: Takeovers::default(),
             focus: Vec::new(),
@@ -250,7 +249,6 @@ impl Interpreter {
         self.report_progress();
         let outcome = WorkloadSummary {
             ended: self.failure.unwrap_or(ended),
-
             executor: self.tasks.executor_end(),
             record_error: self.recorder.finish().err().map(|error| error.to_string()),
             interrupts: self.interrupt.level() as u8,

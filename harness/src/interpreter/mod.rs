@@ -81,7 +81,6 @@ pub struct RunSpec {
     pub concurrency: usize,
     /// Total operations per second in the main phase. `None` means unthrottled.
     pub rate: Option<f64>,
-
     /// Time after which an operation counts as indeterminate.
     pub op_timeout: Duration,
     /// The longest time for which one operation on each node goes on waiting while a fault lasts.
@@ -98,7 +97,6 @@ pub struct RunSpec {
     pub recovery_time: Duration,
     /// Time for which replicas at rest may disagree.
     pub convergence_time: Duration,
-
     /// Ends the main phase early once it is set. The other phases follow as usual.
     pub cut_short: Arc<AtomicBool>,
     /// Random seed for the generators.

@@ -470,7 +470,6 @@ impl Runner<'_> {
             nodes,
             concurrency,
             rate: plan.load.rate,
-
             op_timeout: plan.limits.op_timeout,
             patience: plan.limits.patience,
             start_limit: RunSpec::START_LIMIT,
@@ -479,7 +478,6 @@ impl Runner<'_> {
             heal_limit: RunSpec::HEAL_LIMIT + boot_time + checkpoint_time,
             recovery_time: limits.recovery_time(),
             convergence_time: limits.convergence_time(),
-
             cut_short: Arc::clone(&self.violated),
             seed: plan.seed,
         };

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_analysis::validation::Injected;
-
 use deposed_core::scenario::{Experiment, ExperimentRecord};
 use deposed_core::{CrashPoint, Effect, PointCall};
 use serde::{Deserialize, Serialize};

@@ -3,6 +3,9 @@
 use std::future::pending;
 use std::time::{Duration, Instant};
 
+use anyhow::anyhow;
+use deposed_analysis::Ending;
+
 use super::admission::{Admission, CpuTimes};
 use super::controls::ControlResults;
 use super::dir::ValidationDir;
@@ -16,9 +19,6 @@ use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::{self, Consent, Reports, Test};
 use crate::run_dir::RunDir;
 use crate::runner::{Conformance, ConformanceScope, check_conformance, run};
-use anyhow::anyhow;
-use deposed_analysis::Ending;
-
 use crate::{Failure, Registry};
 
 /// After this many failed trials in a row, the nodes themselves are taken to be broken.
@@ -178,11 +178,13 @@ impl Worker<'_> {
         };
         let tally = Tally::new(dir.controls_counts_path());
         let events = &tally.listener(self.events.clone());
+        let controls =
+            check_conformance(&test, ConformanceScope::Controls, nodes, events, &own_interrupt);
         let conformance = tokio::select! {
-        never = tally.publish(|| ()) => never,
-                    result = check_conformance(&test, ConformanceScope::Controls, nodes, events, &own_interrupt) => result?,
-                    never = stop => never,
-                };
+            never = tally.publish(|| ()) => never,
+            result = controls => result?,
+            never = stop => never,
+        };
         Ok((own_interrupt.level() == InterruptLevel::None).then_some(conformance))
     }
 

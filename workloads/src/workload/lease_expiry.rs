@@ -14,7 +14,6 @@ use serde_json::json;
 
 use super::definition::Property::{Keyed, LongestTimer, NeedsFreshReads};
 use super::definition::{Definition, MS, int_field, key_and_payload, option, read};
-
 use super::per_thread::{PerThread, Script};
 
 const LEASE_MS: WorkloadOption = option("lease-ms", 3000, 1, "Requested length of a lease");

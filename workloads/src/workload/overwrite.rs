@@ -52,7 +52,6 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let objects = options.get(OBJECTS) as i64;
     let reads = options.get(READS);
     let mut used = 1;
-
     let main = from_fn(move |_, rng| {
         used += i64::from(rng.random_ratio(1, OPS_PER_KEY));
         let number = (used - distance(rng, used.min(objects))) % objects;

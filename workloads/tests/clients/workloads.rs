@@ -399,7 +399,6 @@ async fn the_final_reads_go_through_every_node_without_waiting() {
             });
             let finals = final_phase(&ops);
             let ok = || finals.iter().filter(|op| op.kind == OpType::Ok);
-
             let nodes: BTreeSet<_> = ok().map(|op| op.process.client_id().unwrap().0 % 3).collect();
             let has_data = !matches!(name, "lock" | "external-calls");
             assert_eq!(nodes.len(), if has_data { serving } else { 0 }, "{name}");

@@ -12,11 +12,9 @@ pub(super) struct Calls<'a> {
     pub(super) plan: &'a Plan,
     pub(super) record: &'a RunRecord,
     pub(super) history: &'a History,
-
     pub(super) excuses: Excuses,
     /// The periods in which deposed itself did not run, disjoint and in order.
     pub(super) stalls: Vec<Interval>,
-
     /// The time at which the final phase began.
     pub(super) final_start: u64,
     pub(super) load: &'a [Call],

@@ -40,7 +40,7 @@ pub struct Recovery {
 pub struct RecoveryResult {
     /// The part of the store.
     pub subject: Subject,
-    /// What became of it.
+    /// Whether that part has recovered.
     pub state: RecoveryState,
 }
 

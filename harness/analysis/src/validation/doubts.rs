@@ -1,4 +1,4 @@
-//! What becomes of the things that a trial could not judge.
+//! Decides from its replays which gaps of a trial remain doubts.
 //!
 //! | The trial | Its replays | Result |
 //! |---|---|---|

@@ -1,6 +1,6 @@
 //! Chooses the next trial from the trials so far.
 //!
-//! What a trial could not judge is [played again](replays) at once. Otherwise the [baseline] comes first, and takes
+//! A trial that leaves a doubt is [played again](replays) at once. Otherwise the [baseline] comes first, and takes
 //! turns with the [challenges] by the faults that matter most. After them, each [kind](Kind) of trial gets its
 //! [share](SHARES) of the time. Near the end of the budget, the reduction of findings comes first.
 //!
@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use deposed_analysis::validation::{CellResult, Column};
 use deposed_checkers::{Guarantee, Verdict};
-
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};

@@ -331,7 +331,6 @@ impl<'a> Scene<'a> {
             Guarantee::ZombieFencing => {
                 "use at least three clients; they must report a fenced commit as `stale-token`"
             }
-
             _ => "see the errors of its operations, or raise --time or --rate",
         }
     }
