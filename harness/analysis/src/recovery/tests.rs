@@ -1,4 +1,4 @@
-use deposed_checkers::{Budget, Guarantee, Verdict};
+use deposed_checkers::{Analysis, Budget, Guarantee, Undecided, Verdict};
 use deposed_core::Node;
 use deposed_core::scenario::{
     Attempt, ExperimentEvent, ExperimentPart, ReadBackOccasion, Repair, Shortfall,
@@ -104,6 +104,21 @@ fn a_store_that_ends_out_of_service_is_not_valid_whatever_excuses_that() {
     let attempt = attempt(None, &[Shortfall::new(Duty::Run { node: "n2".into() }, "no process")]);
     let history = ending_with(HEALED, [ExperimentEvent::CheckedLast { attempt }]);
     assert_eq!(gaps(&record(0.5), &history), [(Some(Guarantee::Recovery), GapCause::Store)]);
+}
+
+/// A doubt without a time would concern every fault of the run.
+#[test]
+fn a_check_that_lacks_the_reads_of_a_store_that_stayed_down_is_dated_by_that() {
+    let attempt = attempt(None, &[Shortfall::new(Duty::Run { node: "n2".into() }, "no process")]);
+    let history = &ending_with(HEALED, [ExperimentEvent::CheckedLast { attempt }]);
+    let unread = vec![Undecided::whole(history, "no final read")];
+    let analysis = Analysis::from_findings("set-full", "", Vec::new(), unread);
+    let checks = &[Check { analysis, elapsed_ms: 0 }];
+    let run =
+        Run { plan: &three_nodes(), record: &record(0.5), history, crashes: &NO_CRASHES, checks };
+    let doubts = Assessment::new(run).unjudged();
+    assert!(doubts.iter().any(|doubt| doubt.reason.contains("no final read")), "{doubts:?}");
+    assert!(doubts.iter().all(|doubt| doubt.at_ms.is_some()), "{doubts:?}");
 }
 
 /// Returns a history whose final reads fail with an error, and perhaps again after a restart.

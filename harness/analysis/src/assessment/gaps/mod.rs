@@ -13,6 +13,7 @@ mod recovery;
 mod stalls;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_core::scenario::Attempt;
 use deposed_history::Injection;
 
 use crate::{Assessment, Gap, GapCause, Impact, Run};
@@ -86,11 +87,14 @@ impl Assessment<'_> {
             GapCause::Records | GapCause::TooLittleTested => false,
         };
         let mut open = Vec::from_iter(self.gaps.iter().filter(casts_doubt).cloned());
+        // What could not be read from a store that stayed down concerns the faults that brought it down.
+        let down_at = self.last_attempt().filter(Attempt::needs_repair).map(|last| last.ended_ns);
         for check in self.analyses().filter(|_| !was_cut_short) {
             // The earliest part concerns the most guarantees.
             let parts = check.undecided.iter().filter(|part| !part.is_vacuous());
             let Some(part) = parts.min_by_key(|part| part.window.1) else { continue };
             let gap = Gap::new(format!("not decided by {}: {}", check.checker, part.reason));
+            let gap = Gap { at_ms: down_at.map(|time_ns| time_ns / 1_000_000), ..gap };
             let waived =
                 self.waivers.at(self.run.history.get(part.window.1).map_or(0, |op| op.time()));
             let of_workload = self.run.plan.workload.guarantees_of(check.workload.as_deref());
