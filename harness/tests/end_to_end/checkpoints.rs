@@ -165,6 +165,14 @@ fn a_start_goes_on_while_its_process_lives() {
 }
 
 #[test]
+fn a_start_that_the_end_of_the_run_overtakes_gets_its_time() {
+    let sandbox = Sandbox::new();
+    crate::toy::write_store(&sandbox, "if test -e started; then sleep 30; fi; touch started", "");
+    let scenario = json!({ "steps": [{ "wait": "writes:10" }, { "inject": "kill:n1" }, { "heal": "kill:n1" }] });
+    sandbox.run(&format!("run toy --scenario {scenario} --time 4s")).prints(&["n1 is ready"]);
+}
+
+#[test]
 fn a_store_that_serves_nothing_ends_its_validation_with_the_error() {
     let sandbox = Sandbox::new();
     crate::toy::write_store(

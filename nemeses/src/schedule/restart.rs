@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::locks::TargetLocks;
 use crate::Result;
 
-/// The time for which readiness is still awaited after the workload has ended.
+/// The least time for which readiness is still awaited after the workload has ended.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// The number of times that a service gets its `ready.within`, as long as its process lives.
 const START_WAITS: u32 = 4;
@@ -84,11 +84,15 @@ pub(super) async fn restart(
             sleep(TAKEOVER_POLL_INTERVAL).await;
         }
     };
+    // A start that the end of the run overtakes still gets the time that the description allows it.
+    let services = cx.remote(node).map(|remote| cx.system.services(remote.node()));
+    let allowed: Duration = services.iter().flatten().map(|service| service.ready_timeout).sum();
+    let grace = allowed.max(GRACE_PERIOD);
     tokio::select! {
         biased;
         () = taken_over => Restart::TakenOver,
         outcome = attempts => outcome,
-        () = async { stop.wait().await; sleep(GRACE_PERIOD).await } => Restart::Undecided,
+        () = async { stop.wait().await; sleep(grace).await } => Restart::Undecided,
     }
 }
 
