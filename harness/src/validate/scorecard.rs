@@ -123,7 +123,11 @@ impl Validation<'_> {
             impact: finding.impact(self.store),
             takes: finding.faults_needed(self.store),
             symptoms,
-            occurrence: record.outcome.iter().map(|outcome| outcome.run.title.clone()).collect(),
+            occurrence: record
+                .outcome
+                .iter()
+                .map(|outcome| example(finding.main, &outcome.run))
+                .collect(),
             first_trial: finding.key().trial,
             position_in_trial: finding.key().position,
             found_after_seconds: found_after.unwrap_or_default().as_secs(),
@@ -366,6 +370,15 @@ fn steps_that_show(finding: &FindingGroup<'_>, record: &Record) -> Option<Scenar
     // A trial of the search has many experiments, of which only the one around the violation matters.
     let violation = violation.unwrap_or(finding.main);
     played.within(played.experiments_around(violation, 0), Some(violation))
+}
+
+/// Returns the title of a run that shows a finding. It names only the run's worst anomaly, which may be another.
+fn example(found: &FindingRecord, run: &RunSummary) -> String {
+    let anomaly = &found.signature.anomaly;
+    if run.findings.first().is_none_or(|worst| worst.signature.anomaly == *anomaly) {
+        return run.title.clone();
+    }
+    format!("{anomaly}, beside this in the same trial: {}", run.title)
 }
 
 /// Returns each item once, in the order of first appearance.
