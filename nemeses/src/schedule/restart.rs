@@ -10,12 +10,12 @@ use tokio::time::sleep;
 use super::locks::TargetLocks;
 use crate::Result;
 
-/// The least time for which readiness is still awaited after the workload has ended.
+/// The time that a start gets besides its waits once the workload has ended, in which the other faults are healed.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// The number of times that a service gets its `ready.within`, as long as its process lives.
 const START_WAITS: u32 = 4;
 
-const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The outcome of restarting the services of one node.
 pub(super) enum Restart {
@@ -39,13 +39,23 @@ pub(super) async fn restart(
     locks: &TargetLocks,
     mut stop: Stop,
 ) -> Restart {
+    // A store that waits for its operator lives on for ever, and the checkpoint calls one.
+    let waits_max = if cx.system.recovery_procedure().is_some() { 1 } else { START_WAITS };
     let attempts = async {
         let mut excused = BTreeSet::new();
         let mut waits = 0;
         loop {
             let period = locks.quiet_period();
             let inherited = running_services(cx, node).await;
-            let started = start_services(cx, node).await;
+            // A wait that a fault has spoiled proves nothing, so the one that counts begins as soon as it can.
+            let calmed = async {
+                while locks.quiet_period().is_none_or(|now| Some(now) == period) {
+                    sleep(LOCK_POLL_INTERVAL).await;
+                }
+            };
+            let Some(started) = start_services(cx, node, calmed).await.transpose() else {
+                continue;
+            };
             if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
                 && period.is_some()
                 && inherited.contains(service)
@@ -55,11 +65,9 @@ pub(super) async fn restart(
                 tracing::info!(node, service, "a process from the time of the fault has exited");
                 continue;
             }
-            // A store that waits for its operator lives on for ever, and the checkpoint calls one.
             if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
                 && period.is_some()
-                && waits + 1 < START_WAITS
-                && cx.system.recovery_procedure().is_none()
+                && waits + 1 < waits_max
                 && running_services(cx, node).await.contains(service)
             {
                 tracing::info!(node, service, "the service is still starting");
@@ -81,13 +89,13 @@ pub(super) async fn restart(
     };
     let taken_over = async {
         while !locks.hand_over_restart(node) {
-            sleep(TAKEOVER_POLL_INTERVAL).await;
+            sleep(LOCK_POLL_INTERVAL).await;
         }
     };
-    // A start that the end of the run overtakes still gets the time that the description allows it.
+    // A start that the end of the run overtakes gets as long as any other.
     let services = cx.remote(node).map(|remote| cx.system.services(remote.node()));
     let allowed: Duration = services.iter().flatten().map(|service| service.ready_timeout).sum();
-    let grace = allowed.max(GRACE_PERIOD);
+    let grace = allowed * waits_max + GRACE_PERIOD;
     tokio::select! {
         biased;
         () = taken_over => Restart::TakenOver,
@@ -108,13 +116,22 @@ async fn running_services(cx: &FaultContext, node: &str) -> BTreeSet<String> {
     running
 }
 
-async fn start_services(cx: &FaultContext, node: &str) -> Result<()> {
+/// Starts each service once the one before is ready. Returns `None` if `cancelled` ends a wait for that.
+async fn start_services(
+    cx: &FaultContext,
+    node: &str,
+    cancelled: impl Future<Output = ()>,
+) -> Result<Option<()>> {
+    tokio::pin!(cancelled);
     let remote = &**cx.remote(node)?;
     let mut services = cx.system.services(remote.node());
     services.sort_by_key(|service| service.stage);
     for service in &services {
         service.control(remote, ServiceAction::Start).await?;
-        cx.system.service_ready(remote, service).await?;
+        tokio::select! {
+            ready = cx.system.service_ready(remote, service) => ready?,
+            () = &mut cancelled => return Ok(None),
+        }
     }
-    Ok(())
+    Ok(Some(()))
 }
