@@ -62,20 +62,29 @@ pub struct Undecided {
     /// A partial result, such as the length of a prefix that is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<String>,
+    /// Whether nothing is amiss but that the reads which would tell are missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_reads: bool,
 }
 
 /// The prefix of the reason when nothing was tested.
 const VACUOUS: &str = "vacuous: ";
 
 impl Undecided {
+    /// Covers a window of a history, from its first position to its last.
+    pub fn new(window: (Position, Position), reason: impl Into<String>) -> Self {
+        Self { key: None, window, reason: reason.into(), known: None, lacks_reads: false }
+    }
+
     /// Covers a history from position `from` to its end.
     pub(crate) fn since(history: &History, from: Position, reason: impl Into<String>) -> Self {
-        Self {
-            key: None,
-            window: (from, history.last_position()),
-            reason: reason.into(),
-            known: None,
-        }
+        Self::new((from, history.last_position()), reason)
+    }
+
+    /// Says that reads at the end of the history would have decided it.
+    #[must_use]
+    pub fn for_lack_of_reads(self) -> Self {
+        Self { lacks_reads: true, ..self }
     }
 
     /// Covers a whole history.
@@ -104,7 +113,7 @@ impl Undecided {
         let succeeded = history.calls().iter().any(|call| call.outcome() == Outcome::Ok);
         match succeeded {
             true if history.header().is_prefix => Self::vacuous(history, missing),
-            true => Self::whole(history, missing),
+            true => Self::whole(history, missing).for_lack_of_reads(),
             false => Self::vacuous(history, "no operation succeeded"),
         }
     }

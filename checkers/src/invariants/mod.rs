@@ -88,12 +88,7 @@ fn classify(
     if analysis.anomalies.is_empty() {
         if others > 0 {
             let reason = format!("the budget ran out before {others} anomalies were verified");
-            analysis.undecided.push(Undecided {
-                key: None,
-                window: Default::default(),
-                reason,
-                known: None,
-            });
+            analysis.undecided.push(Undecided::new(Default::default(), reason));
         }
         analysis.verdict =
             if analysis.undecided.is_empty() { Verdict::Valid } else { Verdict::Unknown };

@@ -205,19 +205,18 @@ impl SetFull {
             );
             Some(Undecided::since(history, miss, reason))
         } else if stable + stale == 0 && anomalies.is_empty() {
-            Some(Undecided::untested(
-                history,
-                "no element was both acknowledged and read afterwards",
-            ))
+            let missing = "no element was both acknowledged and read afterwards";
+            Some(match figures.acknowledged_writes {
+                0 => Undecided::vacuous(history, missing),
+                _ => Undecided::untested(history, missing),
+            })
         } else if is_whole && unconfirmed > 0 {
             let elements = match unconfirmed_acknowledged {
                 0 => counted(unconfirmed, "element"),
                 count => counted(count, "acknowledged element"),
             };
-            Some(Undecided::whole(
-                history,
-                format!("{elements} may be lost: no final read succeeded"),
-            ))
+            let reason = format!("{elements} may be lost: no final read succeeded");
+            Some(Undecided::whole(history, reason).for_lack_of_reads())
         } else {
             None
         };

@@ -7,7 +7,7 @@
 
 use deposed_history::{Call, History, Outcome, Position, ValueRef};
 
-use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, untested, verify};
+use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
@@ -144,7 +144,7 @@ impl TotalQueue {
             let elements = counted(still_queued as usize, "acknowledged element");
             undecided.push(Undecided::whole(history, format!(
                 "{elements} never dequeued, but the queue was never found empty afterwards: end the test with a drain"
-            )));
+            )).for_lack_of_reads());
         }
         if let Some(enqueue) = unknowns.nil_enqueue {
             let op = history.op(enqueue);
@@ -154,7 +154,7 @@ impl TotalQueue {
             );
             undecided.push(Undecided::since(history, enqueue, reason));
         } else if anomalies.is_empty() && acknowledged == 0 {
-            undecided.extend(untested(history, "enqueue"));
+            undecided.push(Undecided::vacuous(history, "no enqueue succeeded"));
         }
         let repeated =
             elements.iter().filter(|(_, e)| e.unexpected() == 0 && e.dequeued > e.attempts);

@@ -279,5 +279,5 @@ fn undecided(history: &History, object: &Object, reached: Time, reason: String) 
         )
     });
     let key = object.key.as_ref().map(ToString::to_string);
-    Undecided { key, window: (from, object.last), reason, known }
+    Undecided { key, known, ..Undecided::new((from, object.last), reason) }
 }

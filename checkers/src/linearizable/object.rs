@@ -103,7 +103,7 @@ pub(crate) fn without_key(history: &History, keyless: &[CallId]) -> Option<Undec
         keyless.len(),
         history.op(first).index()
     );
-    Some(Undecided { key: None, window: (first, last), reason, known: None })
+    Some(Undecided::new((first, last), reason))
 }
 
 /// The key of the invocation, or else of the completion.

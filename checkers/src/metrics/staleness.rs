@@ -135,6 +135,7 @@ impl Totals {
                 ends.max().unwrap_or_default(),
             ),
             reason,
+            lacks_reads: false,
             known: None,
         });
     }

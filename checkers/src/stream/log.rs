@@ -142,5 +142,8 @@ pub(super) fn unseen(records: &Records<'_, '_>) -> Option<Undecided> {
         record.value,
         record.partition
     );
-    Some(Undecided::since(history, records.writer(first).call.invocation(), reason))
+    Some(
+        Undecided::since(history, records.writer(first).call.invocation(), reason)
+            .for_lack_of_reads(),
+    )
 }

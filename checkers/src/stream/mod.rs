@@ -94,7 +94,7 @@ impl Stream {
         );
         let mut undecided = Vec::from_iter(log::unseen(&records));
         if acknowledged == 0 && findings.is_empty() {
-            undecided.push(Undecided::untested(history, "no send succeeded"));
+            undecided.push(Undecided::vacuous(history, "no send succeeded"));
         }
         let analysis = Analysis::from_findings(self.name(), summary, Vec::new(), undecided);
         let mut analysis = findings.add_to(analysis, history, budget);

@@ -1,8 +1,10 @@
 //! Evidence that a run lacks.
 
 use std::fmt;
+use std::mem::discriminant;
 
 use deposed_checkers::Guarantee;
+use deposed_core::scenario::Duty;
 use serde::{Deserialize, Serialize};
 
 use crate::Impact;
@@ -28,6 +30,9 @@ pub struct Gap {
     /// The time at which it arose, in milliseconds since the start of the run, unless it concerns the whole run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_ms: Option<u64>,
+    /// The duty that the store did not meet, if that is the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duty: Option<Box<Duty>>,
 }
 
 /// The origin of a [`Gap`]. Every variant but the first three is a failure of deposed's own, which other runs
@@ -65,6 +70,7 @@ impl Gap {
             impact: Impact::Safety,
             error: None,
             at_ms: None,
+            duty: None,
         }
     }
 
@@ -85,6 +91,19 @@ impl Gap {
     #[must_use]
     pub fn at(self, time_ns: u64) -> Self {
         Self { at_ms: Some(time_ns / 1_000_000), ..self }
+    }
+
+    /// Declares the duty that the store did not meet.
+    #[must_use]
+    pub fn failing(self, duty: Duty) -> Self {
+        Self { duty: Some(Box::new(duty)), ..self }
+    }
+
+    /// Returns whether two gaps have the same symptom, on whichever nodes and keys.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let symptom =
+            |gap: &Self| (gap.guarantee, gap.cause, gap.duty.as_deref().map(discriminant));
+        symptom(self) == symptom(other)
     }
 
     /// Declares the cause.

@@ -25,6 +25,7 @@ mod nemesis;
 mod node;
 mod observed;
 pub mod plan;
+mod procedure;
 mod protection;
 mod records;
 pub mod recovery;
@@ -79,6 +80,7 @@ pub use nemesis::{
 };
 pub use node::Node;
 pub use observed::{Batch, CollectedLog, Death, MachineSample, Span};
+pub use procedure::{ProcedureOccasion, RecoveryProcedure};
 pub use rand_chacha::ChaCha8Rng;
 pub use records::{NodeClock, Records, RecordsError, WrongTime};
 pub use regions::Regions;
@@ -97,7 +99,7 @@ pub use store_build::{BuildChoice, StoreBuild};
 pub use storm::{ELECTIONS_FIGURE, STORM_FAULT, StormRule, elections_in};
 pub use system::{
     CustomFault, DEFAULT_FAILOVER_TIME, DeclaredEffect, FaultScripts, OpSet, Operation,
-    RecoveryProcedure, RunDefaults, System, SystemInfo, SystemSource,
+    RunDefaults, System, SystemInfo, SystemSource,
 };
 pub use target::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
 pub use upgrade::{Upgradable, UpgradePlan};

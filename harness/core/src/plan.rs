@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 pub use crate::limits::Limits;
 pub use crate::protection::Protection;
 use crate::{
-    FaultPlan, FaultSpec, Instrument, Node, Regions, StoreBuild, SystemSource, UpgradePlan,
-    Workload,
+    FaultPlan, FaultSpec, Instrument, Node, ProcedureOccasion, Regions, StoreBuild, SystemSource,
+    UpgradePlan, Workload,
 };
 
 /// The schema version of `plan.json` that this build writes.
@@ -125,6 +125,9 @@ pub struct SystemPlan {
     /// Derived: the kinds of fault that the store's manual rules out, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub declined_faults: BTreeMap<String, String>,
+    /// Derived: the occasions on which the store may need its `[recover]`. `None` stands for a lost majority.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recover_after: Option<Vec<ProcedureOccasion>>,
     /// The instruments that have failed their controls. Nothing that relies on one counts as a challenge.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub failed_instruments: BTreeSet<Instrument>,

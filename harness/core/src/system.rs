@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::service::lifecycle;
 use crate::{
-    ClientFactory, Cluster, Configuration, Node, NodeState, Primaries, ProbeError, Records, Remote,
-    Service, SystemError,
+    ClientFactory, Cluster, Configuration, Node, NodeState, Primaries, ProbeError, Records,
+    RecoveryProcedure, Remote, Service, SystemError,
 };
 
 /// The failover time of a system that declares none.
@@ -459,13 +459,4 @@ pub struct FaultScripts {
     pub heal: Option<String>,
     /// Succeeds if the fault is healed.
     pub verify_healed: Option<String>,
-}
-
-/// The procedure that a store's manual prescribes when the store does not recover by itself.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RecoveryProcedure {
-    /// The shell script for each replica, by name. They run one after another.
-    pub scripts: BTreeMap<String, String>,
-    /// The time limit of each script.
-    pub timeout: Duration,
 }

@@ -464,7 +464,10 @@ fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
 fn read_outcome(dir: &RunDir, end: &End) -> Option<Outcome> {
     let results = dir.results().ok()?;
     let run = RunSummary::of(&results);
+    // A failure of deposed's own does not take back what was odd before it.
+    let was_odd = matches!(end, End::Failed { .. }) && !run.unjudged.is_empty();
     let counts = results.verdict == Verdict::Invalid
+        || was_odd
         || run.complete && !matches!(end, End::NeverServed { .. });
     let end = if counts && !matches!(end, End::Unsupported { .. }) {
         End::Checked { verdict: verdict_of_trial(results.verdict, &run.gaps, &run.unjudged) }

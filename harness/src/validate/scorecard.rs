@@ -466,6 +466,7 @@ fn result<'a>(
     Some(TrialResult {
         number: record.number,
         verdict,
+        has_alternatives: store.has_alternatives(&record.trial.config.settings),
         was_alone: record.trial.is_alone,
         replay_of: record.replay_of(),
         rounds: record.replay_of().map_or(1, |_| record.rounds_played()),

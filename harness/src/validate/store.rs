@@ -286,6 +286,13 @@ impl Store {
         is_lone && self.clusters[0].replicas > 1
     }
 
+    /// Whether some settings give an option one of its alternatives.
+    pub(super) fn has_alternatives(&self, settings: &BTreeMap<String, String>) -> bool {
+        settings
+            .iter()
+            .any(|(name, value)| self.alternatives.get(name).is_some_and(|all| all.contains(value)))
+    }
+
     /// Whether a fault is an operation that only adds load.
     pub(super) fn is_bulk_load(&self, fault: &str) -> bool {
         let mut faults = self.clusters.iter().flat_map(|cluster| &cluster.faults);

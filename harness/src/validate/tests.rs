@@ -930,6 +930,19 @@ fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
 }
 
 #[test]
+fn a_stall_in_a_long_experiment_is_played_again_only_twice() {
+    let is_first = std::cell::Cell::new(true);
+    let records = simulate(0, |trial, outcome| {
+        if trial.purpose == Purpose::Baseline && is_first.take() {
+            outcome.run.single_stall_ms = Some(outcome.run.injections[0].begin_ms);
+            outcome.run.experiments[0].ended_ns = Some(200_000 * NS_PER_MS);
+        }
+    });
+    let replay = records.iter().find(|record| record.replay_of().is_some()).unwrap();
+    assert_eq!(replay.round(), (1, 2));
+}
+
+#[test]
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {

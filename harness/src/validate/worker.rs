@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use deposed_analysis::Ending;
+use deposed_checkers::Verdict;
 
 use super::admission::{Admission, CpuTimes};
 use super::controls::ControlResults;
@@ -102,8 +103,12 @@ impl Worker<'_> {
             };
             let start = Instant::now();
             let end = self.run(dir, &claim.record, nodes).await?;
-            let record = dir.finish(claim, end, start.elapsed())?;
-            match record.end() {
+            let record = dir.finish(claim, end.clone(), start.elapsed())?;
+            // A failed trial is kept for what was odd in it, but has failed all the same.
+            let has_failed =
+                matches!(end, End::Failed { .. }) && record.verdict() == Some(Verdict::Unknown);
+            let end = if has_failed { Some(&end) } else { record.end() };
+            match end {
                 Some(End::OtherBuild) => {
                     return Err(Failure::usage(anyhow!(
                         "the nodes now run another build of the store than the earlier trials did; \

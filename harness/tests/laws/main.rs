@@ -261,6 +261,7 @@ fn one_run_one_story() {
             let finding_ids =
                 summary.findings.iter().map(|finding| finding.signature.id()).collect();
             let trial = TrialResult {
+                has_alternatives: false,
                 number: 1,
                 verdict: results.verdict,
                 is_unreplicated: false,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use deposed_core::{OpSet, Operation, Package, RunDefaults, SystemSource};
+use deposed_core::{OpSet, Operation, Package, ProcedureOccasion, RunDefaults, SystemSource};
 use indexmap::IndexMap;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -406,8 +406,12 @@ pub(super) struct StateSection {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RecoverSection {
-    /// A command that runs on one replica after another, once the healed store has not served for the recovery time.
+    /// A command that runs on one replica after another, once the healed store has failed a checkpoint.
     pub(super) run: Template,
+    /// The events after which the manual calls for it: `lost-majority`, which is the default, or families of faults
+    /// such as `power-loss`. To need it after anything else is a failure to recover.
+    #[schemars(with = "Option<Vec<String>>")]
+    pub(super) after: Option<Vec<ProcedureOccasion>>,
     /// The time limit on each node. The default is `30s`.
     #[serde(default, with = "humantime_serde")]
     #[schemars(with = "Option<String>")]

@@ -379,18 +379,19 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     );
 }
 
-/// A history is vacuous only if nothing succeeded; otherwise the reason names the missing evidence.
+/// A history is vacuous only if nothing succeeded that could be lost; otherwise the reason names the missing evidence.
 #[test]
-fn a_history_in_which_anything_succeeded_is_not_vacuous() {
+fn a_history_with_an_acknowledged_write_is_not_vacuous() {
     let nil = || Value::Nil;
     let lease = || Value::List(vec!["k".into(), Value::Nil]);
     let unread = "no element was both acknowledged and read afterwards";
+    let unwritten = format!("vacuous: {unread}");
     let unended = "no key was seen to expire after the end of its lease";
     let set: &dyn Checker = &SetFull::default();
     let cases = [
         (set, "add", 1.into(), 1.into(), Some(unread)),
-        (set, "read", nil(), ints(&[]), Some(unread)),
-        (&TotalQueue::default(), "dequeue", nil(), nil(), Some("no enqueue succeeded")),
+        (set, "read", nil(), ints(&[]), Some(unwritten.as_str())),
+        (&TotalQueue::default(), "dequeue", nil(), nil(), Some("vacuous: no enqueue succeeded")),
         (&CounterBounds, "add", 1.into(), 1.into(), Some("no read succeeded")),
         (&CounterBounds, "read", nil(), 0.into(), None),
         (&UniqueIds, "generate", nil(), 1.into(), None),

@@ -52,7 +52,9 @@ impl Checker for Watch {
         for (key, ops) in &keys {
             match check_key(history, ops, budget) {
                 Ok(()) => {}
-                Err(Stop::Undecided(reason)) => undecided.push(Undecided::whole(history, reason)),
+                Err(Stop::Undecided(reason)) => {
+                    undecided.push(Undecided::whole(history, reason).for_lack_of_reads());
+                }
                 Err(Stop::Anomaly(kind, summary, witness)) => {
                     anomalies.push(explain(history, key, kind, summary, witness));
                 }

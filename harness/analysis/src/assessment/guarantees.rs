@@ -280,12 +280,7 @@ mod tests {
 
     #[test]
     fn an_undecided_checker_leaves_only_its_own_guarantees_untested() {
-        let part = Undecided {
-            key: None,
-            window: Default::default(),
-            reason: "no time".into(),
-            known: None,
-        };
+        let part = Undecided::new(Default::default(), "no time");
         let undecided = Analysis::from_findings("slow", "", vec![], vec![part]);
         let plan = plan(&[Guarantee::LinearizableReads], &[]);
         let check = |analysis| results(&plan, "ok-write:n1 ok:n1", vec![silent(), analysis]);

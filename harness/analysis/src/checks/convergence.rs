@@ -69,6 +69,7 @@ impl Checker for Convergence<'_> {
                          needs longer to catch up, raise --recovery-time"
                     ),
                     known: None,
+                    lacks_reads: false,
                 });
             }
         }

@@ -117,12 +117,10 @@ impl Checker for Repairs {
             let summary = format!("{node} did not serve again after {}", damage.fault);
             let mut causes = self.0.causes(Symptom::FailedJoin, None, Interval::of_fault(damage));
             match causes.find(|other| other.nodes != damage.nodes) {
-                Some(other) => undecided.push(Undecided {
-                    key: None,
-                    window: (damage.begin.position, history.last_position()),
-                    reason: format!("{summary}, but {} may have kept it from that", other.fault),
-                    known: None,
-                }),
+                Some(other) => undecided.push(Undecided::new(
+                    (damage.begin.position, history.last_position()),
+                    format!("{summary}, but {} may have kept it from that", other.fault),
+                )),
                 None => anomalies.push(Anomaly {
                     kind: AnomalyKind::DamageNotRepaired,
                     key: None,

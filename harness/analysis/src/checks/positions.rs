@@ -204,7 +204,7 @@ impl<'a> Samples<'a> {
                  --recovery-time"
             );
             let window = (ahead.answered, last.answered);
-            return Some(Lag::Brief(Undecided { key: None, window, reason, known: None }));
+            return Some(Lag::Brief(Undecided::new(window, reason)));
         }
 
         let why =
@@ -234,7 +234,7 @@ impl<'a> Samples<'a> {
         let end = self.history.calls().last().map_or(Position::FIRST, |call| call.invocation());
         let reason = self.why_missing(record, end)?;
         let window = (end, self.history.last_position());
-        Some(Undecided { key: None, window, reason, known: None })
+        Some(Undecided::new(window, reason).for_lack_of_reads())
     }
 
     /// `end` is the invocation of the last operation.

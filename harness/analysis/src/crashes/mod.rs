@@ -21,6 +21,7 @@ use std::io::{self, BufRead};
 
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
+use deposed_core::scenario::{Duty, ExperimentRecord};
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
 use deposed_history::{Build, History, Injection, Outcome};
 use regex::RegexSet;
@@ -179,8 +180,8 @@ struct Judge<'a> {
     excuses: &'a Excuses,
     scans: Vec<Scan<'a>>,
     result: Crashes,
-    /// The nodes that have a gap. One for each is enough.
-    doubted: BTreeSet<String>,
+    /// The nodes that have a gap, each with the number of experiments begun by then. One gap for each is enough.
+    doubted: BTreeSet<(String, usize)>,
 }
 
 impl Judge<'_> {
@@ -197,7 +198,7 @@ impl Judge<'_> {
             return;
         }
         if !logged && status.is_none_or(ExitStatus::is_kill) {
-            return self.doubt(node, unexplained(death));
+            return self.doubt(node, at.to_ns, unexplained(death));
         }
         let ended = match status {
             _ if death.lacked_memory => "was killed for lack of memory".into(),
@@ -271,7 +272,8 @@ impl Judge<'_> {
                         && !awaited_operator(injection) =>
                 {
                     let reason = format!("{node} was not ready in time after {}", injection.fault);
-                    self.doubt(node, Gap::new(reason).at(injection.begin.time));
+                    let gap = Gap::new(reason).failing(Duty::Ready { node: node.into() });
+                    self.doubt(node, injection.begin.time as i64, gap);
                 }
                 _ => {}
             }
@@ -378,6 +380,7 @@ impl Judge<'_> {
         let quote = crash.message.map(|message| format!(": {message}")).unwrap_or_default();
         self.doubt(
             node,
+            at.to_ns,
             Gap::new(reason + &quote).advice(format!("repeat the run without {fault}")),
         );
     }
@@ -394,9 +397,12 @@ impl Judge<'_> {
         }
     }
 
-    fn doubt(&mut self, node: &str, gap: Gap) {
-        if self.doubted.insert(node.into()) {
-            self.result.gaps.push(gap.of(Guarantee::NoCrash));
+    fn doubt(&mut self, node: &str, at_ns: i64, gap: Gap) {
+        let at_ns = at_ns.max(0) as u64;
+        let experiments = ExperimentRecord::all(self.history);
+        let begun = experiments.partition_point(|experiment| experiment.began_ns <= at_ns);
+        if self.doubted.insert((node.into(), begun)) {
+            self.result.gaps.push(gap.of(Guarantee::NoCrash).at(at_ns));
         }
     }
 }

@@ -5,6 +5,7 @@
 //! crashes, recovery and progress ask [`Excuses`] for a cause. No wrong answer is excused here: see
 //! [`deposed_core::Waivers`] for those.
 
+mod operator;
 mod rules;
 mod symptom;
 use deposed_core::Span;
@@ -12,6 +13,7 @@ use deposed_core::plan::Plan;
 use deposed_history::{Effect, History, Injection, injections};
 
 use crate::record::RunRecord;
+pub(crate) use operator::may_need_operator;
 use rules::{ExcusedSpan, Rules};
 pub(crate) use rules::{active, failed_on, time};
 pub use symptom::Symptom;

@@ -21,7 +21,7 @@
 //! | is anything but the store's own doing | `Shutdown` | all | the recovery time after healed |
 //! | disturbs peers: any but a clock fault or an operation | `FailedStart` | all | healing |
 //! | | `FailedJoin` | all | healed |
-//! | and is followed by a `[recover]` that helped | `FailedStart`, `FailedJoin` | all | that begins |
+//! | and is followed by a `[recover]` that was due and helped | `FailedStart`, `FailedJoin` | all | that begins |
 //! | may leave something behind | `Stall` | all | healed |
 //! | was followed by a failed restart | `Unhealthy` | own | the next restart |
 //! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end |
@@ -35,6 +35,7 @@ use deposed_core::{DamageOutcome, Death, FaultFamily, Span, excessive_clock_offs
 use deposed_history::disturbance::{Disk, Processes};
 use deposed_history::{Disturbance, Effect, History, Injection, Moment, Outcome};
 
+use super::operator::may_need_operator;
 use super::symptom::Symptom;
 use crate::interval::Interval;
 
@@ -160,7 +161,7 @@ impl Rules<'_> {
     }
 
     /// Returns the time at which the store's declared procedure began, if that came before the next experiment's
-    /// faults and got all nodes going.
+    /// faults, was due, and got all nodes going.
     fn operator_after(&self, fault: &Injection) -> Option<i64> {
         let experiment = Place::of(fault)?.experiment;
         let later = self.faults.iter().filter(|other| other.begin.time > fault.begin.time);
@@ -170,7 +171,8 @@ impl Rules<'_> {
         let procedure = own.find(|other| Repair::is_procedure(other))?;
         let has_helped =
             procedure.effect() == Effect::Proven && procedure.failed_restarts().is_empty();
-        has_helped.then_some(procedure.begin.time as i64)
+        let was_due = may_need_operator(self.plan, self.history, self.faults, procedure.begin.time);
+        (has_helped && was_due).then_some(procedure.begin.time as i64)
     }
 
     fn recovery_ns(&self) -> i64 {

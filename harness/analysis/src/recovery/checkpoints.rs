@@ -12,6 +12,7 @@ use deposed_core::{DAMAGED, Death, WrongTime, wrong_times};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
+use crate::excuses::may_need_operator;
 use crate::{Excuses, Interval, RunRecord, Symptom};
 
 /// The checkpoints of a run.
@@ -41,7 +42,7 @@ struct FailedAttempt<'a> {
     /// As [`Checkpoint::follows`].
     experiment: Option<usize>,
     attempt: &'a Attempt,
-    /// Whether the store served once its declared procedure had been carried out.
+    /// Whether its declared procedure was due, and the store served once that had been carried out.
     has_needed_operator: bool,
     /// Whether that procedure failed or timed out, so that nobody knows whether it would have helped.
     has_procedure_failed: bool,
@@ -90,7 +91,8 @@ impl<'a> Checkpoints<'a> {
             let mut own = self.judge(checkpoint, &causes);
             own.sort_by_key(|result| {
                 let doubt = result.failure().and_then(|failure| failure.doubt);
-                (doubt.is_some(), !result.is_problem())
+                let was_only_late = result.failure().is_some_and(|failure| failure.has_ended);
+                (doubt.is_some(), !result.is_problem(), was_only_late)
             });
             results.extend(own.into_iter().next());
         }
@@ -106,10 +108,13 @@ impl<'a> Checkpoints<'a> {
     fn judge(&self, checkpoint: &Checkpoint, causes: &Causes) -> Vec<RecoveryResult> {
         let ends = || checkpoint.attempts.iter().map(|attempt| attempt.ended_ns);
         let repairs = ends().min().unwrap_or(0)..=ends().max().unwrap_or(0);
+        let is_procedure_due =
+            || may_need_operator(self.plan, self.history, &causes.faults, *repairs.start());
         let has_procedure_failed = causes.faults.iter().any(|fault| {
             Repair::is_procedure(fault)
                 && repairs.contains(&fault.begin.time)
                 && fault.effect() != Effect::Proven
+                && is_procedure_due()
         });
         let mut results = Vec::new();
         for (position, attempt) in checkpoint.attempts.iter().enumerate() {
@@ -119,7 +124,8 @@ impl<'a> Checkpoints<'a> {
             }
             let has_helped =
                 |later: &Attempt| later.after == Some(Repair::Operator) && !later.needs_repair();
-            let has_needed_operator = checkpoint.attempts[position + 1..].iter().any(has_helped);
+            let has_needed_operator =
+                checkpoint.attempts[position + 1..].iter().any(has_helped) && is_procedure_due();
             let failed = FailedAttempt {
                 experiment: checkpoint.follows,
                 attempt,

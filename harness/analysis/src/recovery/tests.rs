@@ -108,17 +108,20 @@ fn a_store_that_ends_out_of_service_is_not_valid_whatever_excuses_that() {
 
 /// A doubt without a time would concern every fault of the run.
 #[test]
-fn a_check_that_lacks_the_reads_of_a_store_that_stayed_down_is_dated_by_that() {
+fn only_a_check_that_lacks_the_reads_of_a_store_that_stayed_down_is_dated_by_that() {
     let attempt = attempt(None, &[Shortfall::new(Duty::Run { node: "n2".into() }, "no process")]);
     let history = &ending_with(HEALED, [ExperimentEvent::CheckedLast { attempt }]);
-    let unread = vec![Undecided::whole(history, "no final read")];
-    let analysis = Analysis::from_findings("set-full", "", Vec::new(), unread);
-    let checks = &[Check { analysis, elapsed_ms: 0 }];
-    let run =
-        Run { plan: &three_nodes(), record: &record(0.5), history, crashes: &NO_CRASHES, checks };
-    let doubts = Assessment::new(run).unjudged();
-    assert!(doubts.iter().any(|doubt| doubt.reason.contains("no final read")), "{doubts:?}");
-    assert!(doubts.iter().all(|doubt| doubt.at_ms.is_some()), "{doubts:?}");
+    let unread = Undecided::whole(history, "no final read").for_lack_of_reads();
+    let too_hard = Undecided::whole(history, "the time budget ran out");
+    let (plan, record) = (&three_nodes(), &record(0.5));
+    for (parts, is_dated) in [(vec![unread.clone()], true), (vec![unread, too_hard], false)] {
+        let analysis = Analysis::from_findings("set-full", "", Vec::new(), parts);
+        let checks = &[Check { analysis, elapsed_ms: 0 }];
+        let run = Run { plan, record, history, crashes: &NO_CRASHES, checks };
+        let doubts = Assessment::new(run).unjudged();
+        let doubt = doubts.iter().find(|doubt| doubt.reason.contains("set-full")).unwrap();
+        assert_eq!(doubt.at_ms.is_some(), is_dated, "{doubt:?}");
+    }
 }
 
 /// Returns a history whose final reads fail with an error, and perhaps again after a restart.
@@ -192,7 +195,7 @@ fn a_failed_checkpoint_is_a_violation_the_first_time_unless_something_explains_i
     let healed = "ok:n2 partition:n2 heal:n2";
     for (script, shortfall, repair, runnable, doubt, is_problem) in [
         (healed, stuck.clone(), Repair::Restart, 0.5, None, false),
-        (healed, stuck.clone(), Repair::Operator, 0.5, Some(Doubt::Operator), false),
+        (healed, stuck.clone(), Repair::Operator, 0.5, None, false),
         (healed, down, Repair::Start, 0.5, Some(Doubt::Died), false),
         (
             "ok:n2 disk-full:n2 heal:n2",
@@ -227,6 +230,66 @@ fn a_failed_checkpoint_is_a_violation_the_first_time_unless_something_explains_i
             (result.failure().unwrap().doubt, result.is_problem()),
             (doubt, is_problem),
             "{result}"
+        );
+    }
+}
+
+#[test]
+fn an_operator_excuses_an_outage_only_on_the_declared_occasions() {
+    for (after, script, is_excused) in [
+        ("null", "kill:n1 heal:n1", false),
+        ("null", "kill:n1 heal:n1 kill:n2 heal:n2", false),
+        ("null", "kill:n1 no-restart:n1 kill:n2 heal:n2", true),
+        ("null", "partition:n1 kill:n2 heal:n2", true),
+        (r#"["power-loss"]"#, "partition:n1 kill:n2 heal:n2", false),
+        (r#"["power-loss"]"#, "power-off:n1 heal:n1", true),
+    ] {
+        let mut plan = three_nodes();
+        plan.system.recover_after = serde_json::from_str(after).unwrap();
+        let stuck = lasting(Duty::Read { node: None }, "refused");
+        let history = failed_checkpoint(script, stuck, Repair::Operator);
+        let recovery = Recovery::new(&plan, &record(0.5), &history);
+        let doubt = recovery.results[0].failure().unwrap().doubt;
+        assert_eq!(doubt, is_excused.then_some(Doubt::Operator), "{after}: {script}");
+    }
+}
+
+#[test]
+fn a_duty_that_was_only_late_does_not_hide_one_that_was_never_met() {
+    let late = Shortfall { has_ended: true, ..lasting(Duty::Read { node: None }, "refused") };
+    let stuck = lasting(Duty::CatchUp { node: "n2".into() }, "it stayed behind");
+    let attempts = [attempt(None, &[late, stuck]), attempt(Some(Repair::Restart), &[])];
+    let history =
+        ending_with(HEALED, attempts.map(|attempt| ExperimentEvent::CheckedLast { attempt }));
+    assert_eq!(gaps(&record(50.0), &history), [(Some(Guarantee::Recovery), GapCause::Store)]);
+}
+
+#[test]
+fn a_probe_does_not_excuse_data_that_could_not_be_read_before_it() {
+    let mut plan = three_nodes();
+    plan.system.guarantees.apply("durability=except power-loss").unwrap();
+    let unread = [lasting(Duty::ReadBack { node: None, keys: Vec::new() }, "timeout")];
+    let read_back = |occasion, shortfalls| {
+        let attempt = Attempt { has_served: true, ..attempt(None, shortfalls) };
+        [ExperimentEvent::ReadBackBegan { occasion }, ExperimentEvent::ReadBackEnded { attempt }]
+            .map(|event| event.to_op())
+    };
+    for (before, after, is_in_doubt) in
+        [(&unread[..], &unread[..], true), (&[], &unread, false), (&unread, &[], false)]
+    {
+        let history = &edited("power-off:n1 heal:n1 ok:n1 ok:n2", Header::default(), |ops| {
+            ops.splice(..0, read_back(ReadBackOccasion::BeforeExperiment, before));
+            ops.extend(read_back(ReadBackOccasion::Final, after));
+            for (index, op) in (0..).zip(ops) {
+                (op.index, op.time) = (index, index * SECOND);
+            }
+        });
+        let run =
+            Run { plan: &plan, record: &record(0.5), history, crashes: &NO_CRASHES, checks: &[] };
+        let doubts = Assessment::new(run).unjudged();
+        assert_eq!(
+            doubts.iter().any(|gap| gap.guarantee == Some(Guarantee::Durability)),
+            is_in_doubt
         );
     }
 }

@@ -4,16 +4,17 @@
 //! |---|---|---|
 //! | was starved beside others, and nothing else was odd | | It counts for nothing |
 //! | saw something odd | were not made, or saw it again | A doubt |
+//! | saw something odd that another experiment saw too | | A doubt |
 //! | saw something odd | broke that guarantee | The finding stands for it, unless safety is at stake |
 //! | saw something odd | did not see it | Seen once: no cell of it holds, and it is a doubt if safety is at stake |
 //!
 //! The danger is repeating until all is green. So nothing here touches a violation, and what was odd stays on the page.
 
-use deposed_checkers::Guarantee;
+use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
 use super::TrialResult;
-use crate::{Gap, GapCause, GuaranteeStatus, Impact, RunSummary};
+use crate::{FindingRecord, Gap, GapCause, GuaranteeStatus, Impact, RunSummary};
 
 /// The least number of times that something odd has to stay away.
 const TRIES_MIN: usize = 2;
@@ -43,17 +44,67 @@ pub fn is_starved(run: &RunSummary) -> bool {
     !run.unjudged.is_empty() && run.unjudged.iter().all(|gap| gap.cause == GapCause::Starved)
 }
 
-/// Returns what a run could not judge, and none of its own findings stands for.
+/// Returns what a run could not judge, and no finding of the same experiment stands for.
 pub fn open_gaps(run: &RunSummary) -> impl Iterator<Item = &Gap> + Clone {
-    run.unjudged.iter().filter(|gap| !has_finding_for(run, gap))
+    run.unjudged.iter().filter(|gap| {
+        !findings_for(run, gap).any(|found| may_share_experiment(run, gap.at_ms, found.observed_ms))
+    })
 }
 
-fn has_finding_for(run: &RunSummary, gap: &Gap) -> bool {
-    let is_violated = |guarantee: Guarantee| {
-        let mut results = run.guarantees.iter().filter(|result| result.guarantee == guarantee);
-        results.any(|result| matches!(result.status, GuaranteeStatus::Violated { .. }))
+/// Returns whether a gap shows again in a replay. A store that is stuck may fail another duty first each time.
+pub fn recurs_in(replay: &RunSummary, gap: &Gap) -> bool {
+    let is_late = |gap: &Gap| gap.cause == GapCause::Starved;
+    let mut later = replay.unjudged.iter();
+    later.any(|other| other.guarantee == gap.guarantee && (is_late(gap) || !is_late(other)))
+}
+
+/// Counts the `rounds` of a replay that could have shown a gap of `run` again: the faults that preceded it have to
+/// strike, and the guarantee has to be judged.
+pub fn tries_in(replay: &RunSummary, rounds: usize, run: &RunSummary, gap: &Gap) -> usize {
+    if !replay.is_conclusive(gap.guarantee) {
+        return 0;
+    }
+    let mut tries = rounds;
+    for cause in run.injections.iter().filter(|injection| injection.effect == Effect::Proven) {
+        if may_share_experiment(run, gap.at_ms, Some(cause.begin_ms)) {
+            let again = replay
+                .injections
+                .iter()
+                .filter(|other| other.fault == cause.fault && other.column() == cause.column());
+            tries = tries.min(again.filter(|other| other.effect == Effect::Proven).count());
+        }
+    }
+    tries
+}
+
+/// Returns false if both times are known, and lie in different experiments.
+fn may_share_experiment(run: &RunSummary, one_ms: Option<u64>, other_ms: Option<u64>) -> bool {
+    one_ms
+        .zip(other_ms)
+        .is_none_or(|(one, other)| run.experiment_at(one) == run.experiment_at(other))
+}
+
+/// Returns the violations of the guarantee that a gap concerns. None stands for a gap that may hide one of safety.
+fn findings_for<'a>(run: &'a RunSummary, gap: &Gap) -> impl Iterator<Item = &'a FindingRecord> {
+    let mut names = Vec::new();
+    for result in run.guarantees.iter().filter(|result| Some(result.guarantee) == gap.guarantee) {
+        if let GuaranteeStatus::Violated { anomalies } = &result.status
+            && gap.impact != Impact::Safety
+        {
+            names.extend(anomalies.iter().map(ToString::to_string));
+        }
+    }
+    run.findings.iter().filter(move |found| names.contains(&found.signature.anomaly))
+}
+
+/// Returns whether another experiment, of any trial, has a gap with the same symptom. A few replays can miss a rare one.
+fn is_seen_elsewhere(gap: &Gap, trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> bool {
+    let has_it = |other: &TrialResult<'_>| {
+        open_gaps(other.run).filter(|seen| seen.is_like(gap)).any(|seen| {
+            other.number != trial.number || !may_share_experiment(trial.run, gap.at_ms, seen.at_ms)
+        })
     };
-    gap.impact != Impact::Safety && gap.guarantee.is_some_and(is_violated)
+    gap.cause != GapCause::Starved && all.iter().any(has_it)
 }
 
 /// Returns the gaps of a trial that are left after its replays among `all`.
@@ -66,14 +117,13 @@ pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec
         .filter(|other| other.replay_of == Some(trial.number) && !other.counts_for_nothing());
     let mut gaps = Vec::new();
     for gap in open_gaps(trial.run) {
-        if replays.clone().any(|replay| has_finding_for(replay.run, gap)) {
+        if replays.clone().any(|replay| findings_for(replay.run, gap).next().is_some()) {
             continue;
         }
-        // A replay that could not have shown it is no try.
-        let conclusive = replays.clone().filter(|replay| replay.run.is_conclusive(gap.guarantee));
-        let tries: usize = conclusive.map(|replay| replay.rounds).sum();
-        let mut later = replays.clone().flat_map(|replay| &replay.run.unjudged);
-        let has_recurred = later.any(|other| other.guarantee == gap.guarantee);
+        let tries: usize =
+            replays.clone().map(|replay| tries_in(replay.run, replay.rounds, trial.run, gap)).sum();
+        let has_recurred = replays.clone().any(|replay| recurs_in(replay.run, gap))
+            || is_seen_elsewhere(gap, trial, all);
         let once_in = (tries >= TRIES_MIN && !has_recurred).then_some(tries + 1);
         gaps.push(TrialGap { trial: trial.number, gap: gap.clone(), once_in });
     }

@@ -72,6 +72,7 @@ impl Scope {
             ) && !self.guarantees.contains(&guarantee)
                 && !cells.iter().any(|cell| {
                     matches!(cell, CellResult::Held { .. } | CellResult::Violated { .. })
+                        || cell.lacks_instrument()
                 });
             let why = cells.into_iter().find_map(|cell| match cell {
                 CellResult::NotChallenged { why } => why,
@@ -99,6 +100,8 @@ pub struct TrialResult<'a> {
     pub verdict: Verdict,
     /// Whether it ran a replicated store on one node. That can break a guarantee, but shows none to hold.
     pub is_unreplicated: bool,
+    /// Whether it gave some option one of its alternatives. The store may then promise less than it does to the user.
+    pub has_alternatives: bool,
     /// Whether no other trial ran beside it.
     pub was_alone: bool,
     /// The number of the trial that it plays again, if it is a replay.
@@ -281,10 +284,10 @@ impl TrialResult<'_> {
             else {
                 continue;
             };
+            let is_violated = matches!(status, GuaranteeStatus::Violated { .. });
             if anomalies.is_empty() {
                 continue;
             }
-            let is_violated = matches!(status, GuaranteeStatus::Violated { .. });
             let mut own = Vec::from_iter(self.among(anomalies));
             own.retain(|(found, _)| found.is_violation() || !is_violated);
             let is_probe = matches!(status, GuaranteeStatus::Waived { from_ms: Some(_), .. });
@@ -292,8 +295,12 @@ impl TrialResult<'_> {
                 (own.is_empty() || own.iter().any(|(found, _)| injection.precedes(found)))
                     && (!is_probe || scope.waives(*guarantee, injection.column()))
             };
+            let column = self.column_of(is_cause);
             // What a clock beyond its bounds brings about says nothing about clocks within them.
-            if is_probe && self.column_of(is_cause) == Column::NoFaults {
+            if is_probe && column == Column::NoFaults {
+                continue;
+            }
+            if !is_violated && self.has_alternatives && !scope.waives(*guarantee, column) {
                 continue;
             }
             let outcome = if is_violated {
@@ -302,7 +309,7 @@ impl TrialResult<'_> {
                 let count: u64 = own.iter().map(|(found, _)| found.count).sum();
                 CellResult::Waived { anomalies: count.max(1) }
             };
-            table.record(*guarantee, self.column_of(is_cause), outcome);
+            table.record(*guarantee, column, outcome);
         }
     }
 

@@ -6,7 +6,7 @@ use deposed_checkers::Guarantee;
 use deposed_core::Instrument;
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::missing_instrument;
+use crate::assessment::{NOT_PROMISED, missing_instrument};
 use crate::column::Column;
 
 /// The outcome for each guarantee under each family of faults.
@@ -79,14 +79,16 @@ impl CellResult {
     fn rank(&self) -> u8 {
         match self {
             Self::NotChallenged { why: None } => 0,
-            Self::NotChallenged { .. } => 1 + u8::from(self.lacks_instrument()),
-            Self::NotApplicable { .. } | Self::Unsupported => 3,
-            Self::Waived { anomalies: 0 } => 4,
-            Self::Held { .. } => 5,
-            Self::SeenOnce { .. } => 6,
-            Self::Waived { .. } => 7,
-            Self::InDoubt { .. } => 8,
-            Self::Violated { .. } => 9,
+            // That one fault was excused does not excuse the others of its family.
+            Self::NotApplicable { why: Some(why) } if why == NOT_PROMISED => 1,
+            Self::NotChallenged { .. } => 2 + u8::from(self.lacks_instrument()),
+            Self::NotApplicable { .. } | Self::Unsupported => 4,
+            Self::Waived { anomalies: 0 } => 5,
+            Self::Held { .. } => 6,
+            Self::SeenOnce { .. } => 7,
+            Self::Waived { .. } => 8,
+            Self::InDoubt { .. } => 9,
+            Self::Violated { .. } => 10,
         }
     }
 

@@ -3,6 +3,7 @@
 use deposed_checkers::Guarantee::{self, Durability, Fencing, OneLeader};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily::{self, Crash, Partition};
+use deposed_core::scenario::{Duty, ExperimentRecord};
 use deposed_history::Effect;
 use proptest::prelude::*;
 
@@ -28,6 +29,7 @@ enum News {
 struct Trial {
     verdict: Verdict,
     is_unreplicated: bool,
+    has_alternatives: bool,
     replay_of: Option<usize>,
     run: crate::RunSummary,
 }
@@ -93,7 +95,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         injections: families.iter().enumerate().map(inject).collect(),
         ..Default::default()
     };
-    Trial { verdict, is_unreplicated: false, replay_of: None, run }
+    Trial { verdict, is_unreplicated: false, has_alternatives: false, replay_of: None, run }
 }
 
 fn judge(trials: &[Trial]) -> Judgement {
@@ -104,6 +106,7 @@ fn judge(trials: &[Trial]) -> Judgement {
         number,
         verdict: trial.verdict,
         is_unreplicated: trial.is_unreplicated,
+        has_alternatives: trial.has_alternatives,
         was_alone: trial.replay_of.is_some(),
         replay_of: trial.replay_of,
         rounds: 3,
@@ -159,6 +162,7 @@ fn a_probe_leaves_no_cell_open() {
         number: 1,
         verdict,
         is_unreplicated: false,
+        has_alternatives: false,
         was_alone: false,
         replay_of: None,
         rounds: 1,
@@ -401,7 +405,7 @@ fn after_replay(
 fn an_oddity_that_does_not_recur_stays_on_the_page_and_keeps_only_safety_open() {
     use Guarantee::Recovery;
     let late = || odd(Recovery, Impact::Operations, GapCause::Store);
-    let calm = |guarantee| Some(trial(guarantee, News::Held, &[Crash]));
+    let calm = |guarantee| Some(trial(guarantee, News::Held, &[Crash; 3]));
     let (verdict, cell, judgement) = after_replay(Recovery, late(), calm(Recovery));
     assert_eq!(
         (verdict, cell, judgement.seen_once[0].once_in),
@@ -409,7 +413,8 @@ fn an_oddity_that_does_not_recur_stays_on_the_page_and_keeps_only_safety_open() 
     );
 
     let failed = trial(Recovery, News::Unknown(GapCause::Harness), &[Crash]);
-    for replay in [None, Some(late()), Some(failed)] {
+    let without_its_fault = trial(Recovery, News::Held, &[Partition; 3]);
+    for replay in [None, Some(late()), Some(failed), Some(without_its_fault)] {
         let (verdict, cell, _) = after_replay(Recovery, late(), replay);
         assert_eq!((verdict, cell), (Verdict::Unknown, "in doubt"));
     }
@@ -453,15 +458,18 @@ fn a_finding_leaves_its_trial_the_challenges_of_the_other_guarantees() {
     assert_eq!(label(&judgement, Guarantee::NoCrash, "crashes"), "held");
 }
 
-#[test]
-fn a_doubt_concerns_only_the_faults_of_its_experiment() {
-    use deposed_core::scenario::ExperimentRecord;
-    let mut doubted = trial(Durability, News::Unknown(GapCause::Store), &[Partition, Crash]);
-    let began = |experiment: usize| ExperimentRecord {
+/// An experiment that begins after as many seconds as there are experiments before it.
+fn began(experiment: usize) -> ExperimentRecord {
+    ExperimentRecord {
         experiment,
         began_ns: experiment as u64 * crate::SECOND,
         ..Default::default()
-    };
+    }
+}
+
+#[test]
+fn a_doubt_concerns_only_the_faults_of_its_experiment() {
+    let mut doubted = trial(Durability, News::Unknown(GapCause::Store), &[Partition, Crash]);
     doubted.run.experiments = vec![began(0), began(1)];
     doubted.run.injections[1].place.experiment = 1;
     doubted.run.unjudged[0].at_ms = Some(1500);
@@ -481,11 +489,7 @@ fn a_cell_that_was_tried_in_vain_is_named_and_keeps_the_verdict_open_only_if_it_
         (Storm, instrument, Verdict::Unknown),
         (PowerLoss, "no write had just been acknowledged", Verdict::Unknown),
     ] {
-        let mut tried = trial(Durability, News::Held, &[family]);
-        tried.run.injections[0].challenged.remove(&Durability);
-        let missed = [(tried.run.injections[0].fault.clone(), why.into())].into();
-        tried.run.guarantees[0].status =
-            GuaranteeStatus::NotChallenged { reason: why.into(), missed };
+        let tried = missing(Durability, family, why);
         let judgement = judge(&[complete(), vec![tried]].concat());
         assert_eq!(
             (judgement.verdict(), judgement.unfilled.len()),
@@ -493,4 +497,67 @@ fn a_cell_that_was_tried_in_vain_is_named_and_keeps_the_verdict_open_only_if_it_
             "{why}"
         );
     }
+}
+
+/// A trial whose one fault missed a condition for challenging a guarantee.
+fn missing(guarantee: Guarantee, family: FaultFamily, why: &str) -> Trial {
+    let mut tried = trial(guarantee, News::Held, &[family]);
+    tried.run.injections[0].challenged.remove(&guarantee);
+    let missed = [(tried.run.injections[0].fault.clone(), why.into())].into();
+    tried.run.guarantees[0].status = GuaranteeStatus::NotChallenged { reason: why.into(), missed };
+    tried
+}
+
+#[test]
+fn a_failed_control_is_not_taken_for_a_store_that_shows_nothing() {
+    let why = crate::assessment::missing_instrument(deposed_core::Instrument::Data);
+    let tried = missing(Guarantee::Convergence, Crash, why);
+    assert_eq!(judge(&[complete(), vec![tried]].concat()).verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn one_excused_fault_does_not_close_a_cell_that_others_have_left_open() {
+    let trials = [crate::assessment::NOT_PROMISED, "the checkpoint after it was not completed"]
+        .map(|why| missing(Guarantee::Recovery, Crash, why));
+    assert_eq!(label(&judge(&trials[..1]), Guarantee::Recovery, "crashes"), "n/a");
+    assert_eq!(label(&judge(&trials), Guarantee::Recovery, "crashes"), "not challenged");
+}
+
+#[test]
+fn an_oddity_of_two_trials_has_recurred_although_their_replays_missed_it() {
+    let failing = |duty| {
+        let mut odd = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
+        odd.run.unjudged[0].duty = Some(Box::new(duty));
+        odd
+    };
+    let calm = trial(Guarantee::Recovery, News::Held, &[Crash; 3]);
+    let replay = |number| Trial { replay_of: Some(number), ..calm.clone() };
+    let ready = |node: &str| Duty::Ready { node: node.into() };
+    for (second, doubts) in [(ready("n2"), 2), (Duty::WriteSteadily, 0)] {
+        let judgement = judge(&[failing(ready("n1")), failing(second), replay(1), replay(2)]);
+        assert_eq!((judgement.doubts.len(), judgement.seen_once.len()), (doubts, 2 - doubts));
+    }
+}
+
+#[test]
+fn a_finding_stands_only_for_the_oddities_of_its_own_experiment() {
+    for (observed_ms, doubts) in [(1200, 0), (200, 1)] {
+        let mut crashed = trial(Guarantee::NoCrash, News::Violated, &[Crash]);
+        crashed.run.experiments = vec![began(0), began(1)];
+        crashed.run.findings[0].observed_ms = Some(observed_ms);
+        let death = Gap::new("killed").of(Guarantee::NoCrash);
+        crashed.run.unjudged = vec![Gap { impact: Impact::Operations, at_ms: Some(1500), ..death }];
+        assert_eq!(judge(&[crashed]).doubts.len(), doubts);
+    }
+}
+
+#[test]
+fn weaker_settings_do_not_waive_what_the_users_own_promise() {
+    let weaker =
+        Trial { has_alternatives: true, ..trial(Durability, News::WaivedAndBroken, &[Crash]) };
+    assert_eq!(
+        label(&judge(std::slice::from_ref(&weaker)), Durability, "crashes"),
+        "not challenged"
+    );
+    assert_eq!(label(&judge(&[complete(), vec![weaker]].concat()), Durability, "crashes"), "held");
 }

@@ -11,6 +11,7 @@ mod tests;
 mod turns;
 
 use deposed_analysis::comparison::{ComparedExperiment, Comparison, Layout, Observation};
+use deposed_checkers::Verdict;
 use deposed_core::FaultSpec;
 use deposed_core::plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -117,6 +118,9 @@ impl ComparisonPlan {
             };
             let Some(outcome) = &record.outcome else { continue };
             let run = match &outcome.end {
+                End::Checked { verdict: Verdict::Unknown } if !outcome.run.complete => {
+                    Err(outcome.run.reason.as_str())
+                }
                 End::Checked { .. } => Ok(&outcome.run),
                 End::Failed { reason }
                 | End::Unsupported { reason }

@@ -5,15 +5,20 @@
 
 use std::time::Duration;
 
-use deposed_analysis::validation::open_gaps;
+use deposed_analysis::Gap;
+use deposed_analysis::validation::{open_gaps, recurs_in, tries_in};
 
 use super::Search;
 use crate::shrink::TrialConfig;
 use crate::validate::trial::{End, Purpose, Record, Trial};
 
-/// The number of times that the experiments before something odd are played again, and those before a stall.
+/// The number of times that the experiments before something odd are played again.
 const ODDITY_ROUNDS: usize = 3;
-const STALL_ROUNDS: usize = 8;
+
+/// The same before a stall: the first of these that fits into its part of the budget, or else the last. A stall
+/// keeps no verdict open, so it must not take the time of the challenges.
+const STALL_ROUNDS: [usize; 3] = [8, 4, 2];
+const STALL_BUDGET_PARTS: u32 = 10;
 
 /// The most replays of one trial. A further one is made only if the earlier ones had too few rounds.
 const REPLAYS_MAX: usize = 2;
@@ -66,14 +71,17 @@ impl Search<'_> {
         }
         // What has recurred is a doubt, however often it is played.
         let original = self.original_of(record).filter(|original| !original.was_starved());
-        let others = replays.iter().copied().chain(original);
-        let seen =
-            Vec::from_iter(others.filter_map(Record::checked_run).flat_map(|run| &run.unjudged));
-        let gaps = open_gaps(record.checked_run()?)
-            .filter(|gap| seen.iter().all(|other| other.guarantee != gap.guarantee));
-        let times = Vec::from_iter(gaps.map(|gap| gap.at_ms));
-        let rounds: usize = replays.iter().map(|replay| replay.rounds_played()).sum();
-        if times.is_empty() || rounds >= ODDITY_ROUNDS {
+        let others = replays.iter().copied().chain(original).filter_map(Record::checked_run);
+        let run = record.checked_run()?;
+        let is_open = |gap: &&Gap| {
+            let tries = replays.iter().filter_map(|replay| {
+                Some(tries_in(replay.checked_run()?, replay.rounds_played(), run, gap))
+            });
+            tries.sum::<usize>() < ODDITY_ROUNDS
+                && !others.clone().any(|other| recurs_in(other, gap))
+        };
+        let times = Vec::from_iter(open_gaps(run).filter(is_open).map(|gap| gap.at_ms));
+        if times.is_empty() {
             return None;
         }
         let times: Option<Vec<u64>> = times.into_iter().collect();
@@ -98,7 +106,12 @@ impl Search<'_> {
         {
             return None;
         }
-        repetition(record, &[record.checked_run()?.single_stall_ms?], STALL_ROUNDS)
+        let time_ms = record.checked_run()?.single_stall_ms?;
+        let mut trials =
+            STALL_ROUNDS.iter().filter_map(|&rounds| repetition(record, &[time_ms], rounds));
+        let fitting =
+            trials.clone().find(|trial| trial.estimate <= self.budget / STALL_BUDGET_PARTS);
+        fitting.or_else(|| trials.next_back())
     }
 }
 

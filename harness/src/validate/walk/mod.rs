@@ -73,6 +73,8 @@ const DAMAGE: Situation = ("damage", 6.0, damage::of_a_minority);
 pub(super) const WARM_UP: Duration = Duration::from_secs(2);
 /// The writes after which a workload has run alone for long enough. More would only keep its checker busy.
 const WRITES_ALONE: usize = 20_000;
+/// The writes with which its turn begins. A store that is still stuck on the previous workload must not use it up.
+const FIRST_WRITES: usize = 10;
 
 /// The inputs of a walk.
 pub(super) struct Request<'a> {
@@ -165,6 +167,7 @@ pub(super) fn each_alone(
     for workload in workloads {
         p.count_for(Topic::Baseline, &name_alone(workload));
         p.push(Step::Workloads(vec![workload.clone()]));
+        p.wait([Condition::Writes(FIRST_WRITES)], time * 2);
         p.wait([Condition::Time(time), Condition::Writes(WRITES_ALONE)], time * 2);
         p.finish();
     }

@@ -287,11 +287,9 @@ impl<'a> Checker<'a> {
         if !attempt.shortfalls.is_empty() {
             return;
         }
-        // What a declared procedure ends needs no more proof, and neither does what even a restart does not.
-        let awaits_operator =
-            run.cx.system.recovery_procedure().is_some() && attempt.after != Some(Repair::Operator);
-        let is_judged = !awaits_operator && attempt.after != Some(Repair::Restart);
-        let limit = demands.recovery_time * if is_judged || !demands.may_repair { 2 } else { 1 };
+        // The attempt after a restart only tells whether the run can go on.
+        let is_judged = attempt.after != Some(Repair::Restart);
+        let limit = demands.recovery_time * if is_judged { 2 } else { 1 };
         let lock_grace = run.cx.system.info().longest_timer.unwrap_or_default();
         let Some(ProbeReport { shortfalls, has_evidence }) =
             load.probe(ServiceProbe::Service { lock_grace }, None, limit + lock_grace).await
@@ -314,9 +312,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Waits until a node passes its readiness checks, and returns the shortfall if it does not within `limit`.
+    /// That time begins anew whenever its position advances, since a node may be unready while it catches up.
     async fn unreadiness(&self, remote: &dyn Remote, limit: Duration) -> Option<Shortfall> {
-        let run = &self.executor.run;
+        let Executor { run, demands, .. } = self.executor;
         let start = Instant::now();
+        let mut progressed_at = start;
+        let mut reached = None;
         let node = remote.node().name.to_string();
         loop {
             // A node that cannot be asked is a failure of deposed's, which the runner reports.
@@ -324,7 +325,13 @@ impl<'a> Checker<'a> {
             else {
                 return None;
             };
-            if start.elapsed() >= limit || run.exited_service(&node).await.is_some() {
+            let position = self.position_of(remote).await;
+            if position > reached {
+                (reached, progressed_at) = (position, Instant::now());
+            }
+            let is_late = progressed_at.elapsed() >= limit
+                || start.elapsed() >= demands.recovery_time * CATCH_UP_BOUND;
+            if is_late || run.exited_service(&node).await.is_some() {
                 let lasted_ns = start.elapsed().as_nanos() as u64;
                 return Some(Shortfall {
                     lasted_ns,
@@ -333,6 +340,13 @@ impl<'a> Checker<'a> {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    async fn position_of(&self, remote: &dyn Remote) -> Option<u64> {
+        let system = &self.executor.run.cx.system;
+        let probe = system.state_probe().filter(|_| system.is_replica(remote.node()))?;
+        let states = sample_states(probe, vec![remote], StateDetail::Position, &self.events).await;
+        states.first().map(|state| state.position)
     }
 
     /// Returns a shortfall for each node that lacks a service, once the store's own outages are over.

@@ -44,8 +44,9 @@ pub(super) fn declare_membership(file: &SystemFile) -> Option<Membership> {
 
 /// Returns the recovery procedure of a file, without scripts.
 pub(super) fn declare_recovery(file: &SystemFile) -> Option<RecoveryProcedure> {
-    let timeout = file.recover.as_ref()?.timeout.unwrap_or(DEFAULT_TIMEOUT);
-    Some(RecoveryProcedure { scripts: BTreeMap::new(), timeout })
+    let section = file.recover.as_ref()?;
+    let timeout = section.timeout.unwrap_or(DEFAULT_TIMEOUT);
+    Some(RecoveryProcedure { scripts: BTreeMap::new(), timeout, after: section.after.clone() })
 }
 
 /// Adds the node's scripts to `faults`, `membership` and `recovery`, and returns the path and contents of the

@@ -447,7 +447,7 @@ fn an_undecided_check_in_a_mix_concerns_the_guarantees_of_its_own_workload() {
         [("queue".into(), vec![Durability]), ("lock".into(), vec![MutualExclusion])].into();
     let history = &history("write:1 read:1 final: write:1 read:1");
     let window = (history.last_position(), history.last_position());
-    let undecided = vec![Undecided { key: None, window, reason: "in doubt".into(), known: None }];
+    let undecided = vec![Undecided::new(window, "in doubt")];
     let analysis = Analysis::from_findings("total-queue", "", Vec::new(), undecided);
     let analysis = Analysis { workload: Some("queue".into()), ..analysis };
     let record = &RunRecord::default();

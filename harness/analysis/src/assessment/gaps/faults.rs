@@ -2,6 +2,7 @@
 
 use deposed_checkers::Guarantee;
 use deposed_core::FaultPlan;
+use deposed_core::scenario::Duty;
 use deposed_history::{Effect, Injection, UPGRADE_FAULT};
 
 use super::{Gap, too_little};
@@ -27,6 +28,8 @@ fn not_healed(injection: &Injection) -> Gap {
             Gap::new(format!("{nodes} was not seen to rejoin after {fault}: {}", healing.summary))
                 .advice(format!("see nodes/{nodes}/, and try [membership] with `deposed doctor`"))
                 .of(Guarantee::Recovery)
+                .failing(Duty::Run { node: nodes })
+                .at(injection.begin.time)
         }
         _ => Gap::new(format!("{fault} on {nodes} was not verified as healed"))
             .caused_by(GapCause::Harness),

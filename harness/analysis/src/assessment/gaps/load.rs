@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantee;
+use deposed_core::scenario::Duty;
 use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, OpType, PRECONDITION, leadership};
@@ -21,31 +22,35 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 
 /// Reports the replies that a client could not parse, although no fault had cut them off.
 pub(super) fn unparsed_replies(
-    Assessment { run, excuses, waivers, .. }: &Assessment<'_>,
+    assessment @ Assessment { run, excuses, waivers, .. }: &Assessment<'_>,
 ) -> Vec<Gap> {
     let unparsed = |call: &Call| {
         let error = run.history.op(call.last_event()).error().as_str()?.strip_prefix(UNPARSED)?;
         let during = Interval::of_operation(run.history, call);
         let node = run.history.op(call.invocation()).node();
         let is_judged = during.to < waivers.judged_until(Guarantee::Integrity);
-        (is_judged && excuses.cause(Symptom::Kill, node, during).is_none()).then_some(error)
+        (is_judged && excuses.cause(Symptom::Kill, node, during).is_none())
+            .then_some((during.from, error))
     };
     let errors = Vec::from_iter(run.history.calls().iter().filter_map(unparsed));
-    let Some(first) = errors.first() else { return Vec::new() };
+    let Some((_, first)) = errors.first() else { return Vec::new() };
     let reason = format!("the client could not parse {} of the store's replies", errors.len());
     let advice = "if the store returned garbage, have the client report it as `garbled: VALUE`";
-    vec![
-        Gap::new(reason)
-            .quoting(first)
-            .advice(advice)
-            .of(Guarantee::Integrity)
-            .caused_by(GapCause::Suspicious),
-    ]
+    let at_ms = date(assessment, errors.iter().map(|&(time_ns, _)| time_ns));
+    let gap = Gap { at_ms, ..Gap::new(reason).quoting(first).advice(advice) };
+    vec![gap.of(Guarantee::Integrity).caused_by(GapCause::Suspicious)]
+}
+
+/// Returns the first of some times in milliseconds, if they all lie in one experiment. Only that is then in doubt.
+fn date(assessment: &Assessment<'_>, times_ns: impl Iterator<Item = u64> + Clone) -> Option<u64> {
+    let (first, last) = times_ns.clone().min().zip(times_ns.max())?;
+    let mut starts = assessment.experiments.iter().map(|experiment| experiment.began_ns);
+    starts.all(|start| start <= first || last < start).then_some(first / 1_000_000)
 }
 
 /// Reports a kind of write that the store never served. That takes nothing away from what the other operations
 /// have shown, since a challenge rests only on those that succeeded.
-fn unserved_writes(Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Gap> {
+fn unserved_writes(assessment @ Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Gap> {
     let history = run.history;
     let failover_ns = run.plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
     let start = final_phase(history)?;
@@ -68,7 +73,10 @@ fn unserved_writes(Assessment { run, faults, .. }: &Assessment<'_>) -> Option<Ga
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
     let reason = format!("no {} succeeded under load", kind(last).1);
     let gap = if unexplained.is_some() { Gap::new(reason) } else { too_little(reason) };
-    Some(gap.quoting(error).of(Guarantee::Recovery))
+    let at_ms = date(assessment, failed.iter().map(|call| history.op(call.invocation()).time()));
+    let (workload, function) = kind(last);
+    let duty = Duty::Perform { function: function.into(), workload: workload.map(Into::into) };
+    Some(Gap { at_ms, ..gap }.quoting(error).failing(duty).of(Guarantee::Recovery))
 }
 
 /// Reports the nodes on which no operation succeeded.

@@ -13,7 +13,6 @@ mod recovery;
 mod stalls;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
-use deposed_core::scenario::Attempt;
 use deposed_history::Injection;
 
 use crate::{Assessment, Gap, GapCause, Impact, Run};
@@ -43,10 +42,11 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
     let Run { record, history, .. } = assessment.run;
     let sources = if record.ended_before_load(history) { &causes[..] } else { &sources[..] };
     let mut gaps = Vec::from_iter(sources.iter().flat_map(|gaps| gaps(assessment)));
-    // What a probe lacks is no gap. The last two sources look only at the judged part.
+    // What a probe lacks is no gap. The last three sources look only at the judged part.
     gaps.retain(|gap| {
         gap.guarantee.is_none_or(|guarantee| assessment.waivers.probe_of(guarantee).is_none())
     });
+    gaps.extend(recovery::unread_before_probe(assessment));
     gaps.extend(load::unparsed_replies(assessment));
     gaps.extend(leadership::signs_of_two_leaders(assessment));
     gaps
@@ -62,10 +62,21 @@ fn unexplained_deaths(assessment: &Assessment<'_>) -> Vec<Gap> {
     gaps.map(mark).collect()
 }
 
-/// Reports the checkers that had nothing to check.
+/// Reports the checkers that had nothing to check. In a mix, that takes nothing from the other workloads' guarantees.
 fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let undecided = assessment.analyses().flat_map(|analysis| &analysis.undecided);
-    undecided.filter_map(|part| part.missing()).map(too_little).collect()
+    let parts = &assessment.run.plan.workload.parts;
+    let mut gaps = Vec::new();
+    for check in assessment.analyses() {
+        let own =
+            check.workload.as_ref().and_then(|name| parts.get(name)).filter(|own| !own.is_empty());
+        for gap in check.undecided.iter().filter_map(|part| part.missing()).map(too_little) {
+            match own {
+                Some(own) => gaps.extend(own.iter().map(|&guarantee| gap.clone().of(guarantee))),
+                None => gaps.push(gap),
+            }
+        }
+    }
+    gaps
 }
 
 /// Creates a gap of a run that tested too little.
@@ -81,20 +92,22 @@ impl Assessment<'_> {
         let is_down =
             self.findings.iter().any(|finding| *finding.kind == AnomalyKind::CannotRestart);
         let was_cut_short = !is_down && self.gaps.iter().any(|gap| gap.cause == GapCause::Harness);
+        // What has cut the run short explains nothing in the experiments before the last.
+        let last_began_ms = self.experiments.last().map_or(0, |last| last.began_ns / 1_000_000);
         let casts_doubt = |gap: &&Gap| match gap.cause {
             GapCause::Suspicious => true,
+            GapCause::Store if gap.at_ms.is_some_and(|at_ms| at_ms < last_began_ms) => true,
             GapCause::Store | GapCause::Starved | GapCause::Harness => !was_cut_short,
             GapCause::Records | GapCause::TooLittleTested => false,
         };
         let mut open = Vec::from_iter(self.gaps.iter().filter(casts_doubt).cloned());
-        // What could not be read from a store that stayed down concerns the faults that brought it down.
-        let down_at = self.last_attempt().filter(Attempt::needs_repair).map(|last| last.ended_ns);
         for check in self.analyses().filter(|_| !was_cut_short) {
             // The earliest part concerns the most guarantees.
             let parts = check.undecided.iter().filter(|part| !part.is_vacuous());
+            let lacks_only_reads = parts.clone().all(|part| part.lacks_reads);
             let Some(part) = parts.min_by_key(|part| part.window.1) else { continue };
             let gap = Gap::new(format!("not decided by {}: {}", check.checker, part.reason));
-            let gap = Gap { at_ms: down_at.map(|time_ns| time_ns / 1_000_000), ..gap };
+            let gap = Gap { at_ms: self.given_up_ms().filter(|_| lacks_only_reads), ..gap };
             let waived =
                 self.waivers.at(self.run.history.get(part.window.1).map_or(0, |op| op.time()));
             let of_workload = self.run.plan.workload.guarantees_of(check.workload.as_deref());
@@ -122,7 +135,7 @@ impl Assessment<'_> {
 
 #[cfg(test)]
 mod tests {
-    use deposed_checkers::{Budget, Checker};
+    use deposed_checkers::{Budget, Checker, TotalQueue};
 
     use super::*;
     use crate::script::{history, plan};
@@ -153,6 +166,20 @@ mod tests {
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!(assessment.unjudged().len(), doubts, "{load}");
         }
+    }
+
+    #[test]
+    fn a_workload_without_an_acknowledged_write_leaves_only_its_own_guarantees_untested() {
+        let mut plan = plan();
+        plan.workload.parts.insert("queue".into(), vec![Guarantee::Durability]);
+        let history = &history("ok:n1 ok:n2");
+        let mut analysis = TotalQueue::default().check(history, &Budget::unlimited());
+        analysis.workload = Some("queue".into());
+        let checks = &[Check { analysis, elapsed_ms: 0 }];
+        let (record, crashes) = (&RunRecord::default(), &Crashes::default());
+        let assessment = Assessment::new(Run { plan: &plan, record, history, crashes, checks });
+        let [gap] = &assessment.gaps[..] else { panic!("{:?}", assessment.gaps) };
+        assert_eq!((gap.guarantee, assessment.unjudged()), (Some(Guarantee::Durability), vec![]));
     }
 
     #[test]

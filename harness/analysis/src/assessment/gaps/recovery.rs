@@ -3,7 +3,9 @@
 //! How soon a store recovers is a question of availability. Only data that was never read casts doubt on its safety.
 
 use deposed_checkers::Guarantee;
-use deposed_core::scenario::{Attempt, ReadBackOccasion, ReadBackRecord, last_checkpoint};
+use deposed_core::scenario::{
+    Attempt, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
+};
 
 use super::Gap;
 use crate::recovery::{Doubt, Failure, RecoveryResult, Subject};
@@ -19,13 +21,19 @@ impl Assessment<'_> {
         let earlier = checkpoints.flat_map(|checkpoint| &checkpoint.attempts).next_back().cloned();
         last_checkpoint(self.run.history).pop().or(earlier)
     }
+
+    /// Returns the time in milliseconds at which a store that stayed down was given up. What could not be read from it
+    /// concerns the faults that brought it down.
+    pub(super) fn given_up_ms(&self) -> Option<u64> {
+        self.last_attempt().filter(Attempt::needs_repair).map(|last| last.ended_ns / 1_000_000)
+    }
 }
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let problems = assessment.recovery.failures().filter(|(result, ..)| result.is_problem());
-    let mut gaps = Vec::from_iter(
-        problems.map(|(result, _, failure)| unexplained(assessment.run.record, result, failure)),
-    );
+    let mut gaps = Vec::from_iter(problems.map(|(result, duty, failure)| {
+        unexplained(assessment.run.record, result, failure).failing(duty.clone())
+    }));
     if gaps.iter().all(|gap| gap.cause == GapCause::Starved) {
         gaps.extend(out_of_service(assessment));
     }
@@ -36,9 +44,10 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 /// Reports a failure at a checkpoint that is neither a violation nor explained.
 fn unexplained(record: &RunRecord, result: &RecoveryResult, failure: &Failure) -> Gap {
     let gap = Gap::new(format!("recovery was not shown: {result}")).quoting(&failure.error);
-    let gap = gap.of(Guarantee::Recovery).at(failure.ended_ns);
     let during =
         Interval { from: failure.ended_ns.saturating_sub(failure.lasted_ns), to: failure.ended_ns };
+    // Its end can share a millisecond with the start of the next experiment.
+    let gap = gap.of(Guarantee::Recovery).at(during.from);
     let was_starved =
         failure.doubt == Some(Doubt::BusyMachine) || record.processor_share(during) < STARVED_BELOW;
     match failure.doubt {
@@ -71,6 +80,7 @@ fn out_of_service(assessment: &Assessment<'_>) -> Option<Gap> {
             let shortfall = last.shortfalls.iter().find(|shortfall| shortfall.needs_repair())?;
             Gap::new(format!("recovery was not shown: {} at the end", shortfall.duty))
                 .quoting(&shortfall.error)
+                .failing(shortfall.duty.clone())
                 .at(last.ended_ns)
         }
         (None, Some((node, error))) => {
@@ -85,22 +95,52 @@ fn out_of_service(assessment: &Assessment<'_>) -> Option<Gap> {
 /// Reports acknowledged data that the last of the final reads did not get.
 fn unread_data(assessment: &Assessment<'_>) -> Option<Gap> {
     let last = ReadBackRecord::all(assessment.run.history).pop()?;
-    let mut shortfalls = last.attempt.shortfalls.iter();
-    let unread =
-        shortfalls.find(|shortfall| shortfall.duty.node().is_none() && shortfall.has_worked);
-    let unread = unread.filter(|_| last.occasion == ReadBackOccasion::Final)?;
+    let unread = unread_in(&last.attempt).filter(|_| last.occasion == ReadBackOccasion::Final)?;
     let gap = Gap::new(format!("data may be lost, since {} at the end", unread.duty))
         .quoting(&unread.error);
+    let gap = Gap { at_ms: assessment.given_up_ms(), ..gap };
     Some(gap.of(Guarantee::Durability).caused_by(GapCause::Suspicious))
 }
 
-/// Reports stalls of writes that would be a violation but for the machine's load.
+/// Reports data that is missing in the probe of durability, and may have been so before that began.
+pub(super) fn unread_before_probe(assessment: &Assessment<'_>) -> Option<Gap> {
+    let before = assessment.waivers.read_back_before_probe(assessment.run.history)?;
+    let was_read = before.attempt.has_served && unread_in(&before.attempt).is_none();
+    let has_loss = assessment.findings.iter().any(|finding| finding.kind.is_loss());
+    if was_read || !has_loss && unread_data(assessment).is_none() {
+        return None;
+    }
+    let fault = &assessment.waivers.probe_of(Guarantee::Durability)?.fault;
+    let gap = Gap::new(format!(
+        "data may be lost, since it could not all be read before the {fault} that would excuse its loss"
+    ));
+    Some(gap.of(Guarantee::Durability).caused_by(GapCause::Suspicious))
+}
+
+/// Returns the shortfall of a read-back in which no node would read some acknowledged data.
+fn unread_in(attempt: &Attempt) -> Option<&Shortfall> {
+    let mut shortfalls = attempt.shortfalls.iter();
+    shortfalls.find(|shortfall| shortfall.duty.node().is_none() && shortfall.has_worked)
+}
+
+/// Reports stalls of writes that would be a violation but for the machine's load, or for clients that could not connect.
 pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let mut stalls = assessment.recovery.stalls().filter(|(subject, stall)| {
+    // Missing records are a gap of their own.
+    if assessment.waivers.always().contains(Guarantee::Progress)
+        || !assessment.run.record.missing.is_empty()
+    {
+        return Vec::new();
+    }
+    let stalls = Vec::from_iter(assessment.recovery.stalls().filter(|(subject, stall)| {
         matches!(subject, Subject::Majority)
-            && matches!(stall.doubt, Some(Doubt::BusyMachine | Doubt::Once))
-    });
-    let Some((_, second)) = stalls.nth(1) else { return Vec::new() };
-    let gap = Gap::new(format!("more than once on a busy machine, {}", second.summary));
-    vec![gap.of(Guarantee::Progress).at(second.from_ns).caused_by(GapCause::Starved)]
+            && matches!(stall.doubt, Some(Doubt::BusyMachine | Doubt::Once | Doubt::Harness))
+    }));
+    let Some((_, second)) = stalls.get(1) else { return Vec::new() };
+    let gap = if stalls.iter().any(|(_, stall)| stall.doubt == Some(Doubt::BusyMachine)) {
+        Gap::new(format!("more than once on a busy machine, {}", second.summary))
+            .caused_by(GapCause::Starved)
+    } else {
+        Gap::new(format!("more than once, {}, and clients could not connect", second.summary))
+    };
+    vec![gap.of(Guarantee::Progress).at(second.from_ns)]
 }

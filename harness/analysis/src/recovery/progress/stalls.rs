@@ -91,23 +91,23 @@ impl<'a> Progress<'a> {
             return None;
         }
         // Only one node may serve, so each must have been asked once the store had had time.
+        let was_sent = |call: &Call| !calls.error(call).starts_with("no client");
         let mut last_attempts = Vec::new();
         for node in &calls.plan.cluster.client_nodes {
             if !period.unhealthy.contains(node.as_str()) {
-                let last = attempts.iter().rfind(|call| calls.node(call) == Some(node.as_str()));
-                last_attempts
-                    .push(*last.filter(|attempt| calls.time(attempt).from >= from.midpoint(to))?);
+                let late = attempts.iter().copied().filter(|call| {
+                    calls.node(call) == Some(node.as_str())
+                        && calls.time(call).from >= from.midpoint(to)
+                });
+                // A store that hangs also keeps some clients from connecting. The others show that it hangs.
+                last_attempts.push(late.max_by_key(|call| was_sent(call))?);
             }
         }
         last_attempts.sort_by_key(|call| call.invocation());
-        let doubt =
-            match last_attempts.iter().any(|attempt| calls.error(attempt).starts_with("no client"))
-            {
-                true => Some(Doubt::Harness),
-                false => self.doubt(Interval { to: from, ..gap }, lasted_ns),
-            };
-
         let witness = [&attempts[..1], &last_attempts[..]].concat();
+        let unsent = witness.iter().any(|call| !was_sent(call)).then_some(Doubt::Harness);
+        let doubt = self.doubt(Interval { to: from, ..gap }, lasted_ns).or(unsent);
+
         let mut sentences = Vec::new();
         for (number, call) in (1..).zip(&witness) {
             let f = calls.history.op(call.invocation()).f();

@@ -361,3 +361,16 @@ fn an_idle_store_must_become_about_as_quiet_as_it_has_been() {
     assert_eq!(outcome(0, 20, 8), "violated, 2 never-quiet");
     assert_eq!([outcome(0, 10, 8), outcome(0, 20, 2), outcome(4, 20, 8)], ["held"; 3]);
 }
+
+#[test]
+fn clients_that_cannot_connect_to_a_hanging_store_do_not_excuse_it() {
+    let unconnected = |period: usize| {
+        let mut story = Story::new().twice(stuck_after_restart);
+        for op in story.ops.iter_mut().filter(|op| op.kind == OpType::Fail).skip(1).step_by(period)
+        {
+            op.error = "no client: timed out".into();
+        }
+        story.assess(|run| run.verdict())
+    };
+    assert_eq!([2, 1].map(unconnected), [Verdict::Invalid, Verdict::Unknown]);
+}
