@@ -21,6 +21,10 @@ dpkg-deb --build /tmp/toy /tmp/toy.deb";
 #[test]
 fn install_neither_starts_nor_enables_services_and_updates_lists_only_if_needed() {
     let lab = TestLab::up("install", 1);
+    // The node sees this machine's files, so it would meet the policy of a real installation by another test.
+    std::fs::create_dir_all("/run/deposed").unwrap();
+    let installations = std::fs::File::create("/run/deposed/packages.lock").unwrap();
+    installations.lock().unwrap();
     let on_n1 = |command: &str| succeeded(lab.ssh("n1", command));
     let fake = "#!/bin/sh\n\
         for word; do case $word in install | update) verb=$word;; esac; done\n\
