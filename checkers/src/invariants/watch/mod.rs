@@ -52,8 +52,11 @@ impl Checker for Watch {
         for (key, ops) in &keys {
             match check_key(history, ops, budget) {
                 Ok(()) => {}
-                Err(Stop::Undecided(reason)) => {
+                Err(Stop::Unread(reason)) => {
                     undecided.push(Undecided::whole(history, reason).for_lack_of_reads());
+                }
+                Err(Stop::Exhausted(exhausted)) => {
+                    undecided.push(Undecided::whole(history, exhausted.to_string()));
                 }
                 Err(Stop::Anomaly(kind, summary, witness)) => {
                     anomalies.push(explain(history, key, kind, summary, witness));
@@ -95,12 +98,14 @@ fn undelivered_writes(ops: &KeyHistory) -> usize {
 enum Stop {
     /// The anomaly's kind, its summary, and the invocations that prove it.
     Anomaly(AnomalyKind, String, Vec<Position>),
-    Undecided(String),
+    /// A watcher did not get far enough to tell.
+    Unread(String),
+    Exhausted(Exhausted),
 }
 
 impl From<Exhausted> for Stop {
     fn from(exhausted: Exhausted) -> Self {
-        Self::Undecided(exhausted.to_string())
+        Self::Exhausted(exhausted)
     }
 }
 
@@ -158,7 +163,7 @@ fn check_caught_up(history: &History, ops: &KeyHistory, revision: i64) -> Result
     }
     let last = ops.batches.last().map(|batch| ("the last watcher".to_owned(), batch.end()));
     match last.into_iter().chain(reached).find(|(_, end)| *end < revision) {
-        Some((who, end)) => Err(Stop::Undecided(format!(
+        Some((who, end)) => Err(Stop::Unread(format!(
             "{who} stopped at revision {end}, before revision {revision}"
         ))),
         None => Ok(()),
@@ -320,7 +325,7 @@ fn check_undelivered(
         }
         let Some(next) = neighbours.next(write) else {
             if !is_prefix {
-                outcome = Err(Stop::Undecided(format!(
+                outcome = Err(Stop::Unread(format!(
                     "no watcher received value {value} or any later write"
                 )));
             }

@@ -39,7 +39,8 @@ struct Span {
     invoked_ns: u64,
     /// `u64::MAX` if the operation is optional.
     returned_ns: u64,
-    /// Whether the operation is a read. A cas never lags, even if it leaves the value unchanged.
+    /// Whether the operation is a read, or a cas that failed on what it read. A cas that succeeded never lags, even
+    /// if it left the value unchanged.
     may_lag: bool,
 }
 
@@ -72,7 +73,8 @@ impl LagSearch {
         for op in register.ops.iter() {
             let invoked_ns = event(op.invoked).time();
             let returned_ns = if op.is_optional() { u64::MAX } else { event(op.returned).time() };
-            let may_lag = event(op.invoked).f() == "read";
+            let may_lag =
+                event(op.invoked).f() == "read" || matches!(op.action, Action::FailedCas(_));
             spans.raw.push(Span { invoked_ns, returned_ns, may_lag });
             if let Some(value) = op.action.written() {
                 let writers = &mut writers[value];
@@ -181,7 +183,12 @@ impl LagSearch {
     fn interval_ns(&self, op: OpId, lag_ns: u64) -> (u64, u64) {
         let Span { invoked_ns, returned_ns, may_lag } = self.spans[op];
         let start = if may_lag { invoked_ns.saturating_sub(lag_ns) } else { invoked_ns };
-        let Action::Read(value) = self.register.ops[op].action else { return (start, returned_ns) };
+        let value = match self.register.ops[op].action {
+            Action::Read(value) => value,
+            // It can come before everything else, where the initial value makes it fail.
+            Action::FailedCas(value) if start == 0 && value != ValueId::INITIAL => return (0, 0),
+            _ => return (start, returned_ns),
+        };
         let writers = self.writers[value];
         // The initial value needs no writer.
         let available = if value == ValueId::INITIAL { 0 } else { writers.first_invoked_ns };

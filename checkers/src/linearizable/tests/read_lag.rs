@@ -65,7 +65,7 @@ impl Timed {
     fn is_linearizable(&self, spec: &RegisterSpec, lag: u64) -> bool {
         let calls: Vec<TestCall<RegisterOp>> = (self.calls.iter())
             .map(|call| {
-                let read = matches!(call.op, RegisterOp::Read(_));
+                let read = only_reads(call);
                 let invoked = self.time(call.invoked).saturating_sub(if read { lag } else { 0 });
                 let returned = self.time(call.returned);
                 TestCall { invoked: invoked as usize, returned: returned as usize, ..call.clone() }
@@ -76,7 +76,7 @@ impl Timed {
 
     /// The smallest sufficient lag.
     fn least(&self, spec: &RegisterSpec) -> Option<u64> {
-        let reads = self.calls.iter().filter(|call| matches!(call.op, RegisterOp::Read(_)));
+        let reads = self.calls.iter().filter(|call| only_reads(call));
         let mut lags = BTreeSet::from([0]);
         for read in reads {
             let ends = self.calls.iter().map(|call| self.time(call.returned));
@@ -84,6 +84,10 @@ impl Timed {
         }
         lags.into_iter().find(|lag| self.is_linearizable(spec, *lag))
     }
+}
+
+fn only_reads(call: &TestCall<RegisterOp>) -> bool {
+    matches!(call.op, RegisterOp::Read(_)) || call.end == End::Precondition
 }
 
 /// Describes the checker's disagreement with the oracle, if any.
@@ -146,4 +150,16 @@ fn failed_cas_are_observations() {
     let timed = Timed { calls, times: vec![0, 10, 20, 30, 40, 60, 70, 90] };
     assert_eq!(timed.least(&spec), Some(20));
     assert_eq!(wrong(&spec, &timed), None);
+}
+
+#[test]
+fn a_cas_may_fail_on_a_replica_that_lags() {
+    let spec = RegisterSpec { cas: true, values: None, observes: true };
+    let call = |op, invoked, returned, end| TestCall { process: 0, op, invoked, returned, end };
+    let calls = vec![
+        call(RegisterOp::Write(Some(1)), 0, 1, End::Ok),
+        call(RegisterOp::Cas(Some(1), Some(2)), 2, 3, End::Precondition),
+    ];
+    let history = Timed { calls, times: vec![10, 20, 30, 40] }.history(&spec);
+    assert_eq!(Staleness::default().check(&history, &Budget::unlimited()).verdict, Verdict::Valid);
 }
