@@ -19,7 +19,7 @@ while True:
         try:
             f, value = json.loads(link.makefile().readline())
             reply = {"type": "ok", "value": elements}
-            if f == "set-add" and os.path.exists("stuck"):
+            if f == "set-add" and (os.path.exists("stuck") or os.path.exists("locked")):
                 reply = {"type": "fail", "error": "read-only"}
             elif f == "set-add":
                 journal.write(b"%d\n" % value); os.fsync(journal.fileno()); elements.append(value)
@@ -108,6 +108,15 @@ fn a_declared_procedure_is_no_finding_and_is_counted() {
     let recovery =
         guarantees.as_array().unwrap().iter().find(|row| row["guarantee"] == "recovery").unwrap();
     assert_eq!(Vec::from_iter(recovery["challenges"].as_object().unwrap().keys()), ["kill"]);
+}
+
+#[test]
+fn a_store_that_needs_its_operator_after_a_restart_gets_one() {
+    let sandbox = Sandbox::new();
+    let outlasts_restarts = r#"open("locked", "w").close()"#;
+    let helps_later = "recover.run = 'cd /var/lib/deposed/toy; mkdir tried || rm locked'";
+    run(&sandbox, outlasts_restarts, helps_later);
+    assert_eq!(repairs(&sandbox), json!([null, "operator", "restart", "operator"]));
 }
 
 #[test]

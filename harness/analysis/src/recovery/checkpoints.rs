@@ -117,15 +117,15 @@ impl<'a> Checkpoints<'a> {
                 && is_procedure_due()
         });
         let mut results = Vec::new();
-        for (position, attempt) in checkpoint.attempts.iter().enumerate() {
-            // The attempt after a restart only tells whether the run can go on, and is not given as much time.
-            if attempt.after == Some(Repair::Restart) {
-                continue;
-            }
+        // The attempts after a restart only tell whether the run can go on.
+        let is_judged = |attempt: &&Attempt| attempt.after != Some(Repair::Restart);
+        let judged =
+            &checkpoint.attempts[..checkpoint.attempts.iter().take_while(is_judged).count()];
+        for (position, attempt) in judged.iter().enumerate() {
             let has_helped =
                 |later: &Attempt| later.after == Some(Repair::Operator) && !later.needs_repair();
             let has_needed_operator =
-                checkpoint.attempts[position + 1..].iter().any(has_helped) && is_procedure_due();
+                judged[position + 1..].iter().any(has_helped) && is_procedure_due();
             let failed = FailedAttempt {
                 experiment: checkpoint.follows,
                 attempt,

@@ -255,6 +255,18 @@ fn an_operator_excuses_an_outage_only_on_the_declared_occasions() {
 }
 
 #[test]
+fn an_operator_who_helps_only_after_a_restart_excuses_nothing() {
+    let stuck = &[lasting(Duty::Read { node: None }, "refused")];
+    let failed =
+        [None, Some(Repair::Operator), Some(Repair::Restart)].map(|after| attempt(after, stuck));
+    let attempts = failed.into_iter().chain([attempt(Some(Repair::Operator), &[])]);
+    let events = attempts.map(|attempt| ExperimentEvent::CheckedLast { attempt });
+    let history = ending_with("partition:n1 kill:n2 heal:n2", events);
+    let recovery = Recovery::new(&three_nodes(), &record(0.5), &history);
+    assert_eq!(recovery.results[0].failure().unwrap().doubt, None);
+}
+
+#[test]
 fn a_duty_that_was_only_late_does_not_hide_one_that_was_never_met() {
     let late = Shortfall { has_ended: true, ..lasting(Duty::Read { node: None }, "refused") };
     let stuck = lasting(Duty::CatchUp { node: "n2".into() }, "it stayed behind");

@@ -173,7 +173,8 @@ impl<'a> Checker<'a> {
         if attempt.needs_repair() && own_outages.settle().await != outages {
             attempt = self.attempt(proof, None).await;
         }
-        for repair in [Repair::Start, Repair::Operator, Repair::Restart] {
+        // A restart of most nodes can itself leave the store in need of its operator.
+        for repair in [Repair::Start, Repair::Operator, Repair::Restart, Repair::Operator] {
             let mut nodes = self.nodes_for(repair, &attempt);
             if repair == Repair::Restart
                 && needs_tracer
@@ -184,7 +185,7 @@ impl<'a> Checker<'a> {
                 nodes.sort();
                 nodes.dedup();
             }
-            if nodes.is_empty() || !demands.may_repair {
+            if nodes.is_empty() || !demands.may_repair || attempt.after == Some(repair) {
                 continue;
             }
             let effect = Processes::Stopped.into();
