@@ -132,7 +132,9 @@ impl Crashes {
             result.unlisted += scan.unlisted;
             scans.push(scan);
         }
-        let mut judge = Judge { plan, history, excuses, scans, result, doubted: BTreeSet::new() };
+        let experiments = ExperimentRecord::all(history);
+        let doubted = BTreeSet::new();
+        let mut judge = Judge { plan, history, experiments, excuses, scans, result, doubted };
         deaths.into_iter().for_each(|death| judge.death(death));
         judge.unready_nodes(record);
         excused.into_iter().for_each(|death| judge.excused_death(death));
@@ -177,11 +179,12 @@ fn truncation(log: &CollectedLog, excuses: &Excuses) -> Option<Gap> {
 struct Judge<'a> {
     plan: &'a Plan,
     history: &'a History,
+    experiments: Vec<ExperimentRecord>,
     excuses: &'a Excuses,
     scans: Vec<Scan<'a>>,
     result: Crashes,
     /// The nodes that have a gap, each with the number of experiments begun by then. One gap for each is enough.
-    doubted: BTreeSet<(String, usize)>,
+    doubted: BTreeSet<(String, Option<usize>)>,
 }
 
 impl Judge<'_> {
@@ -198,7 +201,7 @@ impl Judge<'_> {
             return;
         }
         if !logged && status.is_none_or(ExitStatus::is_kill) {
-            return self.doubt(node, at.to_ns, unexplained(death));
+            return self.doubt(node, unexplained(death).at(at.to_ns.max(0) as u64));
         }
         let ended = match status {
             _ if death.lacked_memory => "was killed for lack of memory".into(),
@@ -238,46 +241,63 @@ impl Judge<'_> {
         let names: BTreeSet<_> =
             names.chain(record.not_recovered.keys().map(String::as_str)).collect();
         for node in names {
-            if self.result.found.iter().any(|crash| crash.node == node) {
-                continue;
+            let mut failed =
+                Vec::from_iter(excuses.restarts(node).filter(|restart| failed_on(restart, node)));
+            if record.not_recovered.contains_key(node)
+                && let Some(last) = failed.pop()
+            {
+                failed.retain(|earlier| self.begun_before(earlier) < self.begun_before(last));
+                let has_crashed = self.result.found.iter().any(|crash| crash.node == node);
+                if has_quorum && !has_crashed && !excuses.explain(Symptom::Outage, node, END) {
+                    self.never_ready(node, last);
+                }
             }
-            let failed = excuses.restarts(node).rfind(|injection| failed_on(injection, node));
-            let is_excused = excuses.explain(Symptom::Outage, node, END);
-            // Only the store's declared procedure makes a fault explain a failed start beyond its healing.
-            let awaited_operator = |injection: &Injection| {
-                let after_ns = active(injection).to_ns.saturating_add(1);
-                let mut causes = excuses.causes(
-                    Symptom::FailedStart,
-                    Some(node),
-                    Span { from_ns: after_ns, to_ns: after_ns },
-                );
-                causes.any(|cause| cause.id == injection.id)
-            };
-            match (failed, record.not_recovered.get(node)) {
-                (Some(injection), Some(_)) if has_quorum && !is_excused => {
-                    let at = active(injection);
-                    let started_ns = injection.heal.map_or(at.from_ns, |heal| heal.time as i64);
-                    let crash = self.describe(node, "", Span { from_ns: started_ns, ..END }, true);
-                    let event = format!(
-                        "the store never became ready on {node} {}",
-                        self.occasion(injection)
-                    );
-                    let time_ns = crash.time_ns.or(Some(started_ns));
-                    let kind = AnomalyKind::CannotRestart;
-                    let restart_after = Some(injection.id);
-                    self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
-                }
-                (Some(injection), None)
-                    if !injection.disturbance_on(node).excuses_crashes()
-                        && !awaited_operator(injection) =>
-                {
-                    let reason = format!("{node} was not ready in time after {}", injection.fault);
-                    let gap = Gap::new(reason).failing(Duty::Ready { node: node.into() });
-                    self.doubt(node, injection.begin.time as i64, gap);
-                }
-                _ => {}
+            for injection in failed {
+                self.late_start(node, injection);
             }
         }
+    }
+
+    fn never_ready(&mut self, node: &str, injection: &Injection) {
+        let started_ns = injection.heal.map_or(active(injection).from_ns, |heal| heal.time as i64);
+        let crash = self.describe(node, "", Span { from_ns: started_ns, ..END }, true);
+        let event = format!("the store never became ready on {node} {}", self.occasion(injection));
+        let time_ns = crash.time_ns.or(Some(started_ns));
+        let kind = AnomalyKind::CannotRestart;
+        let restart_after = Some(injection.id);
+        self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
+    }
+
+    /// Judges a restart that failed, of a node that came back later.
+    fn late_start(&mut self, node: &str, injection: &Injection) {
+        let is_in_its_experiment =
+            |ns: i64| self.begun_by(ns.max(0) as u64 / 1_000_000) == self.begun_before(injection);
+        let mut crashes = self.result.found.iter().filter(|crash| crash.node == node);
+        if crashes.any(|crash| crash.time_ns.is_none_or(is_in_its_experiment))
+            || injection.disturbance_on(node).excuses_crashes()
+            || self.awaited_operator(node, injection)
+        {
+            return;
+        }
+        let gap = Gap::new(format!("{node} was not ready in time after {}", injection.fault));
+        self.doubt(node, gap.failing(Duty::Ready { node: node.into() }).at(injection.begin.time));
+    }
+
+    /// Only the store's declared procedure makes a fault explain a failed start beyond its healing.
+    fn awaited_operator(&self, node: &str, injection: &Injection) -> bool {
+        let after_ns = active(injection).to_ns.saturating_add(1);
+        let after = Span { from_ns: after_ns, to_ns: after_ns };
+        let mut causes = self.excuses.causes(Symptom::FailedStart, Some(node), after);
+        causes.any(|cause| cause.id == injection.id)
+    }
+
+    /// Counts the experiments that had begun by a time in milliseconds.
+    fn begun_by(&self, time_ms: u64) -> usize {
+        self.experiments.partition_point(|begun| begun.began_ns / 1_000_000 <= time_ms)
+    }
+
+    fn begun_before(&self, injection: &Injection) -> usize {
+        self.begun_by(injection.begin.time / 1_000_000)
     }
 
     /// Adds the crash reports that no death has used up.
@@ -378,11 +398,9 @@ impl Judge<'_> {
         let when = when(at.to_ns);
         let reason = format!("{event} {when}, which may be a late response to the earlier {fault}");
         let quote = crash.message.map(|message| format!(": {message}")).unwrap_or_default();
-        self.doubt(
-            node,
-            at.to_ns,
-            Gap::new(reason + &quote).advice(format!("repeat the run without {fault}")),
-        );
+        // It has no time, since a replay of its own experiment would lack that fault.
+        let gap = Gap::new(reason + &quote).advice(format!("repeat the run without {fault}"));
+        self.doubt(node, gap);
     }
 
     fn add_excused(&mut self, crash: Crash) {
@@ -397,12 +415,10 @@ impl Judge<'_> {
         }
     }
 
-    fn doubt(&mut self, node: &str, at_ns: i64, gap: Gap) {
-        let at_ns = at_ns.max(0) as u64;
-        let experiments = ExperimentRecord::all(self.history);
-        let begun = experiments.partition_point(|experiment| experiment.began_ns <= at_ns);
+    fn doubt(&mut self, node: &str, gap: Gap) {
+        let begun = gap.at_ms.map(|at_ms| self.begun_by(at_ms));
         if self.doubted.insert((node.into(), begun)) {
-            self.result.gaps.push(gap.of(Guarantee::NoCrash).at(at_ns));
+            self.result.gaps.push(gap.of(Guarantee::NoCrash));
         }
     }
 }

@@ -205,6 +205,7 @@ fn a_node_that_never_becomes_ready_cannot_restart_unless_it_may_be_waiting() {
     for (script, unready, expected) in [
         ("kill:n1 no-restart:n1", &["n1"][..], "cannot-restart"),
         ("kill:n1 no-restart:n1", &[], "gap"),
+        ("kill:n1 no-restart:n1 disk-full:n1 no-restart:n1", &[], "gap"),
         ("kill:n1 no-restart:n1", &["n1", "n2"], ""),
         ("disk-full:n1 no-restart:n1", &["n1"], ""),
         ("kill:n1 heal:n1", &["n1"], ""),
@@ -247,6 +248,15 @@ fn an_excused_crash_is_quoted_once_for_each_message() {
     assert_eq!((crashes.excused, crashes.found.len()), (3, 0));
     let silent = Case { script, deaths: &[(1.5, 134)], ..Case::default() }.search();
     assert_eq!(silent.excused_examples[0].event, "db on n1 ended with SIGABRT");
+}
+
+#[test]
+fn a_death_that_an_earlier_fault_may_explain_is_not_confined_to_its_own_experiment() {
+    let at_ms = |script, status| {
+        Case { script, deaths: &[(30.0, status)], ..Case::default() }.search().gaps[0].at_ms
+    };
+    assert!(at_ms("kill:n1 heal:n1", 137).is_some());
+    assert_eq!(at_ms("corrupt:n1 kept:n1 ok:n1", 1), None);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! | was starved beside others, and nothing else was odd | | It counts for nothing |
 //! | saw something odd | were not made, or saw it again | A doubt |
 //! | saw something odd that another experiment saw too | | A doubt |
-//! | saw something odd | broke that guarantee | The finding stands for it, unless safety is at stake |
+//! | saw something odd | broke that guarantee under the same faults | The finding stands for it, unless safety is at stake |
 //! | saw something odd | did not see it | Seen once: no cell of it holds, and it is a doubt if safety is at stake |
 //!
 //! The danger is repeating until all is green. So nothing here touches a violation, and what was odd stays on the page.
@@ -13,7 +13,7 @@
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use super::TrialResult;
+use super::{Injected, TrialResult};
 use crate::{FindingRecord, Gap, GapCause, GuaranteeStatus, Impact, RunSummary};
 
 /// The least number of times that something odd has to stay away.
@@ -65,16 +65,42 @@ pub fn tries_in(replay: &RunSummary, rounds: usize, run: &RunSummary, gap: &Gap)
         return 0;
     }
     let mut tries = rounds;
-    for cause in run.injections.iter().filter(|injection| injection.effect == Effect::Proven) {
-        if may_share_experiment(run, gap.at_ms, Some(cause.begin_ms)) {
-            let again = replay
-                .injections
-                .iter()
-                .filter(|other| other.fault == cause.fault && other.column() == cause.column());
-            tries = tries.min(again.filter(|other| other.effect == Effect::Proven).count());
-        }
+    for cause in faults_at(run, gap.at_ms) {
+        let struck = faults_at(replay, None).filter(|other| is_same_fault(other, cause)).count();
+        // A round may have the fault twice, and the one that missed may be the one that matters. But what missed
+        // the first time need not strike now.
+        let has_missed =
+            |other: &&Injected| other.fault == cause.fault && other.effect != Effect::Proven;
+        let replayed = cause.place.experiment.saturating_sub(1)..=cause.place.experiment;
+        let is_replayed =
+            |other: &&Injected| gap.at_ms.is_none() || replayed.contains(&other.place.experiment);
+        let may_miss = run.injections.iter().filter(has_missed).filter(is_replayed).count();
+        let missed = replay.injections.iter().filter(has_missed).count();
+        let spoiled = missed.saturating_sub(may_miss * rounds);
+        tries = tries.min(struck).min(rounds.saturating_sub(spoiled));
     }
     tries
+}
+
+/// Returns the proven faults of the experiment at a time, or of the whole run if that is not known.
+fn faults_at(run: &RunSummary, time_ms: Option<u64>) -> impl Iterator<Item = &Injected> {
+    run.injections.iter().filter(move |fault| {
+        fault.effect == Effect::Proven && may_share_experiment(run, time_ms, Some(fault.begin_ms))
+    })
+}
+
+fn is_same_fault(one: &Injected, other: &Injected) -> bool {
+    one.fault == other.fault && one.column() == other.column()
+}
+
+/// Returns whether a replay has turned a gap of `run` into a finding. It also plays the experiment before the gap's,
+/// which may have a finding of its own.
+fn is_convicted_in(replay: &RunSummary, run: &RunSummary, gap: &Gap) -> bool {
+    findings_for(replay, gap).any(|found| {
+        faults_at(run, gap.at_ms).all(|cause| {
+            faults_at(replay, found.observed_ms).any(|other| is_same_fault(other, cause))
+        })
+    })
 }
 
 /// Returns false if both times are known, and lie in different experiments.
@@ -84,12 +110,14 @@ fn may_share_experiment(run: &RunSummary, one_ms: Option<u64>, other_ms: Option<
         .is_none_or(|(one, other)| run.experiment_at(one) == run.experiment_at(other))
 }
 
-/// Returns the violations of the guarantee that a gap concerns. None stands for a gap that may hide one of safety.
+/// Returns the violations of the guarantee that a gap concerns, unless the gap may hide one of safety, or is
+/// suspicious and belongs to no one experiment.
 fn findings_for<'a>(run: &'a RunSummary, gap: &Gap) -> impl Iterator<Item = &'a FindingRecord> {
     let mut names = Vec::new();
     for result in run.guarantees.iter().filter(|result| Some(result.guarantee) == gap.guarantee) {
         if let GuaranteeStatus::Violated { anomalies } = &result.status
             && gap.impact != Impact::Safety
+            && (gap.at_ms.is_some() || gap.cause != GapCause::Suspicious)
         {
             names.extend(anomalies.iter().map(ToString::to_string));
         }
@@ -117,7 +145,7 @@ pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec
         .filter(|other| other.replay_of == Some(trial.number) && !other.counts_for_nothing());
     let mut gaps = Vec::new();
     for gap in open_gaps(trial.run) {
-        if replays.clone().any(|replay| findings_for(replay.run, gap).next().is_some()) {
+        if replays.clone().any(|replay| is_convicted_in(replay.run, trial.run, gap)) {
             continue;
         }
         let tries: usize =

@@ -414,7 +414,11 @@ fn an_oddity_that_does_not_recur_stays_on_the_page_and_keeps_only_safety_open() 
 
     let failed = trial(Recovery, News::Unknown(GapCause::Harness), &[Crash]);
     let without_its_fault = trial(Recovery, News::Held, &[Partition; 3]);
-    for replay in [None, Some(late()), Some(failed), Some(without_its_fault)] {
+    let mut with_half = trial(Recovery, News::Held, &[Crash; 6]);
+    for injection in with_half.run.injections.iter_mut().step_by(2) {
+        injection.effect = Effect::Skipped;
+    }
+    for replay in [None, Some(late()), Some(failed), Some(without_its_fault), Some(with_half)] {
         let (verdict, cell, _) = after_replay(Recovery, late(), replay);
         assert_eq!((verdict, cell), (Verdict::Unknown, "in doubt"));
     }
@@ -549,6 +553,25 @@ fn a_finding_stands_only_for_the_oddities_of_its_own_experiment() {
         crashed.run.unjudged = vec![Gap { impact: Impact::Operations, at_ms: Some(1500), ..death }];
         assert_eq!(judge(&[crashed]).doubts.len(), doubts);
     }
+}
+
+#[test]
+fn a_finding_of_a_replay_stands_only_for_an_oddity_under_the_same_faults() {
+    for (family, doubts) in [(Crash, 0), (Partition, 1)] {
+        let late = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
+        let stuck = trial(Guarantee::Recovery, News::Violated, &[family]);
+        assert_eq!(judge(&[late, Trial { replay_of: Some(1), ..stuck }]).doubts.len(), doubts);
+    }
+}
+
+#[test]
+fn a_fault_that_missed_before_an_oddity_may_miss_in_its_replay() {
+    let mut late = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
+    let missed = Injected { effect: Effect::Indeterminate, ..late.run.injections[0].clone() };
+    let mut calm = trial(Guarantee::Recovery, News::Held, &[Crash; 3]);
+    calm.run.injections.extend(std::iter::repeat_n(missed.clone(), 3));
+    late.run.injections.push(missed);
+    assert_eq!(after_replay(Guarantee::Recovery, late, Some(calm)).1, "odd once");
 }
 
 #[test]

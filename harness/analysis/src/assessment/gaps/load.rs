@@ -36,13 +36,16 @@ pub(super) fn unparsed_replies(
     let Some((_, first)) = errors.first() else { return Vec::new() };
     let reason = format!("the client could not parse {} of the store's replies", errors.len());
     let advice = "if the store returned garbage, have the client report it as `garbled: VALUE`";
-    let at_ms = date(assessment, errors.iter().map(|&(time_ns, _)| time_ns));
+    let at_ms = time_in_one_experiment(assessment, errors.iter().map(|&(time_ns, _)| time_ns));
     let gap = Gap { at_ms, ..Gap::new(reason).quoting(first).advice(advice) };
     vec![gap.of(Guarantee::Integrity).caused_by(GapCause::Suspicious)]
 }
 
 /// Returns the first of some times in milliseconds, if they all lie in one experiment. Only that is then in doubt.
-fn date(assessment: &Assessment<'_>, times_ns: impl Iterator<Item = u64> + Clone) -> Option<u64> {
+fn time_in_one_experiment(
+    assessment: &Assessment<'_>,
+    times_ns: impl Iterator<Item = u64> + Clone,
+) -> Option<u64> {
     let (first, last) = times_ns.clone().min().zip(times_ns.max())?;
     let mut starts = assessment.experiments.iter().map(|experiment| experiment.began_ns);
     starts.all(|start| start <= first || last < start).then_some(first / 1_000_000)
@@ -73,7 +76,10 @@ fn unserved_writes(assessment @ Assessment { run, faults, .. }: &Assessment<'_>)
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
     let reason = format!("no {} succeeded under load", kind(last).1);
     let gap = if unexplained.is_some() { Gap::new(reason) } else { too_little(reason) };
-    let at_ms = date(assessment, failed.iter().map(|call| history.op(call.invocation()).time()));
+    let at_ms = time_in_one_experiment(
+        assessment,
+        failed.iter().map(|call| history.op(call.invocation()).time()),
+    );
     let (workload, function) = kind(last);
     let duty = Duty::Perform { function: function.into(), workload: workload.map(Into::into) };
     Some(Gap { at_ms, ..gap }.quoting(error).failing(duty).of(Guarantee::Recovery))

@@ -69,7 +69,11 @@ fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
     for check in assessment.analyses() {
         let own =
             check.workload.as_ref().and_then(|name| parts.get(name)).filter(|own| !own.is_empty());
-        for gap in check.undecided.iter().filter_map(|part| part.missing()).map(too_little) {
+        for missing in check.undecided.iter().filter_map(|part| part.missing()) {
+            let gap = match &check.workload {
+                Some(name) => too_little(format!("{missing} in the {name} workload")),
+                None => too_little(missing),
+            };
             match own {
                 Some(own) => gaps.extend(own.iter().map(|&guarantee| gap.clone().of(guarantee))),
                 None => gaps.push(gap),

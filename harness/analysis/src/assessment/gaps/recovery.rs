@@ -106,7 +106,12 @@ fn unread_data(assessment: &Assessment<'_>) -> Option<Gap> {
 pub(super) fn unread_before_probe(assessment: &Assessment<'_>) -> Option<Gap> {
     let before = assessment.waivers.read_back_before_probe(assessment.run.history)?;
     let was_read = before.attempt.has_served && unread_in(&before.attempt).is_none();
-    let has_loss = assessment.findings.iter().any(|finding| finding.kind.is_loss());
+    // A loss also shows as a stale read, or as whatever else the probe waives.
+    let is_probed = |&guarantee: &Guarantee| assessment.waivers.probe_of(guarantee).is_some();
+    let has_loss = assessment.findings.iter().any(|finding| {
+        let is_waived = matches!(finding.status, Status::Waived(_));
+        finding.kind.is_loss() || is_waived && finding.guarantees.iter().any(is_probed)
+    });
     if was_read || !has_loss && unread_data(assessment).is_none() {
         return None;
     }
@@ -135,12 +140,20 @@ pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
         matches!(subject, Subject::Majority)
             && matches!(stall.doubt, Some(Doubt::BusyMachine | Doubt::Once | Doubt::Harness))
     }));
-    let Some((_, second)) = stalls.get(1) else { return Vec::new() };
-    let gap = if stalls.iter().any(|(_, stall)| stall.doubt == Some(Doubt::BusyMachine)) {
-        Gap::new(format!("more than once on a busy machine, {}", second.summary))
-            .caused_by(GapCause::Starved)
-    } else {
-        Gap::new(format!("more than once, {}, and clients could not connect", second.summary))
-    };
-    vec![gap.of(Guarantee::Progress).at(second.from_ns)]
+    if stalls.len() < 2 {
+        return Vec::new();
+    }
+    let was_busy = stalls.iter().any(|(_, stall)| stall.doubt == Some(Doubt::BusyMachine));
+    // Each has a gap, so that no replay makes them pass for one that was seen once.
+    let mut gaps = Vec::new();
+    for (_, stall) in stalls {
+        let gap = if was_busy {
+            Gap::new(format!("more than once on a busy machine, {}", stall.summary))
+                .caused_by(GapCause::Starved)
+        } else {
+            Gap::new(format!("more than once, {}, and clients could not connect", stall.summary))
+        };
+        gaps.push(gap.of(Guarantee::Progress).at(stall.from_ns));
+    }
+    gaps
 }
