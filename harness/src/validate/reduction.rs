@@ -1,5 +1,6 @@
 //! The trials that follow a finding, which the [reducer](crate::shrink) chooses.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::findings::FindingGroup;
@@ -45,11 +46,15 @@ pub(super) fn investigate<'a>(
     let mut sizes = Vec::from_iter(store.clusters.iter().map(|cluster| cluster.nodes));
     sizes.sort_unstable();
     let is_idle = own.iter().all(|record| record.outcome.is_some());
+    let seen_with_defaults = sightings_with_defaults(finding);
     let from = |occurrence: &'a Record, violation| {
         let config = &occurrence.trial.config;
         let played = occurrence.played();
         let origin = Origin { config, violation, played, sizes: sizes.clone(), repeats: REPEATS };
-        let reduction = origin.reduce(&attempts);
+        let mut reduction = origin.reduce(&attempts);
+        // A rare finding may be reduced under other settings, although the search has seen it without them.
+        reduction.with_defaults.hits += seen_with_defaults;
+        reduction.with_defaults.runs += seen_with_defaults;
         let [next, confirmation] = [&reduction.next, &reduction.confirmation].map(|config| {
             let config = config.as_ref().filter(|_| is_idle)?;
             Some(Trial::new(purpose, config.clone(), origin.estimate(config, occurrence.cost())))
@@ -78,4 +83,11 @@ pub(super) fn investigate<'a>(
         }
     }
     known
+}
+
+/// Counts the trials of the search that showed a finding without any change of settings.
+fn sightings_with_defaults(finding: &FindingGroup<'_>) -> u32 {
+    let trials = finding.later_occurrences().map(|(record, _)| record).chain([finding.first]);
+    let with_defaults = trials.filter(|record| record.trial.config.settings.is_empty());
+    BTreeSet::from_iter(with_defaults.map(|record| record.number)).len() as u32
 }

@@ -341,6 +341,19 @@ fn is_reduction(record: &&Record) -> bool {
 }
 
 #[test]
+fn the_last_extension_of_a_budget_is_for_empty_cells_only() {
+    let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
+    let next = |records| {
+        let focus = Some(Focus::Columns);
+        let search = Search { store, seed: 0, records, earlier, budget, remaining: budget, focus };
+        search.next().map(|trial| trial.purpose)
+    };
+    let early = next(&healthy(0)[..3]).expect("most columns are empty");
+    assert!(!matches!(early, Purpose::Baseline | Purpose::Challenges), "{early:?}");
+    assert_eq!(next(healthy(0)), None);
+}
+
+#[test]
 fn every_trial_for_every_bundled_store_has_a_valid_plan() {
     let registry = Registry::builtin();
     for name in registry.systems.keys() {

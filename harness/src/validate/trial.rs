@@ -147,6 +147,8 @@ pub(crate) enum Focus {
     CrashPoints,
     /// Whatever a default budget has left open: doubts, reductions, the baseline and the cells that were not reached.
     Verdict,
+    /// Of that, only the doubts and the columns with an empty cell. Long trials of other kinds can crowd those out.
+    Columns,
 }
 
 /// The file `trials/NUMBER.json`, which is written when a trial starts and again when it ends.

@@ -71,13 +71,7 @@ impl Worker<'_> {
                 return Err(Failure::infrastructure(anyhow!("{reason}")));
             }
             let claim = dir.claim(|ValidationDir { manifest, records, .. }| {
-                let running = records
-                    .iter()
-                    .filter(|record| record.outcome.is_none())
-                    .map(|record| record.number);
-                if self.yields
-                    && !admission.admits(running.collect(), Instant::now(), CpuTimes::now())
-                {
+                if self.yields && !has_room(&mut admission, records) {
                     return None;
                 }
                 if let Some(comparison) = &manifest.comparison {
@@ -283,6 +277,16 @@ impl Worker<'_> {
 fn has_served(dir: &ValidationDir) -> bool {
     let Ok(mut now) = ValidationDir::open(&dir.path) else { return true };
     now.refresh().is_err() || now.records.iter().any(Record::has_served) || now.counts().served > 0
+}
+
+/// Returns whether this machine can carry another trial. The one that measures the store has it to itself, since
+/// the load of all later trials follows from that.
+fn has_room(admission: &mut Admission, records: &[Record]) -> bool {
+    let running = records.iter().filter(|record| record.outcome.is_none());
+    if running.clone().any(|record| record.trial.purpose == Purpose::Contention) {
+        return false;
+    }
+    admission.admits(running.map(|record| record.number).collect(), Instant::now(), CpuTimes::now())
 }
 
 /// Returns the reason why no further trial can show anything, if one of the `recent` ones has found that out.

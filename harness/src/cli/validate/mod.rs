@@ -135,13 +135,16 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let interrupt = &Interrupt::new();
     let _runtime = super::suite::listen(interrupt)?;
     let mut card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
-    if dir.manifest.has_default_budget
-        && card.judgement.interrupted.is_none()
-        && let Some(time) = extend_budget(&dir, &store, jobs)
-    {
-        dir.manifest.focus = Some(Focus::Verdict);
-        dir.start_clock(|used| Some(used + time))?;
-        card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
+    let default_budget = dir.manifest.budget;
+    for focus in [Focus::Verdict, Focus::Columns] {
+        if dir.manifest.has_default_budget
+            && card.judgement.interrupted.is_none()
+            && let Some(time) = extend_budget(&dir, &store, jobs, default_budget, focus)
+        {
+            dir.manifest.focus = Some(focus);
+            dir.start_clock(|used| Some(used + time))?;
+            card = execute(args, &clusters, &store, &mut dir, jobs, interrupt)?;
+        }
     }
     // The rows may show further points, and may take longer than expected.
     while args.budget == Some(Budget::Full)
@@ -160,11 +163,17 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
 
 /// Returns the time that a default budget gets for what it has left open, if anything, and says so. It assumed that
 /// `jobs` trials would run at once.
-fn extend_budget(dir: &ValidationDir, store: &Store, jobs: usize) -> Option<Duration> {
+fn extend_budget(
+    dir: &ValidationDir,
+    store: &Store,
+    jobs: usize,
+    default_budget: Duration,
+    focus: Focus,
+) -> Option<Duration> {
     let ValidationDir { manifest, records, .. } = dir;
     let worked: Duration = records.iter().map(Record::cost).sum();
     let pace = worked.div_duration_f64(manifest.budget).max(f64::MIN_POSITIVE);
-    let time = manifest.budget.mul_f64((jobs as f64 / pace - 1.0).clamp(EXTENSION.0, EXTENSION.1));
+    let time = default_budget.mul_f64((jobs as f64 / pace - 1.0).clamp(EXTENSION.0, EXTENSION.1));
     let search = Search {
         store,
         seed: manifest.plan.seed,
@@ -172,7 +181,7 @@ fn extend_budget(dir: &ValidationDir, store: &Store, jobs: usize) -> Option<Dura
         earlier: &manifest.earlier,
         budget: manifest.budget + time,
         remaining: time,
-        focus: Some(Focus::Verdict),
+        focus: Some(focus),
     };
     search.next()?;
     note(&format!(

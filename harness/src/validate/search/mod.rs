@@ -177,8 +177,12 @@ impl<'a> Search<'a> {
             Some(Focus::CrashPoints) => kinds.retain(|&(kind, _)| {
                 matches!(kind, Kind::Replay | Kind::Reduction | Kind::CrashPoints)
             }),
-            Some(Focus::Verdict) => {
-                let needed = self.kinds_for_verdict();
+            Some(focus @ (Focus::Verdict | Focus::Columns)) => {
+                let mut needed = self.kinds_for_empty_cells();
+                needed.push(Kind::Replay);
+                if focus == Focus::Verdict {
+                    needed.extend([Kind::Challenges, Kind::Reduction, Kind::Baseline]);
+                }
                 kinds.retain(|(kind, _)| needed.contains(kind));
             }
         }
@@ -211,13 +215,13 @@ impl<'a> Search<'a> {
         conditions.into_iter().filter(|&(_, is_urgent)| is_urgent).map(|(kind, _)| kind).collect()
     }
 
-    /// Returns the kinds that can settle what keeps the verdict open.
-    fn kinds_for_verdict(&self) -> Vec<Kind> {
+    /// Returns the kinds that can fill the empty cells that keep the verdict open.
+    fn kinds_for_empty_cells(&self) -> Vec<Kind> {
         let mut columns = self.store.clusters[0].usable(self.records).columns();
         columns.insert(Column::NoFaults);
         let scope = scorecard::scope(self.store, columns, &self.earlier.clone().with(self.records));
         let judgement = scorecard::judgement(self.store, &scope, self.records);
-        let mut kinds = vec![Kind::Replay, Kind::Challenges, Kind::Reduction, Kind::Baseline];
+        let mut kinds = Vec::new();
         for &column in &scope.columns {
             if judgement.unchallenged().any(|(_, title, _)| title == column.title()) {
                 kinds.push(match column {

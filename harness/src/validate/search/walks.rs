@@ -188,7 +188,8 @@ impl<'a> Search<'a> {
         // These have trials of their own.
         let cells =
             cells.iter().filter(|cell| ![Column::CrashPoints, STORMS].contains(&cell.column));
-        let cells = cells.filter(|cell| !cell.is_unfilled || self.focus != Some(Focus::Verdict));
+        let is_extension = matches!(self.focus, Some(Focus::Verdict | Focus::Columns));
+        let cells = cells.filter(|cell| !cell.is_unfilled || !is_extension);
         let counts = cells.filter(is_own).map(|cell| (cell.challenges, cell.column));
         let counts = BTreeSet::from_iter(counts);
         let fewest = counts.first().map_or(u64::MAX, |count| count.0);
