@@ -147,7 +147,7 @@ pub(crate) enum Focus {
     CrashPoints,
     /// Whatever a default budget has left open: doubts, reductions, the baseline and the cells that were not reached.
     Verdict,
-    /// Of that, only the doubts and the columns with an empty cell. Long trials of other kinds can crowd those out.
+    /// The replays and the empty cells that keep the verdict open. Reductions and the baseline can crowd those out.
     Columns,
 }
 
