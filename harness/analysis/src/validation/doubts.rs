@@ -10,6 +10,9 @@
 //!
 //! The danger is repeating until all is green. So nothing here touches a violation, and what was odd stays on the page.
 
+use std::collections::BTreeSet;
+
+use deposed_checkers::Guarantee;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
@@ -72,8 +75,11 @@ pub fn tries_in(replay: &RunSummary, rounds: usize, run: &RunSummary, gap: &Gap)
         let has_missed =
             |other: &&Injected| other.fault == cause.fault && other.effect != Effect::Proven;
         let replayed = cause.place.experiment.saturating_sub(1)..=cause.place.experiment;
-        let is_replayed =
-            |other: &&Injected| gap.at_ms.is_none() || replayed.contains(&other.place.experiment);
+        // Only the replay of a whole trial has the steps that were skipped.
+        let is_replayed = |other: &&Injected| {
+            gap.at_ms.is_none()
+                || (replayed.contains(&other.place.experiment) && other.effect != Effect::Skipped)
+        };
         let may_miss = run.injections.iter().filter(has_missed).filter(is_replayed).count();
         let missed = replay.injections.iter().filter(has_missed).count();
         let spoiled = missed.saturating_sub(may_miss * rounds);
@@ -96,11 +102,13 @@ fn is_same_fault(one: &Injected, other: &Injected) -> bool {
 /// Returns whether a replay has turned a gap of `run` into a finding. It also plays the experiment before the gap's,
 /// which may have a finding of its own.
 fn is_convicted_in(replay: &RunSummary, run: &RunSummary, gap: &Gap) -> bool {
-    findings_for(replay, gap).any(|found| {
-        faults_at(run, gap.at_ms).all(|cause| {
-            faults_at(replay, found.observed_ms).any(|other| is_same_fault(other, cause))
-        })
-    })
+    let kinds_at = |run: &RunSummary, time_ms| {
+        BTreeSet::from_iter(
+            faults_at(run, time_ms).map(|fault| (fault.fault.clone(), fault.column())),
+        )
+    };
+    let causes = kinds_at(run, gap.at_ms);
+    findings_for(replay, gap).any(|found| kinds_at(replay, found.observed_ms) == causes)
 }
 
 /// Returns false if both times are known, and lie in different experiments.
@@ -127,9 +135,14 @@ fn findings_for<'a>(run: &'a RunSummary, gap: &Gap) -> impl Iterator<Item = &'a 
 
 /// Returns whether another experiment, of any trial, has a gap with the same symptom. A few replays can miss a rare one.
 fn is_seen_elsewhere(gap: &Gap, trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> bool {
+    // Writes have succeeded between two stalls, so they are two sightings even within one experiment.
+    let is_another_stall =
+        |seen: &Gap| seen.guarantee == Some(Guarantee::Progress) && seen.at_ms != gap.at_ms;
     let has_it = |other: &TrialResult<'_>| {
         open_gaps(other.run).filter(|seen| seen.is_like(gap)).any(|seen| {
-            other.number != trial.number || !may_share_experiment(trial.run, gap.at_ms, seen.at_ms)
+            other.number != trial.number
+                || !may_share_experiment(trial.run, gap.at_ms, seen.at_ms)
+                || is_another_stall(seen)
         })
     };
     gap.cause != GapCause::Starved && all.iter().any(has_it)

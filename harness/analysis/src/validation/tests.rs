@@ -557,21 +557,37 @@ fn a_finding_stands_only_for_the_oddities_of_its_own_experiment() {
 
 #[test]
 fn a_finding_of_a_replay_stands_only_for_an_oddity_under_the_same_faults() {
-    for (family, doubts) in [(Crash, 0), (Partition, 1)] {
+    for (families, doubts) in [(&[Crash][..], 0), (&[Partition], 1), (&[Partition, Crash], 1)] {
         let late = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
-        let stuck = trial(Guarantee::Recovery, News::Violated, &[family]);
+        let stuck = trial(Guarantee::Recovery, News::Violated, families);
         assert_eq!(judge(&[late, Trial { replay_of: Some(1), ..stuck }]).doubts.len(), doubts);
     }
 }
 
 #[test]
 fn a_fault_that_missed_before_an_oddity_may_miss_in_its_replay() {
-    let mut late = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
-    let missed = Injected { effect: Effect::Indeterminate, ..late.run.injections[0].clone() };
-    let mut calm = trial(Guarantee::Recovery, News::Held, &[Crash; 3]);
-    calm.run.injections.extend(std::iter::repeat_n(missed.clone(), 3));
-    late.run.injections.push(missed);
-    assert_eq!(after_replay(Guarantee::Recovery, late, Some(calm)).1, "odd once");
+    // A skipped step is not replayed, so what misses in that replay is another step.
+    for (effect, doubts) in [(Effect::Indeterminate, 0), (Effect::Skipped, 1)] {
+        let mut late = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
+        late.run.unjudged[0].at_ms = Some(0);
+        let missed = Injected { effect, ..late.run.injections[0].clone() };
+        let mut calm = trial(Guarantee::Recovery, News::Held, &[Crash; 3]);
+        calm.run.injections.extend(std::iter::repeat_n(missed.clone(), 3));
+        late.run.injections.push(missed);
+        assert_eq!(judge(&[late, Trial { replay_of: Some(1), ..calm }]).doubts.len(), doubts);
+    }
+}
+
+#[test]
+fn two_stalls_of_one_experiment_were_not_seen_once() {
+    for (times, seen_once) in [(&[100][..], 1), (&[100, 200], 0)] {
+        let mut stalled = odd(Guarantee::Progress, Impact::Operations, GapCause::Store);
+        let stall = |&time| Gap { at_ms: Some(time), ..stalled.run.gaps[0].clone() };
+        stalled.run.unjudged = times.iter().map(stall).collect();
+        let calm = trial(Guarantee::Progress, News::Held, &[Crash; 3]);
+        let judgement = judge(&[stalled, Trial { replay_of: Some(1), ..calm }]);
+        assert_eq!(judgement.seen_once.len(), seen_once);
+    }
 }
 
 #[test]
