@@ -117,6 +117,11 @@ impl Undecided {
             false => Self::vacuous(history, "no operation succeeded"),
         }
     }
+
+    /// Reports that no write was read back. Without an acknowledged one nothing can be lost, so that is vacuous.
+    pub(crate) fn unread(history: &History, missing: &str, has_writes: bool) -> Self {
+        if has_writes { Self::untested(history, missing) } else { Self::vacuous(history, missing) }
+    }
 }
 
 /// The result of one checker on one history.

@@ -165,9 +165,7 @@ impl Fencing {
         leaders::check(&facts, &mut findings);
         if facts.is_empty() {
             let missing = "no lock was acquired and no write was acknowledged";
-            findings
-                .undecided
-                .push((Position::FIRST, Undecided::untested(history, missing).reason));
+            findings.undecided.push((Position::FIRST, Undecided::vacuous(history, missing).reason));
         }
         if let Some(&first) = findings.unconfirmed_writes.iter().min()
             && self.guarantees.durability

@@ -205,8 +205,8 @@ impl LastWrite {
             );
             undecided.push(Undecided::whole(history, reason));
         } else if checked == 0 {
-            undecided
-                .push(Undecided::untested(history, "no final read covers an acknowledged write"));
+            let missing = "no final read covers an acknowledged write";
+            undecided.push(Undecided::unread(history, missing, changes > 0));
         }
         let summary = format!(
             "{} read back after {}, {outdated} outdated",

@@ -206,10 +206,7 @@ impl SetFull {
             Some(Undecided::since(history, miss, reason))
         } else if stable + stale == 0 && anomalies.is_empty() {
             let missing = "no element was both acknowledged and read afterwards";
-            Some(match figures.acknowledged_writes {
-                0 => Undecided::vacuous(history, missing),
-                _ => Undecided::untested(history, missing),
-            })
+            Some(Undecided::unread(history, missing, figures.acknowledged_writes > 0))
         } else if is_whole && unconfirmed > 0 {
             let elements = match unconfirmed_acknowledged {
                 0 => counted(unconfirmed, "element"),

@@ -65,8 +65,10 @@ impl Checker for TxnDurability {
         let mut figures = Figures::default();
         let mut anomalies = Vec::new();
         let mut has_registers = false;
+        let mut has_writes = false;
         for call in load {
             let mut writes = committed_steps(history, call);
+            has_writes |= writes.iter().any(|(f, ..)| matches!(*f, "w" | "append"));
             let reverted = overwrites(&writes).into_iter().find(|&[key, old, new]| {
                 registers.contains_key(&(key, old))
                     && !registers.contains_key(&(key, new))
@@ -114,8 +116,8 @@ impl Checker for TxnDurability {
             figures.acknowledged_writes = 0;
             "no key has vanished or reverted".into()
         };
-        let untested = (checked == 0)
-            .then(|| Undecided::untested(history, "no final read covers a committed write"));
+        let missing = "no final read covers a committed write";
+        let untested = (checked == 0).then(|| Undecided::unread(history, missing, has_writes));
         let summary =
             format!("{} read back, {outcome}", counted(checked as usize, "committed transaction"));
         let analysis = Analysis {

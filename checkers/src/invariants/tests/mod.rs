@@ -379,6 +379,25 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     );
 }
 
+#[test]
+fn durability_is_in_doubt_only_if_a_write_was_acknowledged() {
+    let pair = |value: Value| Value::List(vec![1.into(), value]);
+    let txn = |f: &str, value| Value::List(vec![Value::List(vec![f.into(), 1.into(), value])]);
+    let last_write: &dyn Checker = &crate::LastWrite;
+    for (checker, (read, nothing), (write, value)) in [
+        (last_write, ("read", pair(Value::Nil)), ("write", pair(2.into()))),
+        (&crate::TxnDurability, ("txn", txn("r", Value::Nil)), ("txn", txn("append", 2.into()))),
+    ] {
+        for kind in [OK, INFO] {
+            let events = [
+                call(0, read, OK, nothing.clone(), nothing.clone()),
+                call(0, write, kind, value.clone(), value.clone()),
+            ];
+            assert_eq!(check(checker, &events.concat()).undecided[0].is_vacuous(), kind == INFO);
+        }
+    }
+}
+
 /// A history is vacuous only if nothing succeeded that could be lost; otherwise the reason names the missing evidence.
 #[test]
 fn a_history_with_an_acknowledged_write_is_not_vacuous() {

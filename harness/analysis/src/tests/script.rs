@@ -85,6 +85,7 @@ pub(crate) fn history(script: &str) -> History {
         match word {
             "ok" | "ok-write" => ops.extend(client(OpType::Ok, "")),
             "refuse" | "refuse-write" => ops.extend(client(OpType::Fail, "read-only")),
+            "late-write" => ops.extend(client(OpType::Info, "timeout")),
             "unreachable" => ops.extend(client(OpType::Fail, "no client: timeout")),
             "partition" => {
                 ops.extend(fault(FaultAction::Inject, json!({ node: { "isolated": true } })))

@@ -6,9 +6,9 @@ use deposed_checkers::Guarantee;
 use deposed_core::scenario::Duty;
 use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, OpType, PRECONDITION, leadership};
+use deposed_history::{Call, OpType, Outcome, PRECONDITION, leadership};
 
-use super::{Gap, too_little};
+use super::{Gap, is_starved, too_little};
 use crate::{Assessment, Ending, GapCause, Interval, Run, Symptom, is_write};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
@@ -75,7 +75,18 @@ fn unserved_writes(assessment @ Assessment { run, faults, .. }: &Assessment<'_>)
     let last = unexplained.or(failed.last())?;
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
     let reason = format!("no {} succeeded under load", kind(last).1);
-    let gap = if unexplained.is_some() { Gap::new(reason) } else { too_little(reason) };
+    // A busy machine makes a store late. That it refuses a write is odd all the same.
+    let was_starved = |call: &&Call| {
+        call.outcome() != Outcome::Fail
+            && is_starved(run.record, Interval::of_operation(history, call))
+    };
+    let gap = if unexplained.is_none() {
+        too_little(reason)
+    } else if failed.iter().filter(is_calm).all(was_starved) {
+        Gap::new(reason).caused_by(GapCause::Starved).advice("the machine was too busy to tell")
+    } else {
+        Gap::new(reason)
+    };
     let at_ms = time_in_one_experiment(
         assessment,
         failed.iter().map(|call| history.op(call.invocation()).time()),

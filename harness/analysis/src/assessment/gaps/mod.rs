@@ -15,7 +15,10 @@ mod stalls;
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_history::Injection;
 
-use crate::{Assessment, Gap, GapCause, Impact, Run};
+use crate::{Assessment, Gap, GapCause, Impact, Interval, Run, RunRecord};
+
+/// The share of a time without a wait for a processor, below which a store has been starved.
+const STARVED_BELOW: f64 = 0.5;
 
 /// Returns whether something other than the store or a fault may have caused any anomaly of a run.
 pub(crate) fn voids_findings(run: Run<'_>, faults: &[Injection]) -> bool {
@@ -83,6 +86,11 @@ fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
     gaps
 }
 
+/// Returns whether the machine's samples show that the store mostly waited for a processor.
+fn is_starved(record: &RunRecord, during: Interval) -> bool {
+    record.cpu_waits.is_some() && record.processor_share(during) < STARVED_BELOW
+}
+
 /// Creates a gap of a run that tested too little.
 fn too_little(reason: impl AsRef<str>) -> Gap {
     Gap::new(reason).caused_by(GapCause::TooLittleTested)
@@ -143,7 +151,7 @@ mod tests {
 
     use super::*;
     use crate::script::{history, plan};
-    use crate::{Check, Crash, Crashes, RunRecord};
+    use crate::{Check, CpuWait, Crash, Crashes};
 
     #[test]
     fn an_early_end_explains_what_is_missing_but_not_what_the_store_did() {
@@ -169,6 +177,25 @@ mod tests {
             let crashes = &Crashes::default();
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!(assessment.unjudged().len(), doubts, "{load}");
+        }
+    }
+
+    #[test]
+    fn writes_that_time_out_on_a_starved_machine_are_not_blamed_on_the_store() {
+        let length_ns = 100 * crate::SECOND;
+        let during = deposed_core::Span { from_ns: 0, to_ns: length_ns as i64 };
+        for (write, waited_ns, cause) in [
+            ("late-write", 0, GapCause::Store),
+            ("late-write", length_ns, GapCause::Starved),
+            ("refuse-write", length_ns, GapCause::Store),
+        ] {
+            let history =
+                &history(&format!("ok:n1 ok:n2 {write}:n1 final: ok-write:n1 ok:n1 ok:n2"));
+            let cpu_waits = Some(vec![CpuWait { node: None, during, waited_ns }]);
+            let record = &RunRecord { cpu_waits, ..RunRecord::default() };
+            let (plan, crashes) = (&plan(), &Crashes::default());
+            let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
+            assert_eq!(assessment.unjudged()[0].cause, cause);
         }
     }
 
