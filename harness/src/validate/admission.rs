@@ -48,7 +48,7 @@ pub(super) struct Admission {
 }
 
 enum State {
-    /// The worker has not asked yet.
+    /// The worker neither runs a trial nor watches any.
     New,
     /// It has been running a trial since this reading.
     Admitted(CpuTimes),
@@ -73,12 +73,13 @@ impl Admission {
             State::New => running.len() < self.at_once,
             State::Admitted(start) => times.idle_since(*start) >= SATURATED_BELOW,
             State::Waiting { running: watched, since, times: start } if *watched == running => {
-                if now < *since + WINDOW {
-                    return false;
-                }
                 let idle = times.idle_since(*start);
                 let of_one_trial = (1.0 - idle) / running.len() as f64;
-                idle >= of_one_trial.max(SATURATED_BELOW)
+                // The window keeps growing. One of many short ones would meet a lull, such as a failover.
+                if now < *since + WINDOW || idle < of_one_trial.max(SATURATED_BELOW) {
+                    return false;
+                }
+                true
             }
             State::Waiting { .. } => false,
         };
@@ -88,6 +89,14 @@ impl Admission {
             State::Waiting { running, since: now, times }
         };
         has_room
+    }
+
+    /// Gives up an admission for which there was no trial. Otherwise all workers that have waited beside one
+    /// trial would take the same spare room.
+    pub(super) fn release(&mut self) {
+        if matches!(self.state, State::Admitted(_)) {
+            self.state = State::New;
+        }
     }
 }
 
@@ -122,6 +131,32 @@ mod tests {
             total += jobs;
         }
         total as f64 / 3600.0
+    }
+
+    /// Asks for admission beside some trials, after so many busy and idle seconds.
+    fn asker() -> impl Fn(&mut Admission, usize, u64, u64) -> bool {
+        let start = Instant::now();
+        move |admission, trials, busy, idle| {
+            let now = start + Duration::from_secs(busy + idle);
+            admission.admits((0..trials).collect(), now, CpuTimes { busy, idle })
+        }
+    }
+
+    #[test]
+    fn room_beside_a_trial_that_ran_alone_is_no_room_beside_the_next_ones() {
+        let (asks, worker) = (asker(), &mut Admission::new(2));
+        assert!(asks(worker, 1, 0, 0));
+        worker.release();
+        assert!(!asks(worker, 2, 1, 1));
+    }
+
+    #[test]
+    fn a_lull_of_busy_trials_admits_no_further_one() {
+        let (asks, worker) = (asker(), &mut Admission::new(2));
+        for (busy, idle) in [(0, 0), (100, 0), (100, 20)] {
+            assert!(!asks(worker, 2, busy, idle));
+        }
+        assert!(asks(worker, 2, 100, 100));
     }
 
     #[test]

@@ -89,6 +89,7 @@ impl Worker<'_> {
                 search.next()
             })?;
             let Some(claim) = claim else {
+                admission.release();
                 if dir.records.iter().all(|record| record.outcome.is_some()) {
                     break;
                 }
