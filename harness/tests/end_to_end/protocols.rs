@@ -133,12 +133,23 @@ settings = { user = "ann", password = "sesame", ca_file = "cert.pem" }
 [init]
 run = '''
 /usr/bin/python3 - <<'END'
-import pymongo, time
+import os, pymongo, time
 admin = pymongo.MongoClient("127.0.0.1", directConnection=True, tls=True, tlsInsecure=True).admin
 admin.command("replSetInitiate", {"_id": "one", "members": [{"_id": 0, "host": "{{ node.addr }}"}]})
 while not admin.command("isMaster")["ismaster"]:
     time.sleep(0.1)
 admin.command("createUser", "ann", pwd="sesame", roles=["root"])
+# A client has died in a transaction, which holds all accounts.
+client = pymongo.MongoClient(
+    "mongodb://ann:sesame@127.0.0.1", directConnection=True, tls=True, tlsInsecure=True, appname="deposed deposed"
+)
+client.admin.command("setParameter", transactionLifetimeLimitSeconds=3600)
+client.deposed.accounts.create_index("sk")
+abandoned = client.start_session()
+abandoned.start_transaction()
+client.deposed.accounts.insert_many([{"_id": account} for account in range(100)], session=abandoned)
+time.sleep(5)
+os._exit(0)
 END
 '''
 [primaries]
@@ -152,7 +163,7 @@ mkdir -p db && (umask 077 && echo members >key)
 exec mongod --replSet one --dbpath db --bind_ip_all --nounixsocket --keyFile key --oplogSize 50 --tlsMode requireTLS \
     --tlsCertificateKeyFile tls.pem --tlsCAFile tls.pem --tlsAllowConnectionsWithoutCertificates
 '''"#;
-    doctor(description, &["ok    range-txn", "ok    replica-txn"]);
+    doctor(description, &["ok    range-txn", "ok    replica-txn", "ok    bank-transfer"]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 #
 # It connects to one server at a time: to its own node if that takes writes, and otherwise to the primary that
 # its node names. With `retries`, the driver finds the primary and repeats reads and writes, as by default.
+import gc
 import time
 
 # The driver does without these, which would double the time that a client takes to start.
@@ -22,6 +23,8 @@ CERTAIN_ERRORS = {"10107", "13435", "13436", "11000"} | certain_errors()
 REMOTE_LIFETIME = 3
 # The lists of transactions are spread over so many collections.
 LIST_COLLECTIONS = 3
+# The name by which a server tells the sessions of these clients from all others.
+APPLICATION = "deposed " + setting("database", "deposed")
 WRITERS = setting("write_concern", "majority")
 WRITE_CONCERN = WriteConcern(w=int(WRITERS) if WRITERS.isdigit() else WRITERS, j=flag("journal"))
 READ_CONCERN = ReadConcern(setting("read_concern", "linearizable"))
@@ -49,6 +52,7 @@ class Servers:
 
     def __init__(self):
         self.clients, self.current, self.expires, self.has_collections = {}, None, 0, False
+        self.next_sweep = 0
 
     def client(self, *addresses, **options):
         if addresses not in self.clients:
@@ -57,7 +61,8 @@ class Servers:
                 options.update(authSource=setting("auth_database", "admin"))
             if setting("ca_file"):
                 options.update(tls=True, tlsCAFile=setting("ca_file"))
-            self.clients[addresses] = pymongo.MongoClient(list(addresses), event_listeners=[last_reply], **options)
+            options.update(appname=APPLICATION, uuidRepresentation="standard", event_listeners=[last_reply])
+            self.clients[addresses] = pymongo.MongoClient(list(addresses), **options)
         return self.clients[addresses]
 
     def direct(self, address):
@@ -90,6 +95,12 @@ class Servers:
         if not HAS_RETRIES:
             self.current = None
 
+    def discard(self):
+        """Drops the driver's clients. A deadline interrupts them anywhere, even while they hold a lock."""
+        self.clients, self.current = {}, None
+        # Closing would need those locks. The threads of those that were dropped earlier end here.
+        gc.collect()
+
 
 last_reply, servers = LastReply(), Servers()
 
@@ -106,8 +117,28 @@ def create_collections(db):
     """Creates what transactions use, since they cannot at every read concern."""
     if not servers.has_collections:
         for collection in [db.registers, db.accounts] + [list_collection(db, key) for key in range(LIST_COLLECTIONS)]:
-            collection.create_index("sk")
+            # Even a request for an index that exists waits for a majority.
+            if "sk_1" not in collection.index_information():
+                collection.create_index("sk")
         servers.has_collections = True
+
+
+def abort_abandoned_transactions(admin):
+    """Aborts the transactions that other clients have left open when they timed out.
+
+    A transaction outlives its connection, by default for a minute. Until then every write to its documents
+    conflicts, which would pass for a stall of the store.
+    """
+    if time.monotonic() < servers.next_sweep:
+        return
+    servers.next_sweep = time.monotonic() + TIMEOUT
+    idle = {"type": "idleSession", "appName": APPLICATION, "transaction.timeInactiveMicros": {"$gt": TIMEOUT * 1e6}}
+    # A store that only speaks the protocol may lack these commands.
+    with contextlib.suppress(errors.OperationFailure):
+        found = admin.aggregate([{"$currentOp": {"idleSessions": True}}, {"$match": idle}])
+        # An empty list would mean all sessions.
+        if abandoned := [{"id": operation["lsid"]["id"]} for operation in found]:
+            admin.command("killSessions", abandoned, codec_options=admin.codec_options)
 
 
 session_times = {}
@@ -220,6 +251,7 @@ class Operation:
         return [["r", key, found.get(key, [])] for _, key, _ in steps]
 
     def transact(self, db, name, value):
+        abort_abandoned_transactions(db.client.admin)
         create_collections(db)
         with causal_session(db.client) as txn:
             concerns = dict(read_concern=TRANSACTION_READ_CONCERN, write_concern=WRITE_CONCERN)
@@ -304,7 +336,9 @@ def perform(session, name, value):
             result = operation.perform(name, value)
     except (errors.PyMongoError, TimedOut) as error:
         is_conflict = isinstance(error, errors.OperationFailure) and error.code == 112
-        if not is_conflict:
+        if isinstance(error, TimedOut):
+            servers.discard()
+        elif not is_conflict:
             servers.forget()
         message = str(error).partition(", full error")[0][:200]
         if operation.may_have_written and not is_certain(error):
