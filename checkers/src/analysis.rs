@@ -119,7 +119,7 @@ impl Undecided {
     }
 
     /// Reports that no write was read back. Without an acknowledged one nothing can be lost, so that is vacuous.
-    pub(crate) fn unread(history: &History, missing: &str, has_writes: bool) -> Self {
+    pub fn unread(history: &History, missing: &str, has_writes: bool) -> Self {
         if has_writes { Self::untested(history, missing) } else { Self::vacuous(history, missing) }
     }
 }

@@ -165,6 +165,10 @@ pub struct Guarantees {
     pub lease: Option<bool>,
     /// A read sees every write that was acknowledged before it began.
     pub linearizable_reads: bool,
+    /// A read outside a transaction never returns a write that is rolled back later. Linearizable reads
+    /// imply this, so `false` counts only where those are waived.
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub committed_reads: bool,
     /// An acknowledged write survives. No store loses writes for no reason, so `false` is
     /// [read as naming faults](Self::exceptions).
     pub durability: bool,
@@ -231,7 +235,7 @@ pub enum GuaranteeError {
     /// No guarantee or assumption has this name.
     #[error(
         "unknown guarantee `{0}`; expected mutex, fencing, lease, linearizable_reads, durability, \
-         writes_once, convergence, progress, damage, repairs_damage, survives_amnesia, \
+         committed_reads, writes_once, convergence, progress, damage, repairs_damage, survives_amnesia, \
          one_leader_per_epoch, validated_tokens, fifo, isolation, clock_error, clock_drift, rests_on_clocks, consistency \
          or guard.RESOURCE"
     )]
@@ -258,6 +262,7 @@ impl Default for Guarantees {
             fencing: true,
             lease: None,
             linearizable_reads: true,
+            committed_reads: true,
             durability: true,
             writes_once: None,
             convergence: true,
@@ -276,6 +281,7 @@ impl Guarantees {
         fencing: false,
         lease: Some(false),
         linearizable_reads: false,
+        committed_reads: false,
         durability: false,
         writes_once: Some(false),
         convergence: false,
@@ -371,6 +377,7 @@ impl Guarantees {
             "mutex" => self.mutex = flag?,
             "fencing" => self.fencing = flag?,
             "linearizable_reads" => self.linearizable_reads = flag?,
+            "committed_reads" => self.committed_reads = flag?,
             "durability" => self.durability = flag?,
             "writes_once" => self.writes_once = Some(flag?),
             "convergence" => self.convergence = flag?,
@@ -443,6 +450,9 @@ impl Guarantees {
             if guarantee != Guarantee::Linearizability {
                 waived.insert(guarantee, guarantee.settings()[0]);
             }
+        }
+        if !self.committed_reads {
+            waived.lift("committed_reads", "committed_reads");
         }
         waived
     }

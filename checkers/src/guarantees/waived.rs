@@ -11,7 +11,7 @@ use super::Guarantee;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Waived {
     reasons: BTreeMap<Guarantee, &'static str>,
-    /// The settings that a fault has turned off, for a checker that tells them apart within one guarantee.
+    /// The settings that are turned off, for a checker that tells them apart within one guarantee.
     lifted: BTreeSet<&'static str>,
 }
 
@@ -100,9 +100,14 @@ impl Waived {
         Guarantee::ALL.into_iter().filter(|&guarantee| self.contains(guarantee))
     }
 
-    /// Returns whether a fault has turned a setting off.
+    /// Returns whether a setting is turned off.
     pub(crate) fn has_lifted(&self, setting: &str) -> bool {
         self.lifted.contains(setting)
+    }
+
+    /// Returns whether a read may return an unacknowledged write that is rolled back later.
+    pub(crate) fn permits_uncommitted_reads(&self) -> bool {
+        self.has_lifted("committed_reads") && self.contains(Guarantee::LinearizableReads)
     }
 
     /// Returns whether writes alone still have to be linearizable.

@@ -205,7 +205,8 @@ impl LeaseExpiry {
         let mut undecided = Vec::new();
         if conclusive == 0 && anomalies.is_empty() {
             let none = "no key was seen to expire after the end of its lease";
-            undecided.push(Undecided::untested(history, none));
+            let has_leases = super::has_succeeded(history, "put-leased");
+            undecided.push(Undecided::unread(history, none, has_leases));
         }
         let summary =
             format!("{leases} leases, {conclusive} of them with a conclusive read after their end");

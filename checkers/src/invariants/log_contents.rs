@@ -11,17 +11,19 @@
 //!
 //! Each read is compared with the longest one of its log, so the time is linear in the size of the history.
 //! Writes that the longest read lacks are lost or stale, and their order is checked only against real time.
+//! So is that of reads that may be uncommitted, but for the final ones: writes that are rolled back and retried
+//! can change places.
 
 use std::collections::BTreeMap;
 
-use deposed_history::fencing::{FencedWrite, LogEvent, Observation, Seen};
+use deposed_history::fencing::{FencedWrite, LogEvent, Observation, Seen, final_phase};
 use deposed_history::{History, Outcome, Position};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{LISTED_MAX, classify, verify};
 use crate::AnomalyKind::{ReorderedLog, UnexpectedElement};
 use crate::analysis::{counted, introduction};
-use crate::{Analysis, Anomaly, Budget, Checker, Occurrences};
+use crate::{Analysis, Anomaly, Budget, Checker, Occurrences, Waived};
 
 /// Checks `read [log, {values}]` and `read [volume, {last}]` against `append` and `fenced-write`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -56,18 +58,32 @@ impl Checker for LogContents {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let committed_from = match waived.permits_uncommitted_reads() {
+            true => final_phase(history).unwrap_or(Position::NEVER),
+            false => Position::FIRST,
+        };
+        let is_committed = |read: &Read<'_>| read.invocation >= committed_from;
         let logs = collect(history);
         let mut anomalies = Vec::new();
         let mut counts = BTreeMap::new();
         for (name, log) in &logs {
-            let Some(longest) = log.reads.iter().max_by_key(|read| read.ids.len()) else {
+            let Some(longest) =
+                log.reads.iter().max_by_key(|read| (is_committed(read), read.ids.len()))
+            else {
                 continue;
             };
             let places = FxHashMap::from_iter(longest.ids.iter().copied().zip(0..));
             for read in &log.reads {
                 let anomaly = (log.unexpected(history, read))
                     .or_else(|| log.against_real_time(history, read))
-                    .or_else(|| against_longest(history, read, longest, &places));
+                    .or_else(|| {
+                        against_longest(history, read, longest, &places)
+                            .filter(|_| is_committed(read))
+                    });
                 let Some(anomaly) = anomaly else { continue };
                 let count = counts.entry(anomaly.kind.clone()).or_insert(0);
                 *count += 1;
@@ -87,7 +103,7 @@ impl Checker for LogContents {
         for (kind, count) in counts {
             analysis = classify(analysis, kind, Occurrences { count, ..Default::default() }, false);
         }
-        analysis
+        analysis.waive(waived)
     }
 }
 
@@ -247,14 +263,21 @@ mod tests {
             let header = Header { keyed: true, ..Header::default() };
             let history = History::from_ops(header, events.iter().map(|(_, op)| op));
 
-            let respects_time = (0..4).all(|later| {
-                (0..later).all(|earlier| spans[reads[0][later]].1 > spans[reads[0][earlier]].0)
-            });
-            let is_valid = reads[0] == reads[1] && respects_time;
+            let respects_time = |read: [usize; 4]| {
+                (0..4).all(|later| {
+                    (0..later).all(|earlier| spans[read[later]].1 > spans[read[earlier]].0)
+                })
+            };
+            let is_valid = reads[0] == reads[1] && respects_time(reads[0]);
             let analysis = LogContents.check(&history, &Budget::unlimited());
             let expected = if is_valid { Verdict::Valid } else { Verdict::Invalid };
             assert_eq!(analysis.verdict, expected, "{seed}: {analysis:?}");
             verdicts.insert(expected);
+
+            // Uncommitted reads need agree only with real time.
+            let waived = crate::Guarantees::NONE.waived_always();
+            let analysis = LogContents.check_without(&waived, &history, &Budget::unlimited());
+            assert_eq!(analysis.verdict == Verdict::Valid, reads.into_iter().all(respects_time));
         }
         assert_eq!(verdicts.len(), 2);
     }

@@ -43,10 +43,12 @@ type ByValue<'h, T> = IndexMap<ValueRef<'h>, T, FxBuildHasher>;
 
 /// Reports missing evidence if no operation of a function succeeded.
 fn untested(history: &History, f: &str) -> Option<Undecided> {
-    let has_function = is_f(history, f);
-    let succeeded =
-        history.calls().iter().filter_map(|call| call.acknowledgement()).any(has_function);
-    (!succeeded).then(|| Undecided::untested(history, &format!("no {f} succeeded")))
+    (!has_succeeded(history, f)).then(|| Undecided::untested(history, &format!("no {f} succeeded")))
+}
+
+/// Returns whether any operation of a function succeeded.
+fn has_succeeded(history: &History, f: &str) -> bool {
+    history.calls().iter().filter_map(|call| call.acknowledgement()).any(is_f(history, f))
 }
 
 /// Returns a predicate for whether the event at a position has the function `name`.

@@ -64,6 +64,15 @@ impl Checker for QueueOrder {
     }
 }
 
+/// Returns whether an acknowledged enqueue began after another had been acknowledged.
+fn has_enqueues_in_turn(history: &History) -> bool {
+    let enqueues = history.calls().iter().filter(|call| {
+        call.outcome() == Outcome::Ok && history.op(call.invocation()).f() == "enqueue"
+    });
+    enqueues.clone().map(|call| call.last_event()).min()
+        < enqueues.map(|call| call.invocation()).max()
+}
+
 impl QueueOrder {
     fn analyze(self, history: &History, budget: &Budget) -> Analysis {
         let (mut elements, unknown) = collect(history);
@@ -115,10 +124,8 @@ impl QueueOrder {
             );
         }
         let untested = (compared == 0).then(|| {
-            Undecided::untested(
-                history,
-                "no two elements that were enqueued in turn were delivered",
-            )
+            let missing = "no two elements that were enqueued in turn were delivered";
+            Undecided::unread(history, missing, has_enqueues_in_turn(history))
         });
         let analysis = Analysis {
             anomaly_count: reordered as u64,

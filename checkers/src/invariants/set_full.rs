@@ -110,6 +110,8 @@ impl Checker for SetFull {
         let mut waived = waived.clone();
         if let Some(reason) = waived.reason(Guarantee::Durability) {
             waived.insert(Guarantee::Linearizability, reason);
+        } else if waived.permits_uncommitted_reads() {
+            waived.insert(Guarantee::Linearizability, "committed_reads");
         }
         self.check(history, budget).waive(&waived)
     }
@@ -191,20 +193,22 @@ impl SetFull {
             }
         }
         let Counts { stable, stale, lost, rolled_back, duplicated, unexpected, .. } = counts;
-        // Stale reads may be waived later, and then must not have hidden a doubt.
-        let is_only_stale = anomalies.iter().all(|anomaly: &Anomaly| anomaly.kind == StaleElement);
+        // Stale and uncommitted reads may be waived later, and then must not have hidden a doubt.
+        let may_be_waived = anomalies
+            .iter()
+            .all(|anomaly: &Anomaly| matches!(anomaly.kind, StaleElement | RolledBackRead));
         let undecided = if let Some(Success { invocation, .. }) = malformed {
             let reason =
                 format!("the read of op {} did not return a list", history.op(invocation).index());
             Some(Undecided::since(history, invocation, reason))
-        } else if let Some((value, miss)) = doubtful.filter(|_| is_only_stale) {
+        } else if let Some((value, miss)) = doubtful.filter(|_| may_be_waived) {
             let index = history.op(miss).index();
             let reason = format!(
                 "{value} may be lost: the last read (op {index}) misses it, and only reads that began \
                  earlier show it; end the test with a read after all others have completed"
             );
             Some(Undecided::since(history, miss, reason))
-        } else if stable + stale == 0 && anomalies.is_empty() {
+        } else if stable + stale == 0 && may_be_waived {
             let missing = "no element was both acknowledged and read afterwards";
             Some(Undecided::unread(history, missing, figures.acknowledged_writes > 0))
         } else if is_whole && unconfirmed > 0 {

@@ -3,15 +3,17 @@
 //!
 //! A read allowed to lag may take effect before its invocation (Golab, Li and Shah, *Analyzing
 //! consistency properties for fun and profit*, PODC 2011). Where stale reads are permitted, a register
-//! that no lag explains makes the verdict `unknown`: a stale read may have hidden something worse.
+//! that no lag explains makes the verdict `unknown`: a stale read may have hidden something worse. Reads that may
+//! also be uncommitted can show two branches of a register's history. Only the final ones then have to be explained.
 
-use deposed_history::History;
+use deposed_history::fencing::final_phase;
+use deposed_history::{History, Outcome, Position};
 
 use crate::linearizable::{
     Effort, GaveUp, Lag, LagSearch, Object, Objects, Scope, easy_keys_first, split, vacuous,
     without_key, without_versions,
 };
-use crate::{Analysis, Budget, Checker, Distribution, Figures, Undecided};
+use crate::{Analysis, Budget, Checker, Distribution, Figures, Undecided, Waived};
 
 /// Measures how far reads lag. It reports no violations; the linearizability checker does that.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,7 +28,11 @@ impl Checker for Staleness {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let analyze = |history: &History| self.analyze(history, budget);
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let analyze = |history: &History| self.analyze(waived, history, budget);
         // Without times nothing can be measured, whatever the values are.
         if !history.is_timed() {
             return analyze(history);
@@ -37,7 +43,7 @@ impl Checker for Staleness {
 }
 
 impl Staleness {
-    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+    fn analyze(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         if let Some(vacuous) = vacuous(history) {
             return Analysis::from_findings(self.name(), "no reads", Vec::new(), vec![vacuous]);
         }
@@ -50,7 +56,24 @@ impl Staleness {
         }
         let keyed = self.keyed || history.header().keyed;
         let Objects { objects, keyless } = split(history, keyed);
-        let measure = |at: usize, effort| measure(history, &objects[at], keyed, effort, budget);
+        let final_phase = final_phase(history).unwrap_or(Position::NEVER);
+        let measure = |at: usize, effort| {
+            let scope = Scope { history, keyed, calls: &objects[at].calls, budget };
+            let all = measure(scope, effort);
+            if all.lag != Ok(Lag::Insufficient) || !waived.permits_uncommitted_reads() {
+                return all;
+            }
+            let mut calls = objects[at].calls.clone();
+            calls.retain(|id| {
+                let call = id.call(history);
+                let only_reads =
+                    history.op(call.invocation()).f() == "read" || call.outcome() == Outcome::Fail;
+                !only_reads || call.invocation() > final_phase
+            });
+            let rest = measure(Scope { history, keyed, calls: &calls, budget }, effort);
+            let is_excused = matches!(rest.lag, Ok(Lag::Unneeded | Lag::Needed));
+            Measured { is_excused, is_hard: rest.is_hard, ..all }
+        };
         let measured = easy_keys_first(budget.threads, objects.len(), measure, |measurement| {
             measurement.is_hard
         });
@@ -71,21 +94,18 @@ struct Measured {
     lag: Result<Lag, String>,
     /// Whether more effort may help.
     is_hard: bool,
+    /// Whether reads that were allowed to be uncommitted are all that no lag explains.
+    is_excused: bool,
 }
 
 /// Measures one register.
-fn measure(
-    history: &History,
-    object: &Object,
-    keyed: bool,
-    effort: Effort,
-    budget: &Budget,
-) -> Measured {
-    let register = match LagSearch::new(Scope { history, keyed, calls: &object.calls, budget }) {
+fn measure(scope: Scope<'_>, effort: Effort) -> Measured {
+    let Scope { history, budget, .. } = scope;
+    let register = match LagSearch::new(scope) {
         Ok(register) => register,
         Err(malformed) => {
             let lag = Err(malformed.describe(history));
-            return Measured { reads: 0, lags: Vec::new(), lag, is_hard: false };
+            return Measured { reads: 0, lags: Vec::new(), lag, is_hard: false, is_excused: false };
         }
     };
     let lag = register.lag(effort, budget);
@@ -93,6 +113,7 @@ fn measure(
         reads: register.reads_count() as u64,
         lags: register.certain_lags(),
         is_hard: lag == Err(GaveUp::Nodes),
+        is_excused: false,
         lag: lag.map_err(|why| why.to_string()),
     }
 }
@@ -108,6 +129,8 @@ struct Totals {
     needs_lag: bool,
     /// Registers that no lag explains.
     unexplained: u64,
+    /// Registers that could not be measured.
+    open: usize,
     undecided: Vec<Undecided>,
 }
 
@@ -122,9 +145,17 @@ impl Totals {
             Ok(Lag::Needed) => return self.needs_lag = true,
             Ok(Lag::Insufficient) => {
                 self.unexplained += 1;
-                "no lag explains the reads; check linearizability to get a witness".to_owned()
+                if measured.is_excused {
+                    return;
+                }
+                "no lag explains the reads; check linearizability to get a witness, or waive \
+                 committed_reads if reads may return writes that are rolled back"
+                    .to_owned()
             }
-            Err(why) => why,
+            Err(why) => {
+                self.open += 1;
+                why
+            }
         };
         let calls = object.calls.iter().map(|id| id.call(history));
         let ends = calls.clone().map(|call| call.last_event());
@@ -142,9 +173,8 @@ impl Totals {
 
     /// Builds the analysis. `keyless` reports operations that belong to no register.
     fn finish(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
-        let Self { registers, reads, needs_lag, unexplained, .. } = self;
+        let Self { registers, reads, needs_lag, unexplained, open, .. } = self;
         let lagging = self.lags.len();
-        let open = self.undecided.len() - unexplained as usize;
         let longest = self.lags.iter().max().map(|&ns| ns as f64 / 1e6);
         let mut summary = match longest {
             Some(ms) => format!("{lagging} of {reads} reads lagged, by up to {ms:.3} ms"),
@@ -270,6 +300,56 @@ mod tests {
         let analysis = measure(&call(1, "read", 7.into(), 0, 10));
         assert_eq!(analysis.figures.counts["registers_no_lag_explains"], 1);
         assert_eq!(analysis.verdict, Verdict::Unknown);
+    }
+
+    #[test]
+    fn only_uncommitted_reads_may_show_two_branches() {
+        let unanswered = |process, to: i64, at| {
+            [(OpType::Invoke, at), (OpType::Info, at + 5)].map(|(kind, ms)| {
+                (process, kind, "cas", Value::List(vec![1.into(), to.into()]), ms)
+            })
+        };
+        let events = [
+            call(0, "write", 1.into(), 0, 10),
+            unanswered(1, 2, 20),
+            call(0, "read", 2.into(), 30, 40),
+            unanswered(2, 3, 50),
+            call(0, "read", 3.into(), 60, 70),
+        ];
+        for (committed_reads, verdict) in [(true, Verdict::Unknown), (false, Verdict::Valid)] {
+            let settings = crate::Guarantees {
+                linearizable_reads: false,
+                committed_reads,
+                ..Default::default()
+            };
+            let (waived, history) = (&settings.waived_always(), &history(&events.concat()));
+            let analysis =
+                Staleness::default().check_without(waived, history, &Budget::unlimited());
+            assert_eq!(analysis.verdict, verdict);
+            assert_eq!(analysis.figures.counts["registers_no_lag_explains"], 1);
+        }
+    }
+
+    #[test]
+    fn the_final_reads_must_show_the_branch_that_was_acknowledged() {
+        let op = |process, kind, f, value| Op::new(kind, Process::Client(process), f, value);
+        let cas = |to: i64| Value::List(vec![1.into(), to.into()]);
+        let mut ops = [
+            op(0, OpType::Invoke, "write", 1.into()),
+            op(0, OpType::Ok, "write", 1.into()),
+            op(1, OpType::Invoke, "cas", cas(2)),
+            op(1, OpType::Info, "cas", cas(2)),
+            op(0, OpType::Invoke, "cas", cas(3)),
+            op(0, OpType::Ok, "cas", cas(3)),
+            Op::new(OpType::Info, Process::Log, "final-phase", Value::Nil),
+            op(0, OpType::Invoke, "read", Value::Nil),
+            op(0, OpType::Ok, "read", 2.into()),
+        ];
+        (1..).zip(&mut ops).for_each(|(time, op)| op.time = time);
+        let history = &History::from_ops(Header::default(), &ops);
+        let waived = &crate::Guarantees::NONE.waived_always();
+        let analysis = Staleness::default().check_without(waived, history, &Budget::unlimited());
+        assert!(analysis.undecided[0].reason.starts_with("no lag explains"), "{analysis:?}");
     }
 
     /// Returns a history with a plainly stale register, and one whose repeated values need a large

@@ -41,12 +41,19 @@ impl Checker for BankAtLevel {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let mut analysis = Bank { total: Some(0), negative_balances: true }.check(history, budget);
         // A store that keeps nothing also sums to zero.
-        let reads = history.ops().filter(|op| op.kind() == OpType::Ok && op.f() == "read");
-        let mut balances = reads.filter_map(|op| op.value().as_list()).flat_map(|list| list.iter());
+        let succeeded = |f: &'static str| {
+            history.ops().filter(move |op| op.kind() == OpType::Ok && op.f() == f)
+        };
+        let mut balances =
+            succeeded("read").filter_map(|op| op.value().as_list()).flat_map(|list| list.iter());
         if analysis.verdict == Verdict::Valid && balances.all(|balance| balance.as_int() == Some(0))
         {
             let reason = "no read ever showed the effect of a transfer";
-            analysis.undecided.push(Undecided::untested(history, reason));
+            analysis.undecided.push(Undecided::unread(
+                history,
+                reason,
+                succeeded("transfer").next().is_some(),
+            ));
             analysis.verdict = Verdict::Unknown;
         }
         let only_totals =

@@ -310,10 +310,17 @@ fn a_replica_must_not_go_back_in_time_at_a_session_level() {
 
 #[test]
 fn a_bank_that_keeps_nothing_is_not_valid() {
-    let ops = run("bank", 20, |op| {
-        Ok(if &*op.name == "bank-read" { json!(vec![0; 8]).into() } else { op.value.clone() })
-    });
-    assert_eq!(check("bank", &ops, &[]).verdict, Verdict::Unknown);
+    for acknowledges in [true, false] {
+        let ops = run("bank", 20, |op| match &*op.name {
+            "bank-read" => Ok(json!(vec![0; 8]).into()),
+            _ if acknowledges => Ok(op.value.clone()),
+            _ => Err(ClientError::Definite("no primary".into())),
+        });
+        let analysis = check("bank", &ops, &[]);
+        assert_eq!(analysis.verdict, Verdict::Unknown);
+        // Without an acknowledged transfer it is untested, and not in doubt.
+        assert_eq!(analysis.undecided[0].is_vacuous(), !acknowledges);
+    }
 }
 
 #[test]

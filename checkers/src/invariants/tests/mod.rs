@@ -172,6 +172,28 @@ fn an_indeterminate_add_is_never_reported_as_acknowledged() {
 }
 
 #[test]
+fn uncommitted_reads_excuse_only_an_element_that_was_never_acknowledged() {
+    for (added, linearizable_reads, committed_reads, verdict) in [
+        (INFO, false, false, Verdict::Valid),
+        (INFO, false, true, Verdict::Invalid),
+        (INFO, true, false, Verdict::Invalid),
+        (OK, false, false, Verdict::Invalid),
+    ] {
+        let events = [
+            call(0, "add", OK, 1.into(), 1.into()),
+            call(1, "add", added, 2.into(), 2.into()),
+            call(2, "read", OK, Value::Nil, ints(&[1, 2])),
+            call(2, "read", OK, Value::Nil, ints(&[1])),
+        ];
+        let settings =
+            crate::Guarantees { linearizable_reads, committed_reads, ..Default::default() };
+        let (waived, history) = (&settings.waived_always(), &history(&events.concat()));
+        let analysis = SetFull::new(&settings).check_without(waived, history, &Budget::unlimited());
+        assert_eq!(analysis.verdict, verdict, "{analysis:?}");
+    }
+}
+
+#[test]
 fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
     let lost = [
         call(0, "enqueue", OK, 1.into(), 1.into()),
@@ -406,6 +428,7 @@ fn a_history_with_an_acknowledged_write_is_not_vacuous() {
     let unread = "no element was both acknowledged and read afterwards";
     let unwritten = format!("vacuous: {unread}");
     let unended = "no key was seen to expire after the end of its lease";
+    let unleased = format!("vacuous: {unended}");
     let set: &dyn Checker = &SetFull::default();
     let cases = [
         (set, "add", 1.into(), 1.into(), Some(unread)),
@@ -415,6 +438,7 @@ fn a_history_with_an_acknowledged_write_is_not_vacuous() {
         (&CounterBounds, "read", nil(), 0.into(), None),
         (&UniqueIds, "generate", nil(), 1.into(), None),
         (&LeaseExpiry { late_max_ns: 0 }, "put-leased", lease(), lease(), Some(unended)),
+        (&LeaseExpiry { late_max_ns: 0 }, "read", lease(), lease(), Some(unleased.as_str())),
     ];
     for (checker, f, asked, reported, missing) in cases {
         let analyze = |kind| check(checker, &call(0, f, kind, asked.clone(), reported.clone()));

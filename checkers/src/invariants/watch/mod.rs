@@ -66,7 +66,8 @@ impl Checker for Watch {
         let events: usize =
             keys.values().flat_map(|ops| &ops.batches).map(|b| b.events.len()).sum();
         if events == 0 && undecided.is_empty() {
-            undecided.push(Undecided::untested(history, "no watch delivered an event"));
+            let has_writes = super::has_succeeded(history, "write");
+            undecided.push(Undecided::unread(history, "no watch delivered an event", has_writes));
         }
         let writes: usize = keys.values().map(|ops| ops.writes.len()).sum();
         let mut summary = format!("{events} events delivered for {writes} writes");

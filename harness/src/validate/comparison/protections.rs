@@ -199,6 +199,7 @@ fn demands(promised: &Guarantees, own: &Guarantees) -> Vec<String> {
     let settings = [
         ("durability", promised.durability, own.durability),
         ("linearizable_reads", promised.linearizable_reads, own.linearizable_reads),
+        ("committed_reads", promised.committed_reads, own.committed_reads),
         ("mutex", promised.mutex, own.mutex),
         ("fencing", promised.fencing, own.fencing),
         ("convergence", promised.convergence, own.convergence),
