@@ -16,7 +16,7 @@ use deposed_checkers::Guarantee;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use super::{Injected, TrialResult};
+use super::{Column, Injected, TrialResult};
 use crate::{FindingRecord, Gap, GapCause, GuaranteeStatus, Impact, RunSummary};
 
 /// The least number of times that something odd has to stay away.
@@ -69,7 +69,8 @@ pub fn tries_in(replay: &RunSummary, rounds: usize, run: &RunSummary, gap: &Gap)
     }
     let mut tries = rounds;
     for cause in faults_at(run, gap.at_ms) {
-        let struck = faults_at(replay, None).filter(|other| is_same_fault(other, cause)).count();
+        let struck =
+            faults_at(replay, None).filter(|other| kind_of(other) == kind_of(cause)).count();
         // A round may have the fault twice, and the one that missed may be the one that matters. But what missed
         // the first time need not strike now.
         let has_missed =
@@ -95,18 +96,15 @@ fn faults_at(run: &RunSummary, time_ms: Option<u64>) -> impl Iterator<Item = &In
     })
 }
 
-fn is_same_fault(one: &Injected, other: &Injected) -> bool {
-    one.fault == other.fault && one.column() == other.column()
+/// Returns what an injection has in common with its replay.
+fn kind_of(injected: &Injected) -> (&str, Column) {
+    (&injected.fault, injected.column())
 }
 
 /// Returns whether a replay has turned a gap of `run` into a finding. It also plays the experiment before the gap's,
 /// which may have a finding of its own.
 fn is_convicted_in(replay: &RunSummary, run: &RunSummary, gap: &Gap) -> bool {
-    let kinds_at = |run: &RunSummary, time_ms| {
-        BTreeSet::from_iter(
-            faults_at(run, time_ms).map(|fault| (fault.fault.clone(), fault.column())),
-        )
-    };
+    let kinds_at = |run, time_ms| BTreeSet::from_iter(faults_at(run, time_ms).map(kind_of));
     let causes = kinds_at(run, gap.at_ms);
     findings_for(replay, gap).any(|found| kinds_at(replay, found.observed_ms) == causes)
 }

@@ -130,7 +130,7 @@ pub struct UnfilledCell {
 pub struct Judgement {
     /// The outcome for each guarantee under each family of faults.
     pub guarantees: GuaranteeTable,
-    /// The worst thing that each trial could not judge, the worst first.
+    /// What each trial could not judge, once for each reason, the worst first.
     pub doubts: Vec<TrialGap>,
     /// The oddities that did not recur when they were played again, and cannot hide a violation of safety. Their cells
     /// have not held, but they do not affect the verdict.
@@ -200,8 +200,12 @@ impl Judgement {
         for trial in trials {
             let gaps = doubts::remaining(trial, trials);
             gaps.iter().for_each(|gap| trial.record_gap(&mut table, scope, gap));
-            let (open, settled): (Vec<_>, Vec<_>) = gaps.into_iter().partition(TrialGap::is_doubt);
-            doubts.extend(open.into_iter().min_by_key(|doubt| doubt.gap.impact));
+            let (mut open, settled): (Vec<_>, Vec<_>) =
+                gaps.into_iter().partition(TrialGap::is_doubt);
+            open.sort_by_key(|doubt| doubt.gap.impact);
+            let mut reasons = BTreeSet::new();
+            doubts
+                .extend(open.into_iter().filter(|doubt| reasons.insert(doubt.gap.reason.clone())));
             seen_once.extend(settled);
         }
         doubts.sort_by_key(|doubt| doubt.gap.impact);

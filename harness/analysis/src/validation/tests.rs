@@ -567,15 +567,30 @@ fn a_finding_of_a_replay_stands_only_for_an_oddity_under_the_same_faults() {
 #[test]
 fn a_fault_that_missed_before_an_oddity_may_miss_in_its_replay() {
     // A skipped step is not replayed, so what misses in that replay is another step.
-    for (effect, doubts) in [(Effect::Indeterminate, 0), (Effect::Skipped, 1)] {
+    for (effect, at_ms, is_settled) in [
+        (Effect::Indeterminate, None, true),
+        (Effect::Indeterminate, Some(0), true),
+        (Effect::Skipped, Some(0), false),
+    ] {
         let mut late = odd(Guarantee::Recovery, Impact::Operations, GapCause::Store);
-        late.run.unjudged[0].at_ms = Some(0);
+        late.run.unjudged[0].at_ms = at_ms;
         let missed = Injected { effect, ..late.run.injections[0].clone() };
         let mut calm = trial(Guarantee::Recovery, News::Held, &[Crash; 3]);
         calm.run.injections.extend(std::iter::repeat_n(missed.clone(), 3));
         late.run.injections.push(missed);
-        assert_eq!(judge(&[late, Trial { replay_of: Some(1), ..calm }]).doubts.len(), doubts);
+        let (_, cell, judgement) = after_replay(Guarantee::Recovery, late, Some(calm));
+        assert_eq!(judgement.doubts.is_empty(), is_settled);
+        assert_eq!(cell == "odd once", is_settled, "{cell}");
     }
+}
+
+#[test]
+fn each_reason_for_doubt_in_a_trial_is_listed_once() {
+    let mut unclear = odd(Guarantee::Durability, Impact::Safety, GapCause::Store);
+    let more = ["odd", "unread"].map(|reason| Gap::new(reason).of(Guarantee::Recovery));
+    unclear.run.unjudged.extend(more);
+    let doubts = judge(&[unclear]).doubts;
+    assert_eq!(Vec::from_iter(doubts.iter().map(|doubt| &doubt.gap.reason)), ["odd", "unread"]);
 }
 
 #[test]

@@ -220,7 +220,7 @@ impl<'a> Scene<'a> {
         let outages = self.windows.iter().filter(|other| {
             matches!(other.state, State::CutOff | State::Paused) && window.coincides_with(other)
         });
-        let alone = Err("the node with the wrong clock was never cut off or paused");
+        let alone = Err("a wrong clock tests it only while its node is cut off or paused");
         outages.map(definition).reduce(Result::or).unwrap_or(alone)
     }
 

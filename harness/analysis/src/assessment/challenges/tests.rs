@@ -352,7 +352,7 @@ fn a_wrong_clock_challenges_reads_only_if_it_is_far_off_on_a_node_that_is_out_of
             ("clock:1 partition:1 write:2 read:1! heal:", "clock partition"),
             ("clock:1:5 partition:1 write:2 read:1! heal:", "partition"),
             ("clock:3 partition:1 write:2 read:1! read:3 heal:", "partition"),
-            ("clock:1 write:2 read:1 heal:", "never cut off"),
+            ("clock:1 write:2 read:1 heal:", "only while its node is cut off"),
         ],
     );
 }

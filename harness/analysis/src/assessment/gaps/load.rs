@@ -8,7 +8,7 @@ use deposed_core::{Answer, UNPARSED};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, OpType, Outcome, PRECONDITION, leadership};
 
-use super::{Gap, is_starved, too_little};
+use super::{Gap, lacked_processor, too_little};
 use crate::{Assessment, Ending, GapCause, Interval, Run, Symptom, is_write};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
@@ -75,10 +75,12 @@ fn unserved_writes(assessment @ Assessment { run, faults, .. }: &Assessment<'_>)
     let last = unexplained.or(failed.last())?;
     let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
     let reason = format!("no {} succeeded under load", kind(last).1);
-    // A busy machine makes a store late. That it refuses a write is odd all the same.
+    // A busy machine makes a store late. That it refuses a write, or gives an error at once, is odd all the same.
+    let late_ns = (run.plan.limits.op_timeout / 2).as_nanos() as u64;
     let was_starved = |call: &&Call| {
-        call.outcome() != Outcome::Fail
-            && is_starved(run.record, Interval::of_operation(history, call))
+        let during = Interval::of_operation(history, call);
+        let is_late = call.outcome() != Outcome::Fail && during.to - during.from >= late_ns;
+        is_late && lacked_processor(run.record, during)
     };
     let gap = if unexplained.is_none() {
         too_little(reason)

@@ -87,7 +87,7 @@ fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
 }
 
 /// Returns whether the machine's samples show that the store mostly waited for a processor.
-fn is_starved(record: &RunRecord, during: Interval) -> bool {
+fn lacked_processor(record: &RunRecord, during: Interval) -> bool {
     record.cpu_waits.is_some() && record.processor_share(during) < STARVED_BELOW
 }
 
@@ -184,16 +184,19 @@ mod tests {
     fn writes_that_time_out_on_a_starved_machine_are_not_blamed_on_the_store() {
         let length_ns = 100 * crate::SECOND;
         let during = deposed_core::Span { from_ns: 0, to_ns: length_ns as i64 };
-        for (write, waited_ns, cause) in [
-            ("late-write", 0, GapCause::Store),
-            ("late-write", length_ns, GapCause::Starved),
-            ("refuse-write", length_ns, GapCause::Store),
+        // Each operation takes a second.
+        for (write, timeout_seconds, waited_ns, cause) in [
+            ("late-write", 1, 0, GapCause::Store),
+            ("late-write", 1, length_ns, GapCause::Starved),
+            ("late-write", 60, length_ns, GapCause::Store),
+            ("refuse-write", 1, length_ns, GapCause::Store),
         ] {
             let history =
                 &history(&format!("ok:n1 ok:n2 {write}:n1 final: ok-write:n1 ok:n1 ok:n2"));
             let cpu_waits = Some(vec![CpuWait { node: None, during, waited_ns }]);
             let record = &RunRecord { cpu_waits, ..RunRecord::default() };
-            let (plan, crashes) = (&plan(), &Crashes::default());
+            let (plan, crashes) = (&mut plan(), &Crashes::default());
+            plan.limits.op_timeout = std::time::Duration::from_secs(timeout_seconds);
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!(assessment.unjudged()[0].cause, cause);
         }

@@ -7,7 +7,7 @@ use deposed_core::scenario::{
     Attempt, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
 };
 
-use super::{Gap, is_starved};
+use super::{Gap, lacked_processor};
 use crate::recovery::{Doubt, Failure, RecoveryResult, Subject};
 use crate::{Assessment, GapCause, Interval, RunRecord, Status};
 
@@ -45,7 +45,7 @@ fn unexplained(record: &RunRecord, result: &RecoveryResult, failure: &Failure) -
         Interval { from: failure.ended_ns.saturating_sub(failure.lasted_ns), to: failure.ended_ns };
     // Its end can share a millisecond with the start of the next experiment.
     let gap = gap.of(Guarantee::Recovery).at(during.from);
-    let was_starved = failure.doubt == Some(Doubt::BusyMachine) || is_starved(record, during);
+    let was_starved = failure.doubt == Some(Doubt::BusyMachine) || lacked_processor(record, during);
     match failure.doubt {
         // A busy machine makes a store late. That it never came back is odd all the same.
         _ if was_starved && failure.has_ended && record.cpu_waits.is_some() => {
