@@ -15,7 +15,7 @@ const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_s
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 
 /// Samples positions until `stop` is set, and then takes the final samples. A replica that stays
-/// behind is awaited until its position has not changed for `convergence_time`.
+/// behind, or runs and does not answer, is awaited until no position has changed for `convergence_time`.
 pub(super) async fn sample(
     Deployment { system, cluster }: &Deployment,
     convergence_time: Duration,
@@ -60,21 +60,28 @@ pub(super) async fn sample(
             }
         }
         let agree = states.is_sorted_by(|a, b| (a.position, &a.digest) == (b.position, &b.digest));
-        if states.len() == replicas.len() && agree {
+        let have_all_answered = states.len() == replicas.len();
+        if have_all_answered && agree {
             return;
         }
         // Positions may keep moving on an idle store, so the target is what was seen a while ago.
         highest.push(states.iter().map(|state| state.position).max());
         let earlier = &highest[..highest.len().saturating_sub(STABLE_READS - 1)];
         let target = earlier.iter().copied().max().flatten();
-        let lagging = states.into_iter().filter(|state| Some(state.position) < target);
-        let lagging: BTreeMap<_, _> = lagging.map(|state| (state.node, state.position)).collect();
+        // Silence is no progress, so a replica stays where it was last seen.
+        let mut lagging = behind.clone();
+        for state in states {
+            if Some(state.position) < target {
+                lagging.insert(state.node, state.position);
+            } else {
+                lagging.remove(&state.node);
+            }
+        }
         if lagging != behind {
             (behind, changed_at) = (lagging, Instant::now());
         }
         // A linearizable probe has nothing to wait for: lag is already a violation.
-        let is_decided = behind.is_empty()
-            || probe.is_linearizable()
+        let is_decided = have_all_answered && (behind.is_empty() || probe.is_linearizable())
             || began.saturating_duration_since(changed_at) >= convergence_time;
         if !earlier.is_empty() && is_decided {
             return;

@@ -52,6 +52,17 @@ fn doctor_sees_a_digest_that_changes_by_itself() {
 }
 
 #[test]
+fn a_running_replica_is_asked_for_its_last_digest_until_it_answers() {
+    let sandbox = Sandbox::new();
+    toy::write_store(&sandbox, ":", "");
+    let digest = "echo >>/run/asked; test $(wc -l </run/asked) -gt 6 && echo 1 same";
+    extend_description(&sandbox, |text| {
+        format!("{text}[state]\nposition = 'echo 1'\ndigest = '{digest}'")
+    });
+    sandbox.run(&format!("run toy {}", crate::sandbox::until_writes(10))).exits(0);
+}
+
+#[test]
 fn doctor_passes_the_instruments_of_etcd_and_measures_its_failover() {
     Sandbox::new().run("doctor etcd --lab-nodes 3").exits(0).prints(&[
         "ok    digest changes",
