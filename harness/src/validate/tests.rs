@@ -354,6 +354,22 @@ fn the_last_extension_of_a_budget_is_for_empty_cells_only() {
 }
 
 #[test]
+fn an_extension_gives_back_the_time_that_a_slow_baseline_took_from_the_other_trials() {
+    let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
+    let next_after_slow = |purpose| {
+        let mut records = healthy(0).to_vec();
+        for record in records.iter_mut().filter(|record| record.trial.purpose == purpose) {
+            record.outcome.as_mut().unwrap().took *= 10;
+        }
+        let (records, focus) = (&records, Some(Focus::Verdict));
+        let search = Search { store, seed: 0, records, earlier, budget, remaining: budget, focus };
+        search.next().map(|trial| trial.purpose)
+    };
+    assert_eq!(next_after_slow(Purpose::Walk), None);
+    assert!(next_after_slow(Purpose::Baseline).is_some());
+}
+
+#[test]
 fn every_trial_for_every_bundled_store_has_a_valid_plan() {
     let registry = Registry::builtin();
     for name in registry.systems.keys() {

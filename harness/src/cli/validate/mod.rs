@@ -185,7 +185,7 @@ fn extend_budget(
     };
     search.next()?;
     note(&format!(
-        "the budget assumed {} at once, and this store had {pace:.1}; it grows by up to {} minutes, for what is still open",
+        "the budget assumed {} at once, and this store had {pace:.1}; it grows by up to {} minutes, for what it has not reached",
         counted(jobs as u64, "trial"),
         progress::clock(time)
     ));
@@ -346,10 +346,10 @@ impl Args {
     /// Says in one line how long the validation takes.
     fn describe_time(&self, baseline: &baseline::Estimate) -> String {
         let time = progress::clock(self.time().unwrap_or(baseline.default_budget()));
-        let more = if self.budget == Some(Budget::Full) {
-            ", and then as long as its crash points need"
-        } else {
-            ""
+        let more = match self.budget {
+            Some(Budget::Time(_)) => "",
+            Some(Budget::Full) => ", and then as long as its crash points need",
+            None => ", and usually half as long again or more, as the store's pace demands",
         };
         let first = progress::clock(baseline.time);
         format!("The validation takes {time} minutes{more}. Its baseline needs about {first}.\n")

@@ -170,8 +170,27 @@ impl<'a> Search<'a> {
 
     /// Returns the kinds of trial that are wanted, the most urgent first.
     fn kinds_in_turn(&self) -> Vec<Kind> {
+        let mut kinds = self.kinds_for(self.focus);
+        if self.focus == Some(Focus::Verdict) && self.lacks_depth() {
+            let mut others = self.kinds_for(None);
+            others.retain(|kind| !kinds.contains(kind));
+            kinds.extend(others);
+        }
+        kinds
+    }
+
+    /// Whether the trials after the baseline and the challenges have had less time than a default budget means them
+    /// to have. They come last, so they bear the whole loss if the pace is slower than it assumed.
+    fn lacks_depth(&self) -> bool {
+        let is_later =
+            |trial: &Trial| !matches!(trial.purpose.kind(), Kind::Baseline | Kind::Challenges);
+        self.spent(is_later) < self.spent_on(Kind::Baseline) * (BASELINE_PARTS - 1)
+    }
+
+    /// Returns the kinds that serve a focus, the most urgent first.
+    fn kinds_for(&self, focus: Option<Focus>) -> Vec<Kind> {
         let mut kinds = Vec::from(SHARES);
-        match self.focus {
+        match focus {
             None => {}
             Some(Focus::Finding(_)) => kinds.retain(|&(kind, _)| kind == Kind::Reduction),
             Some(Focus::CrashPoints) => kinds.retain(|&(kind, _)| {

@@ -10,6 +10,9 @@ use crate::validate::baseline::{LongFault, Part};
 use crate::validate::cluster::{TargetRule, UsableFault};
 use crate::validate::trial::Topic;
 
+/// The writes through a leader's successor among which each workload of a mix has a few.
+const WRITES_AFTER_FAILOVER: usize = 50;
+
 /// Plays one of the baseline's long faults again.
 pub(super) fn any(p: &mut Planner<'_>) {
     one_of(p, |_| true);
@@ -33,6 +36,21 @@ pub(super) fn one_of(p: &mut Planner<'_>, suits: impl Fn(&LongFault) -> bool) ->
 
 /// Plays a long fault and the calm after it. Unless it `varies`, each family has its plainest fault.
 pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
+    strike(p, long, varies);
+    end(p, long);
+}
+
+/// Plays a long fault, and holds it until the old leader has missed some writes. A failover may take longer than
+/// the store's timers suggest, and a fault that ends with it challenges little.
+pub(super) fn challenge(p: &mut Planner<'_>, long: &LongFault) {
+    strike(p, long, false);
+    if long.target == TargetRule::LEADER {
+        p.wait([Condition::Writes(WRITES_AFTER_FAILOVER)], p.failovers(2));
+    }
+    end(p, long);
+}
+
+fn strike(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
     // The clients need a moment to take their locks again after the experiment before.
     p.sleep(WARM_UP);
     p.aim_at(long.target);
@@ -57,6 +75,9 @@ pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
     }
     p.sleep(p.timers.long());
     p.await_progress();
+}
+
+fn end(p: &mut Planner<'_>, long: &LongFault) {
     // A machine wakes up before its network does, and so acts for a moment on what it knew before.
     let sleeper =
         p.active.iter().find(|planned| planned.fault.family == FaultFamily::Suspend).cloned();

@@ -228,7 +228,7 @@ pub(super) fn challenges(
     let p = &mut planner;
     for fault in faults {
         p.count_for(Topic::Challenge, fault.parts[0].0.title());
-        long::play(p, fault, false);
+        long::challenge(p, fault);
         p.finish();
     }
     planner.into_walk("challenges", true)
