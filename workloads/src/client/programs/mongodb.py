@@ -52,7 +52,7 @@ class Servers:
 
     def __init__(self):
         self.clients, self.current, self.expires, self.has_collections = {}, None, 0, False
-        self.next_sweep = 0
+        self.next_sweep, self.can_sweep = 0, True
 
     def client(self, *addresses, **options):
         if addresses not in self.clients:
@@ -133,12 +133,15 @@ def abort_abandoned_transactions(admin):
         return
     servers.next_sweep = time.monotonic() + TIMEOUT
     idle = {"type": "idleSession", "appName": APPLICATION, "transaction.timeInactiveMicros": {"$gt": TIMEOUT * 1e6}}
-    # A store that only speaks the protocol may lack these commands.
-    with contextlib.suppress(errors.OperationFailure):
+    try:
         found = admin.aggregate([{"$currentOp": {"idleSessions": True}}, {"$match": idle}])
         # An empty list would mean all sessions.
         if abandoned := [{"id": operation["lsid"]["id"]} for operation in found]:
             admin.command("killSessions", abandoned, codec_options=admin.codec_options)
+        servers.can_sweep = True
+    except errors.OperationFailure:
+        # A store that only speaks the protocol may lack these commands.
+        servers.can_sweep = False
 
 
 session_times = {}
@@ -172,10 +175,10 @@ class Operation:
         change = {**change, "$inc": {"version": 1, **change.get("$inc", {})}}
         self.write(collection.update_one, {"_id": key}, change, upsert=True)
 
-    def confirm_unchanged(self, collection, key, expected):
+    def confirm_mismatch(self, collection, key, old):
         """After a write that matched nothing, which for the same reason proves nothing, reads what it met."""
         self.may_have_written = False
-        if not expected(stored(collection, key)):
+        if stored(collection, key) == old:
             raise Fail("the document has changed meanwhile")
 
     def perform(self, name, value):
@@ -210,12 +213,13 @@ class Operation:
             self.update(values, key, {"$push": {"v": argument["id"]}})
         elif name == "delete":
             if not self.write(values.delete_one, {"_id": key}).deleted_count:
-                self.confirm_unchanged(values, key, lambda found: found is None)
+                # That is not replicated, and a read would confirm it only at the level linearizable.
+                self.update(values, key, {"$unset": {"v": ""}})
         else:
             old, new = argument
             change = {"$set": {"v": new}, "$inc": {"version": 1}}
             if not self.write(values.update_one, {"_id": key, "v": old}, change).matched_count:
-                self.confirm_unchanged(values, key, lambda found: found != old)
+                self.confirm_mismatch(values, key, old)
                 raise Fail("precondition")
         return None
 
@@ -341,6 +345,8 @@ def perform(session, name, value):
         elif not is_conflict:
             servers.forget()
         message = str(error).partition(", full error")[0][:200]
+        if is_conflict and not servers.can_sweep:
+            message = f"perhaps with an abandoned transaction, since $currentOp or killSessions has failed: {message}"
         if operation.may_have_written and not is_certain(error):
             raise Unknown(message) from None
         time.sleep(0 if is_conflict else 0.1)
