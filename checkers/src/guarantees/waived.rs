@@ -106,7 +106,7 @@ impl Waived {
     }
 
     /// Returns whether a read may return an unacknowledged write that is rolled back later.
-    pub(crate) fn permits_uncommitted_reads(&self) -> bool {
+    pub fn permits_uncommitted_reads(&self) -> bool {
         self.has_lifted("committed_reads") && self.contains(Guarantee::LinearizableReads)
     }
 

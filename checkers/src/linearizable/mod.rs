@@ -53,6 +53,7 @@ pub(crate) use object::{CallId, Object, Objects, Scope, split, without_key};
 pub(crate) use register::read_lag::{Lag, LagSearch};
 pub(crate) use register::versions::without_versions;
 pub(crate) use search::effort::{Effort, GaveUp, easy_keys_first};
+pub(crate) use writes::changes_nothing;
 
 pub use checker::{Linearizable, ModelKind};
 pub use model::{CallView, Malformed, Model};

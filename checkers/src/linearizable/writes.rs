@@ -3,7 +3,7 @@
 //! If `cas 1→2` and `cas 1→3` both succeed, no lagging replica explains that. One that fails may have read
 //! the old value from such a replica, so it is left out together with the reads.
 
-use deposed_history::{History, OpRef, Outcome, ValueRef};
+use deposed_history::{Call, History, OpRef, Outcome, ValueRef};
 use rustc_hash::FxHashSet;
 
 use crate::{Analysis, AnomalyKind, Budget, Checker};
@@ -11,8 +11,8 @@ use crate::{Analysis, AnomalyKind, Budget, Checker};
 /// Checks a history without its reads and its failed operations.
 pub(super) fn check_writes(checker: &impl Checker, history: &History, budget: &Budget) -> Analysis {
     let mut left_out = FxHashSet::default();
-    for call in history.calls() {
-        if only_reads(history.op(call.invocation())) || call.outcome() == Outcome::Fail {
+    for &call in history.calls() {
+        if changes_nothing(history, call) {
             left_out.extend([call.invocation(), call.last_event()]);
         }
     }
@@ -27,6 +27,11 @@ pub(super) fn check_writes(checker: &impl Checker, history: &History, budget: &B
     analysis.figures.violations.remove(&AnomalyKind::StaleRead);
     analysis.summary += "; reads may be stale, and were left out";
     analysis
+}
+
+/// Returns whether a call only reads, or has failed.
+pub(crate) fn changes_nothing(history: &History, call: Call) -> bool {
+    only_reads(history.op(call.invocation())) || call.outcome() == Outcome::Fail
 }
 
 fn only_reads(op: OpRef<'_>) -> bool {

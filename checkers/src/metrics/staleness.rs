@@ -7,11 +7,11 @@
 //! also be uncommitted can show two branches of a register's history. Only the final ones then have to be explained.
 
 use deposed_history::fencing::final_phase;
-use deposed_history::{History, Outcome, Position};
+use deposed_history::{History, Position};
 
 use crate::linearizable::{
-    Effort, GaveUp, Lag, LagSearch, Object, Objects, Scope, easy_keys_first, split, vacuous,
-    without_key, without_versions,
+    Effort, GaveUp, Lag, LagSearch, Object, Objects, Scope, changes_nothing, easy_keys_first,
+    split, vacuous, without_key, without_versions,
 };
 use crate::{Analysis, Budget, Checker, Distribution, Figures, Undecided, Waived};
 
@@ -66,9 +66,7 @@ impl Staleness {
             let mut calls = objects[at].calls.clone();
             calls.retain(|id| {
                 let call = id.call(history);
-                let only_reads =
-                    history.op(call.invocation()).f() == "read" || call.outcome() == Outcome::Fail;
-                !only_reads || call.invocation() > final_phase
+                !changes_nothing(history, call) || call.invocation() > final_phase
             });
             let rest = measure(Scope { history, keyed, calls: &calls, budget }, effort);
             let is_excused = matches!(rest.lag, Ok(Lag::Unneeded | Lag::Needed));

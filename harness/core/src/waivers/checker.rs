@@ -5,13 +5,17 @@
 
 use std::collections::BTreeSet;
 
-use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee, Undecided};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Undecided};
 use deposed_history::fencing::{FencedWrite, LogEvent};
 use deposed_history::{Header, History, Moment, Op, OpRef, Position, Process};
 
 use super::{ProbeStart, Waivers};
 use crate::Workload;
 use crate::scenario::{ReadBackOccasion, ReadBackRecord};
+
+/// The guarantees with violations that only final reads show.
+const NEED_FINAL_READS: [Guarantee; 4] =
+    [Guarantee::Durability, Guarantee::LogOrder, Guarantee::CounterBounds, Guarantee::Delivery];
 
 impl Waivers {
     /// Returns the checkers of a workload, with the waivers applied.
@@ -50,17 +54,17 @@ impl Checker for WithWaivers<'_> {
         let parts =
             Vec::from_iter(probes.iter().map(|probe| self.check_before(probe, history, budget)));
         let read_back = self.waivers.read_back_before_probe(history);
-        let losses = read_back.as_ref().map(|read_back| self.losses_at(read_back, history, budget));
+        let shown =
+            read_back.as_ref().map(|record| self.check_read_back(record, &parts, history, budget));
         let waived = self.waivers.at_end();
         let mut analysis = self.checker.check_without(waived, history, budget);
-        if let Some((read_back, mut losses)) = read_back.zip(losses) {
-            // A store that is in need of a repair may only be unable to show what it has.
+        let mut undecided_by_read_back = Vec::new();
+        if let Some((read_back, mut shown)) = read_back.zip(shown) {
             if read_back.occasion == ReadBackOccasion::BeforeRepair {
-                losses
-                    .anomalies
-                    .retain(|loss| analysis.figures.lost_writes.contains(&loss.witness[0]));
+                keep_unrepaired(&mut shown, &analysis, &read_back);
             }
-            analysis = analysis.with_violations_of(&losses.settled(), waived);
+            undecided_by_read_back.append(&mut shown.undecided);
+            analysis = analysis.with_violations_of(&shown.settled(), waived);
         }
 
         let subject = self.subject(&analysis);
@@ -85,6 +89,9 @@ impl Checker for WithWaivers<'_> {
             if subject.iter().any(ends_here) {
                 analysis.undecided.extend(part.undecided);
             }
+        }
+        if subject.iter().any(is_probed) {
+            analysis.undecided.extend(undecided_by_read_back);
         }
         analysis.settled()
     }
@@ -117,11 +124,13 @@ impl WithWaivers<'_> {
         analysis.settled()
     }
 
-    /// Checks the history up to a read-back, as if those were its final reads, and keeps the lost writes. A mere
-    /// prefix cannot show one, since a later read might still return it.
-    fn losses_at(
+    /// Checks the history up to a read-back, as if those were its final reads, and keeps what the `parts` before
+    /// the probes cannot show. In a mere prefix, a later read might still return a missing write, and every read
+    /// may be stale or uncommitted if the settings allow that.
+    fn check_read_back(
         &self,
         read_back: &ReadBackRecord,
+        parts: &[Analysis],
         history: &History,
         budget: &Budget,
     ) -> Analysis {
@@ -130,10 +139,34 @@ impl WithWaivers<'_> {
         let began = &mut ops[read_back.began.position.index()];
         *began = Op { index: began.index, time: began.time, ..LogEvent::FinalPhase.to_op() };
         let part = History::from_ops(history.header().clone(), &ops);
-        let mut analysis =
-            self.checker.check_without(self.waivers.at(read_back.ended.time), &part, budget);
-        analysis.anomalies.retain(|anomaly| anomaly.kind.is_loss() && !anomaly.witness.is_empty());
-        analysis.figures.violations.retain(|kind, _| kind.is_loss());
+        let waived = self.waivers.at(read_back.ended.time);
+        let mut analysis = self.checker.check_without(waived, &part, budget);
+
+        // An incomplete read-back is a gap of its own, if anything is amiss later.
+        let is_complete = read_back.is_complete();
+        let is_kept = |kind: &AnomalyKind| {
+            let is_known =
+                parts.iter().flat_map(|part| &part.anomalies).any(|known| known.kind == *kind);
+            let needs_final_reads = NEED_FINAL_READS.contains(&kind.guarantees()[0]);
+            kind.is_loss() || is_complete && needs_final_reads && !is_known
+        };
+        let reads = read_back.began.position..read_back.ended.position;
+        let is_witnessed = |anomaly: &Anomaly| {
+            anomaly
+                .witness
+                .iter()
+                .any(|position| anomaly.kind.is_loss() || reads.contains(position))
+        };
+        analysis.anomalies.retain(|anomaly| is_kept(&anomaly.kind) && is_witnessed(anomaly));
+        analysis.figures.violations.retain(|kind, _| is_kept(kind));
+        // Committed reads of a key may contradict its writes without giving a witness.
+        let has_first_committed_reads = is_complete && waived.permits_uncommitted_reads();
+        analysis.undecided.retain(|open| {
+            has_first_committed_reads
+                && open.key.is_some()
+                && !open.is_vacuous()
+                && !open.lacks_reads
+        });
         analysis.anomaly_count = 0;
         analysis
     }
@@ -148,6 +181,24 @@ impl WithWaivers<'_> {
             workload.parts().iter().find(|part| Some(part.name()) == analysis.workload.as_deref());
         own.map_or(workload, |part| &**part).guarantees(&self.waivers.settings)
     }
+}
+
+/// Keeps of what a read-back has `shown` only what the check of the `whole` history shows too. A store that is in
+/// need of a repair may only be unable to show what it has.
+///
+/// A lost write can be recognized again. Another anomaly of the same kind may be the repair's doing, so that is a doubt.
+fn keep_unrepaired(shown: &mut Analysis, whole: &Analysis, read_back: &ReadBackRecord) {
+    shown.undecided.retain(|open| whole.undecided.iter().any(|later| later.key == open.key));
+    for kind in whole.figures.permitted.keys().filter(|kind| !kind.is_loss()) {
+        if shown.anomalies.iter().any(|anomaly| anomaly.kind == *kind) {
+            let window = (read_back.began.position, read_back.ended.position);
+            let reason = format!("{kind} was seen before the repair that would excuse it");
+            shown.undecided.push(Undecided::new(window, reason));
+        }
+    }
+    shown.anomalies.retain(|anomaly| {
+        anomaly.kind.is_loss() && whole.figures.lost_writes.contains(&anomaly.witness[0])
+    });
 }
 
 /// Returns what had happened before a moment. The logs of the store are collected after the run and follow it in

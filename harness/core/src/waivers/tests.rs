@@ -1,9 +1,14 @@
 use deposed_checkers::Guarantee::{Durability, LeaseExpiry, LinearizableReads, MutualExclusion};
-use deposed_checkers::{Budget, SetFull, Verdict};
+use deposed_checkers::{
+    Analysis, Budget, Checker, LastWrite, LogContents, SetFull, Staleness, Verdict,
+};
 use deposed_history::disturbance::{Clock, Links, Processes};
+use deposed_history::fencing::LogEvent;
 use deposed_history::{Evidence, FaultAction, FaultEvent, Header, Op, OpType, Process, Value};
+use serde_json::json;
 
 use super::*;
+use crate::scenario::{Attempt, ExperimentEvent, ReadBackOccasion};
 
 /// Builds a history of a set. A number adds that element, a word of `r` and digits reads those elements, and
 /// any other word is a fault that is healed at once. Each event takes a second.
@@ -52,6 +57,10 @@ fn history(script: &str) -> History {
             }
         }
     }
+    one_each_second(ops)
+}
+
+fn one_each_second(mut ops: Vec<Op>) -> History {
     for (index, op) in (0..).zip(&mut ops) {
         op.index = index;
         op.time = index * 1_000_000_000;
@@ -111,4 +120,99 @@ fn an_anomaly_is_a_violation_before_the_probe_and_only_counted_in_it() {
         assert_eq!(analysis.verdict, expected, "{script}");
         assert!(expected == Verdict::Invalid || !analysis.figures.waived().is_empty());
     }
+}
+
+/// Checks writes with one outcome, reads, a probe of durability, and the same reads as the final ones. The first reads
+/// may be stale and uncommitted, unless they are those of a read-back.
+fn verdict_of_reads(
+    checker: Box<dyn Checker>,
+    outcome: OpType,
+    writes: &[(&str, serde_json::Value)],
+    replies: &[serde_json::Value],
+    read_back: Option<ReadBackOccasion>,
+) -> Verdict {
+    let op = |kind, client, f: &str, value: &serde_json::Value| {
+        Op::new(kind, Process::Client(client), f, json!(["key", value]).into())
+    };
+    let mut ops = Vec::new();
+    for (client, (f, value)) in (1..).zip(writes) {
+        ops.extend([op(OpType::Invoke, client, f, value), op(outcome, client, f, value)]);
+    }
+    let mut reads = Vec::new();
+    for reply in replies {
+        reads.push(op(OpType::Invoke, 0, "read", &json!(null)));
+        reads.push(op(OpType::Ok, 0, "read", reply));
+    }
+    ops.extend_from_slice(&reads);
+    if let Some(occasion) = read_back {
+        ops.push(ExperimentEvent::ReadBackBegan { occasion }.to_op());
+        ops.extend_from_slice(&reads);
+        let attempt = Attempt { has_served: true, ..Attempt::default() };
+        ops.push(ExperimentEvent::ReadBackEnded { attempt }.to_op());
+    }
+    ops.extend(history("power-off").ops().map(|op| op.to_op()));
+    ops.push(LogEvent::FinalPhase.to_op());
+    ops.extend(reads);
+
+    let history = one_each_second(ops);
+    let settings = "durability=except power-loss; linearizable_reads=false; committed_reads=false";
+    let waivers = waivers(settings, &history);
+    let checker = waivers.apply(Box::new(AboutDurability(checker)));
+    checker.check(&history, &Budget::unlimited()).verdict
+}
+
+/// Stands in for a workload, which says what its checkers decide.
+struct AboutDurability(Box<dyn Checker>);
+
+impl Checker for AboutDurability {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        self.0.check_without(waived, history, budget).about(Durability)
+    }
+}
+
+#[test]
+fn the_read_back_before_a_probe_must_show_one_order_of_a_log() {
+    let writes = ["a", "b"].map(|id| ("append", json!({ "id": id, "value": 1 })));
+    let replies = [json!({ "values": ["a", "b"] }), json!({ "values": ["b", "a"] })];
+    let verdict = |read_back| {
+        verdict_of_reads(Box::new(LogContents), OpType::Info, &writes, &replies, read_back)
+    };
+    assert_eq!(verdict(None), Verdict::Valid);
+    assert_eq!(verdict(Some(ReadBackOccasion::BeforeExperiment)), Verdict::Invalid);
+    assert_eq!(verdict(Some(ReadBackOccasion::BeforeRepair)), Verdict::Unknown);
+}
+
+#[test]
+fn the_read_back_before_a_probe_must_show_one_branch_of_a_register() {
+    let writes = [("write", json!(1)), ("cas", json!([1, 2])), ("cas", json!([1, 3]))];
+    let replies = [json!(2), json!(3)];
+    let verdict = |read_back| {
+        verdict_of_reads(
+            Box::new(Staleness { keyed: true }),
+            OpType::Info,
+            &writes,
+            &replies,
+            read_back,
+        )
+    };
+    assert_eq!(verdict(None), Verdict::Valid);
+    assert_eq!(verdict(Some(ReadBackOccasion::BeforeExperiment)), Verdict::Unknown);
+}
+
+#[test]
+fn a_probe_does_not_excuse_a_delete_that_was_lost_before_it() {
+    let writes = [("write", json!(1)), ("delete", json!(null))];
+    let verdict = |read_back| {
+        verdict_of_reads(Box::new(LastWrite), OpType::Ok, &writes, &[json!(1)], read_back)
+    };
+    assert_ne!(verdict(None), Verdict::Invalid);
+    assert_eq!(verdict(Some(ReadBackOccasion::BeforeExperiment)), Verdict::Invalid);
 }
