@@ -50,7 +50,7 @@ pub struct RunSummary {
     /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undecided: BTreeMap<String, String>,
-    /// Its stalls of progress that are no violations, each as a clause.
+    /// Its stalls of progress that are no violations, each as a clause. The single one, if there is one, comes first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<String>,
     /// The start of a stall that is no violation only because it did not recur, in milliseconds.
@@ -84,8 +84,9 @@ pub struct RunSummary {
 impl RunSummary {
     /// Summarizes the results of a run.
     pub fn of(results: &Results) -> Self {
-        let stalls = || results.recovery.excused_stalls();
-        let single_stall = stalls().find(|stall| stall.doubt == Some(Doubt::Once));
+        let mut stalls = Vec::from_iter(results.recovery.excused_stalls());
+        stalls.sort_by_key(|stall| stall.doubt != Some(Doubt::Once));
+        let single_stall = stalls.first().filter(|stall| stall.doubt == Some(Doubt::Once));
         let mut summary = Self {
             seed: results.run.seed,
             version: results.run.version.clone(),
@@ -99,7 +100,7 @@ impl RunSummary {
             guarantees: results.guarantees.clone(),
             gaps: results.gaps.clone(),
             unjudged: results.unjudged.clone(),
-            stalls: stalls().map(Stall::describe).collect(),
+            stalls: stalls.iter().copied().map(Stall::describe).collect(),
             single_stall_ms: single_stall.map(|stall| stall.from_ns / 1_000_000),
             experiments: experiments_begun(&results.experiments, &results.injections),
             injections: results.injections.clone(),

@@ -151,10 +151,15 @@ pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec
     if trial.counts_for_nothing() {
         return Vec::new();
     }
-    let replays = all
-        .iter()
-        .filter(|other| other.replay_of == Some(trial.number) && !other.counts_for_nothing());
+    let replays = all.iter().filter(|other| is_replay_of(other, trial));
     let mut gaps = Vec::new();
+    if let Some(stall) = single_stall(trial.run)
+        && replays.clone().any(|replay| replay.run.single_stall_ms.is_some())
+    {
+        let reason =
+            "writes stalled once with a healthy majority, and once more in a replay".into();
+        gaps.push(TrialGap { trial: trial.number, gap: Gap { reason, ..stall }, once_in: None });
+    }
     for gap in open_gaps(trial.run) {
         if replays.clone().any(|replay| is_convicted_in(replay.run, trial.run, gap)) {
             continue;
@@ -167,4 +172,35 @@ pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec
         gaps.push(TrialGap { trial: trial.number, gap: gap.clone(), once_in });
     }
     gaps
+}
+
+fn is_replay_of(other: &TrialResult<'_>, trial: &TrialResult<'_>) -> bool {
+    other.replay_of == Some(trial.number) && !other.counts_for_nothing()
+}
+
+/// Returns the stall of a run that is no violation only because the run had no second one.
+pub(super) fn single_stall(run: &RunSummary) -> Option<Gap> {
+    Some(Gap { at_ms: Some(run.single_stall_ms?), ..gap_of_stall(run.stalls.first()?) })
+}
+
+fn gap_of_stall(clause: &str) -> Gap {
+    Gap { impact: Impact::Availability, ..Gap::new(clause).of(Guarantee::Progress) }
+}
+
+/// Returns the stalls of a trial that were no violations. The single one has its rate, if its replays had none.
+pub(super) fn stalls(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec<TrialGap> {
+    let mut stalls = Vec::new();
+    for clause in &trial.run.stalls {
+        stalls.push(TrialGap { trial: trial.number, gap: gap_of_stall(clause), once_in: None });
+    }
+    let Some(single) = single_stall(trial.run) else { return stalls };
+    let mut tries = 0;
+    for replay in all.iter().filter(|other| is_replay_of(other, trial)) {
+        if !replay.run.stalls.is_empty() || findings_for(replay.run, &single).next().is_some() {
+            return stalls;
+        }
+        tries += tries_in(replay.run, replay.rounds, trial.run, &single);
+    }
+    stalls[0].once_in = (tries > 0).then_some(tries + 1);
+    stalls
 }

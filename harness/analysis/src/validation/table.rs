@@ -48,7 +48,7 @@ pub enum CellResult {
         /// The numbers of the trials.
         trials: BTreeSet<usize>,
     },
-    /// It would have held, but for something odd that did not recur when it was played again.
+    /// It would have held, but for something odd that did not recur.
     SeenOnce {
         /// The numbers of the trials that saw it.
         trials: BTreeSet<usize>,

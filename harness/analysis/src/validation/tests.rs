@@ -594,6 +594,25 @@ fn each_reason_for_doubt_in_a_trial_is_listed_once() {
 }
 
 #[test]
+fn progress_has_not_held_under_the_faults_of_a_single_stall() {
+    let calm = || trial(Guarantee::Progress, News::Held, &[Crash; 3]);
+    let stalled = || {
+        let mut stalled = trial(Guarantee::Progress, News::NotTested, &[Crash]);
+        stalled.run.stalls = vec!["no write was served".into()];
+        stalled.run.single_stall_ms = Some(100);
+        stalled
+    };
+    for (replay, expected) in [
+        (None, (Verdict::Valid, "odd once", None)),
+        (Some(calm()), (Verdict::Valid, "odd once", Some(4))),
+        (Some(stalled()), (Verdict::Unknown, "in doubt", None)),
+    ] {
+        let (verdict, cell, judgement) = after_replay(Guarantee::Progress, stalled(), replay);
+        assert_eq!((verdict, cell, judgement.stalls[0].once_in), expected);
+    }
+}
+
+#[test]
 fn two_stalls_of_one_experiment_were_not_seen_once() {
     for (times, seen_once) in [(&[100][..], 1), (&[100, 200], 0)] {
         let mut stalled = odd(Guarantee::Progress, Impact::Operations, GapCause::Store);

@@ -124,7 +124,7 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
             "Held: no violation in so many challenges, which are faults during which a store without \
              the guarantee would have been caught. That is evidence and not proof, and it is gray if \
              there were fewer than three. In doubt: the store did something that may have broken it. \
-             Odd once: it did something unexplained, and not again when that was repeated. \
+             Odd once: it did something unexplained that did not recur. \
              Waived: the system's description does not promise it. Not tested: these faults do not work on these \
              nodes. N/a: these faults cannot challenge it."
                 .into(),
