@@ -1,5 +1,6 @@
 //! Plain-text output for a terminal. The caller adds color.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use deposed_analysis::{Check, GuaranteeResult, GuaranteeStatus, Status};
@@ -117,6 +118,9 @@ impl Report<'_> {
         } else {
             remarks.splice(..0, self.failover_sentence());
         }
+        // One cause can leave a gap in several guarantees.
+        let mut said = BTreeSet::new();
+        remarks.retain(|remark| said.insert(remark.clone()));
         lines.extend(remarks.into_iter().map(|remark| Line::new("also", remark, None)));
         self.guarantees
             .iter()
