@@ -201,8 +201,8 @@ impl Analysis {
         Self { guarantee: Some(guarantee), ..self }
     }
 
-    /// Keeps only the anomalies that an independent verifier confirms within the budget. If there
-    /// were some and none is confirmed, the verdict becomes `unknown`.
+    /// Keeps only the anomalies that an independent verifier confirms within the budget. A kind of
+    /// which none was verified in time stays undecided, since the other kinds may yet be waived.
     #[must_use]
     pub fn verified(
         mut self,
@@ -210,14 +210,16 @@ impl Analysis {
         budget: &Budget,
         verifies: impl Fn(&Anomaly) -> bool,
     ) -> Self {
-        let mut confirmed = Vec::new();
+        let mut confirmed: Vec<Anomaly> = Vec::new();
         let mut refused = 0u64;
         let mut reasons = Vec::new();
         for anomaly in std::mem::take(&mut self.anomalies) {
             if let Err(exhausted) = budget.check() {
-                reasons.extend(confirmed.is_empty().then(|| {
-                    format!("{exhausted} before any of the anomalies that were found was verified")
-                }));
+                let kind = anomaly.kind;
+                if confirmed.iter().any(|known| known.kind == kind) {
+                    continue;
+                }
+                reasons.push(format!("{exhausted} before a possible {kind} was verified"));
                 break;
             }
             match verifies(&anomaly) {

@@ -8,6 +8,7 @@
 //! If `add 5` was acknowledged before a read, and `add 3` and `add -1` timed out, the read must
 //! return 4 to 8. It may return 6, although no choice of the adds makes 6.
 
+use deposed_history::fencing::final_phase;
 use deposed_history::{History, Outcome, Position, ValueRef};
 
 use super::{LISTED_MAX, is_f, untested, verify};
@@ -59,7 +60,7 @@ impl Checker for CounterBounds {
     }
 }
 
-/// Names the setting that permits an out-of-bounds read, if there is one. The last read of a test has waited
+/// Names the setting that permits an out-of-bounds read, if there is one. The last final read has waited
 /// for the replicas, so it may not be stale.
 fn waiver(waived: &Waived, read: &Read, is_last: bool) -> Option<&'static str> {
     let is_too_low = (0..read.lower).contains(&read.value);
@@ -84,6 +85,8 @@ impl CounterBounds {
             .map(|&(invocation, completion)| explain_not_a_number(history, invocation, completion))
             .collect();
         let last = reads.last().map(|read| read.invocation).filter(|_| !history.header().is_prefix);
+        let lacks_final_read = last.is_some() && last < final_phase(history);
+        let last = last.filter(|_| !lacks_final_read);
         let mut permitted = Occurrences::default();
         for read in reads.iter().filter(|r| r.value < r.lower || r.value > r.upper) {
             if let Some(waiver) = waiver(waived, read, Some(read.invocation) == last) {
@@ -96,12 +99,16 @@ impl CounterBounds {
                 anomalies.push(explain_out_of_bounds(history, read));
             }
         }
+        let has_adds = steps.iter().any(|(_, step)| matches!(step, Step::AddEnds { .. }));
         let mut undecided = Vec::new();
         if let Some(invocation) = malformed_add {
             let op = history.op(invocation);
             let reason =
                 format!("op {}: expected an integer amount, found {}", op.index(), op.value());
             undecided.push(Undecided::since(history, invocation, reason));
+        } else if lacks_final_read && has_adds && !waived.contains(Guarantee::Durability) {
+            let reason = "increments may be lost: no final read succeeded";
+            undecided.push(Undecided::whole(history, reason).for_lack_of_reads());
         } else if anomalies.is_empty() {
             undecided.extend(untested(history, "read"));
         }

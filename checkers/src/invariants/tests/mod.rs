@@ -293,6 +293,24 @@ fn counter_bounds_handle_failed_batched_and_negative_adds() {
     }
 }
 
+#[test]
+fn a_counter_with_stale_reads_is_convicted_only_by_a_final_read() {
+    let mut waived = crate::Waived::default();
+    waived.insert(crate::Guarantee::LinearizableReads, "linearizable_reads");
+    let events =
+        [call(0, "add", OK, 1.into(), 1.into()), call(0, "read", OK, Value::Nil, 0.into())];
+    for (index, expected) in [(2, Verdict::Invalid), (4, Verdict::Unknown)] {
+        let mut ops = Vec::from_iter(history(&events.concat()).ops().map(|op| op.to_op()));
+        ops.insert(index, LogEvent::FinalPhase.to_op());
+        for (index, op) in (0..).zip(&mut ops) {
+            (op.index, op.time) = (index, index);
+        }
+        let history = History::from_ops(Header::default(), &ops);
+        let analysis = CounterBounds.check_without(&waived, &history, &Budget::unlimited());
+        assert_eq!(analysis.verdict, expected, "final phase at {index}");
+    }
+}
+
 /// An unknown function may explain anything after its invocation, but nothing before.
 #[test]
 fn unknown_functions_leave_open_what_they_may_explain() {
@@ -451,23 +469,37 @@ fn a_history_with_an_acknowledged_write_is_not_vacuous() {
     }
 }
 
+/// Returns a budget whose clock advances by a second at each reading, starting at three.
+fn ticking_budget(seconds: u64) -> Budget {
+    let looks = AtomicU64::new(3);
+    let clock = move || Duration::from_secs(looks.fetch_add(1, Ordering::Relaxed));
+    Budget::new(clock, Duration::from_secs(seconds), u64::MAX, 1)
+}
+
+#[test]
+fn a_waived_anomaly_does_not_hide_one_that_was_not_verified_in_time() {
+    let lost_and_made_up =
+        [call(0, "add", OK, 1.into(), 1.into()), call(0, "read", OK, Value::Nil, ints(&[9]))];
+    let history = history(&lost_and_made_up.concat());
+    let mut waived = crate::Waived::default();
+    waived.insert(crate::Guarantee::Durability, "durability");
+    for seconds in 2..9 {
+        let analysis =
+            SetFull::default().check_without(&waived, &history, &ticking_budget(seconds));
+        assert_ne!(analysis.verdict, Verdict::Valid, "{seconds} s");
+    }
+}
+
 /// Anomalies are reported only if they were verified before the budget ran out.
 #[test]
 fn unverified_anomalies_are_not_reported() {
     let ids: Vec<_> = (0..4).map(|_| call(0, "generate", OK, Value::Nil, 7.into())).collect();
     let history = history(&ids.concat());
-    // Each reading of the clock advances it by a second, starting at three.
-    let analyze = |seconds| {
-        let looks = AtomicU64::new(3);
-        let clock = move || Duration::from_secs(looks.fetch_add(1, Ordering::Relaxed));
-        let budget = Budget::new(clock, Duration::from_secs(seconds), u64::MAX, 1);
-        UniqueIds.check(&history, &budget)
-    };
+    let analyze = |seconds| UniqueIds.check(&history, &ticking_budget(seconds));
     let none = analyze(2);
     let some = analyze(3);
     let all = analyze(9);
-    let reason = "the time budget of 2s ran out before any of the anomalies that were found was \
-                  verified";
+    let reason = "the time budget of 2s ran out before a possible duplicate-id was verified";
     assert_eq!((none.verdict, none.undecided[0].reason.as_str()), (Verdict::Unknown, reason));
     assert_eq!((some.verdict, some.anomalies.len()), (Verdict::Invalid, 1));
     assert_eq!((all.verdict, all.anomalies.len()), (Verdict::Invalid, 3));

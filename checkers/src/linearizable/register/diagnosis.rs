@@ -84,6 +84,9 @@ impl Checker for Registers {
                 analysis.anomalies = reads.anomalies;
                 analysis.anomaly_count = reads.anomaly_count;
                 analysis.figures.violations = reads.figures.violations;
+                if budget.has_run_out() {
+                    analysis.undecided.extend(reads.undecided);
+                }
             }
             return analysis.settled();
         }
