@@ -58,6 +58,7 @@ impl Checker for WithWaivers<'_> {
             read_back.as_ref().map(|record| self.check_read_back(record, &parts, history, budget));
         let waived = self.waivers.at_end();
         let mut analysis = self.checker.check_without(waived, history, budget);
+        let unfinished = unfinished(parts.iter().chain(&shown).chain([&analysis]), budget);
         let mut undecided_by_read_back = Vec::new();
         if let Some((read_back, mut shown)) = read_back.zip(shown) {
             if read_back.occasion == ReadBackOccasion::BeforeRepair {
@@ -69,7 +70,7 @@ impl Checker for WithWaivers<'_> {
 
         let subject = self.subject(&analysis);
         let is_probed = |guarantee: &Guarantee| self.waivers.probe_of(*guarantee).is_some();
-        // A value that nobody wrote is found without a search, so integrity is never what stays undecided.
+        // A value that nobody wrote needs no other evidence, so only the budget can leave integrity undecided.
         let is_settled = |guarantee: &Guarantee| {
             waived.contains(*guarantee) || *guarantee == Guarantee::Integrity
         };
@@ -92,6 +93,10 @@ impl Checker for WithWaivers<'_> {
         }
         if subject.iter().any(is_probed) {
             analysis.undecided.extend(undecided_by_read_back);
+        }
+        // Which doubts a probe makes irrelevant is known only for checks that have run to their end.
+        if !probes.is_empty() {
+            analysis.undecided.extend(unfinished);
         }
         analysis.settled()
     }
@@ -162,10 +167,9 @@ impl WithWaivers<'_> {
         // Committed reads of a key may contradict its writes without giving a witness.
         let has_first_committed_reads = is_complete && waived.permits_uncommitted_reads();
         analysis.undecided.retain(|open| {
-            has_first_committed_reads
-                && open.key.is_some()
-                && !open.is_vacuous()
-                && !open.lacks_reads
+            let may_hide_violation =
+                budget.has_run_out() || has_first_committed_reads && open.key.is_some();
+            may_hide_violation && !open.is_vacuous() && !open.lacks_reads
         });
         analysis.anomaly_count = 0;
         analysis
@@ -183,22 +187,44 @@ impl WithWaivers<'_> {
     }
 }
 
+/// Returns a doubt if the budget may have kept one of the `checks` from deciding. Its window is the start of the
+/// history, where no probe has ended a promise yet.
+fn unfinished<'a>(
+    checks: impl Iterator<Item = &'a Analysis>,
+    budget: &Budget,
+) -> Option<Undecided> {
+    if !budget.has_run_out() {
+        return None;
+    }
+    let mut undecided = checks.flat_map(|check| &check.undecided);
+    let open = undecided.find(|open| !open.is_vacuous() && !open.lacks_reads)?;
+    Some(Undecided::new(Default::default(), &open.reason))
+}
+
 /// Keeps of what a read-back has `shown` only what the check of the `whole` history shows too. A store that is in
 /// need of a repair may only be unable to show what it has.
 ///
 /// A lost write can be recognized again. Another anomaly of the same kind may be the repair's doing, so that is a doubt.
 fn keep_unrepaired(shown: &mut Analysis, whole: &Analysis, read_back: &ReadBackRecord) {
     shown.undecided.retain(|open| whole.undecided.iter().any(|later| later.key == open.key));
+    let window = (read_back.began.position, read_back.ended.position);
+    let has_loss = shown.anomalies.iter().any(|anomaly| anomaly.kind.is_loss());
     for kind in whole.figures.permitted.keys().filter(|kind| !kind.is_loss()) {
         if shown.anomalies.iter().any(|anomaly| anomaly.kind == *kind) {
-            let window = (read_back.began.position, read_back.ended.position);
             let reason = format!("{kind} was seen before the repair that would excuse it");
             shown.undecided.push(Undecided::new(window, reason));
         }
     }
-    shown.anomalies.retain(|anomaly| {
-        anomaly.kind.is_loss() && whole.figures.lost_writes.contains(&anomaly.witness[0])
-    });
+    let still_lost = BTreeSet::from_iter(&whole.figures.lost_writes);
+    shown
+        .anomalies
+        .retain(|anomaly| anomaly.kind.is_loss() && still_lost.contains(&anomaly.witness[0]));
+    // Only the first few losses have witnesses, and the repair may have brought back just those.
+    let stays_lost = shown.figures.lost_writes.iter().any(|write| still_lost.contains(write));
+    if has_loss && stays_lost && shown.anomalies.is_empty() {
+        let reason = "the repair brought back only some of the writes that were missing before it";
+        shown.undecided.push(Undecided::new(window, reason));
+    }
 }
 
 /// Returns what had happened before a moment. The logs of the store are collected after the run and follow it in

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use deposed_checkers::Guarantee::{Durability, LeaseExpiry, LinearizableReads, MutualExclusion};
 use deposed_checkers::{
     Analysis, Budget, Checker, LastWrite, LogContents, SetFull, Staleness, Verdict,
@@ -131,6 +133,19 @@ fn verdict_of_reads(
     replies: &[serde_json::Value],
     read_back: Option<ReadBackOccasion>,
 ) -> Verdict {
+    verdict_within(
+        &Budget::unlimited(),
+        checker,
+        &history_of_reads(outcome, writes, replies, read_back),
+    )
+}
+
+fn history_of_reads(
+    outcome: OpType,
+    writes: &[(&str, serde_json::Value)],
+    replies: &[serde_json::Value],
+    read_back: Option<ReadBackOccasion>,
+) -> History {
     let op = |kind, client, f: &str, value: &serde_json::Value| {
         Op::new(kind, Process::Client(client), f, json!(["key", value]).into())
     };
@@ -153,12 +168,14 @@ fn verdict_of_reads(
     ops.extend(history("power-off").ops().map(|op| op.to_op()));
     ops.push(LogEvent::FinalPhase.to_op());
     ops.extend(reads);
+    one_each_second(ops)
+}
 
-    let history = one_each_second(ops);
+fn verdict_within(budget: &Budget, checker: Box<dyn Checker>, history: &History) -> Verdict {
     let settings = "durability=except power-loss; linearizable_reads=false; committed_reads=false";
-    let waivers = waivers(settings, &history);
+    let waivers = waivers(settings, history);
     let checker = waivers.apply(Box::new(AboutDurability(checker)));
-    checker.check(&history, &Budget::unlimited()).verdict
+    checker.check(history, budget).verdict
 }
 
 /// Stands in for a workload, which says what its checkers decide.
@@ -215,4 +232,39 @@ fn a_probe_does_not_excuse_a_delete_that_was_lost_before_it() {
     };
     assert_ne!(verdict(None), Verdict::Invalid);
     assert_eq!(verdict(Some(ReadBackOccasion::BeforeExperiment)), Verdict::Invalid);
+}
+
+#[test]
+fn a_read_back_that_was_not_checked_in_time_is_a_doubt() {
+    let writes = ["a", "b"].map(|id| ("append", json!({ "id": id, "value": 1 })));
+    let replies = [json!({ "values": ["a", "b"] }), json!({ "values": ["b", "a"] })];
+    for occasion in [ReadBackOccasion::BeforeExperiment, ReadBackOccasion::BeforeRepair] {
+        let history = history_of_reads(OpType::Info, &writes, &replies, Some(occasion));
+        let spent = Budget::new(|| Duration::MAX, Duration::ZERO, u64::MAX, 1);
+        assert_eq!(verdict_within(&spent, Box::new(LogContents), &history), Verdict::Unknown);
+    }
+}
+
+#[test]
+fn a_repair_that_brings_back_the_first_missing_writes_does_not_excuse_the_rest() {
+    let call = |f, value: Value| {
+        [OpType::Invoke, OpType::Ok].map(|kind| Op::new(kind, Process::Client(0), f, value.clone()))
+    };
+    let read = |count: i64| call("read", Vec::from_iter((0..count).map(Value::from)).into());
+    for (restored, expected) in
+        [(1, Verdict::Invalid), (99, Verdict::Unknown), (100, Verdict::Valid)]
+    {
+        let mut ops = Vec::from_iter((0..100).flat_map(|element| call("add", Value::Int(element))));
+        let occasion = ReadBackOccasion::BeforeRepair;
+        ops.push(ExperimentEvent::ReadBackBegan { occasion }.to_op());
+        ops.extend(read(1));
+        let attempt = Attempt { has_served: true, ..Attempt::default() };
+        ops.push(ExperimentEvent::ReadBackEnded { attempt }.to_op());
+        ops.extend(history("power-off").ops().map(|op| op.to_op()));
+        ops.push(LogEvent::FinalPhase.to_op());
+        ops.extend(read(restored));
+        let checker = Box::new(SetFull { linearizable: false });
+        let verdict = verdict_within(&Budget::unlimited(), checker, &one_each_second(ops));
+        assert_eq!(verdict, expected, "{restored} restored");
+    }
 }
