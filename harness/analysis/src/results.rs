@@ -48,7 +48,7 @@ pub struct Results {
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
     pub gaps: Vec<Gap>,
-    /// The gaps in the run's checks that deposed did not cause. No other run makes up for them.
+    /// The gaps in its checks that deposed did not cause, and single stalls, which a `valid` run may have too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unjudged: Vec<Gap>,
     /// The state of each node and kind of operation after all faults were healed.

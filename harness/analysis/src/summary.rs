@@ -50,11 +50,9 @@ pub struct RunSummary {
     /// The reason why a checker gave no verdict, by its workload, or by its own name outside a mix.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undecided: BTreeMap<String, String>,
-    /// Its stalls of progress that are no violations, each as a clause. The single one, if there is one, comes first.
+    /// Its stalls of progress that may not be the store's doing, each as a clause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<String>,
-    /// The start of a stall that is no violation only because it did not recur, in milliseconds.
-    pub single_stall_ms: Option<u64>,
     /// The experiments that it began, in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub experiments: Vec<ExperimentRecord>,
@@ -84,9 +82,9 @@ pub struct RunSummary {
 impl RunSummary {
     /// Summarizes the results of a run.
     pub fn of(results: &Results) -> Self {
-        let mut stalls = Vec::from_iter(results.recovery.excused_stalls());
-        stalls.sort_by_key(|stall| stall.doubt != Some(Doubt::Once));
-        let single_stall = stalls.first().filter(|stall| stall.doubt == Some(Doubt::Once));
+        // A single stall is among the unjudged.
+        let stalls =
+            results.recovery.excused_stalls().filter(|stall| stall.doubt != Some(Doubt::Once));
         let mut summary = Self {
             seed: results.run.seed,
             version: results.run.version.clone(),
@@ -100,8 +98,7 @@ impl RunSummary {
             guarantees: results.guarantees.clone(),
             gaps: results.gaps.clone(),
             unjudged: results.unjudged.clone(),
-            stalls: stalls.iter().copied().map(Stall::describe).collect(),
-            single_stall_ms: single_stall.map(|stall| stall.from_ns / 1_000_000),
+            stalls: stalls.map(Stall::describe).collect(),
             experiments: experiments_begun(&results.experiments, &results.injections),
             injections: results.injections.clone(),
             unsupported: results.unsupported.clone(),
@@ -171,10 +168,15 @@ impl RunSummary {
             |about: Option<Guarantee>| about.is_none() || guarantee.is_none() || about == guarantee;
         // Without any details, the one reason may concern anything.
         let has_details = !self.gaps.is_empty() || !self.unjudged.is_empty();
+        // A single stall leaves the verdict of the run alone.
+        let is_open = |open: &Gap| match open.guarantee {
+            Some(Guarantee::Progress) => guarantee == open.guarantee,
+            other => concerns(other),
+        };
         self.complete
             && (self.gap.is_none() || has_details)
             && !self.gaps.iter().any(|gap| concerns(gap.guarantee))
-            && !self.unjudged.iter().any(|open| concerns(open.guarantee))
+            && !self.unjudged.iter().any(is_open)
     }
 
     /// Names the version and the build: `3.4.23 (build 5d41402a)`, or `3.4.23 to 3.5.16 (build …)`.

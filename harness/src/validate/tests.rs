@@ -936,42 +936,6 @@ fn a_scorecard_names_the_build_that_its_trials_found() {
 }
 
 #[test]
-fn the_steps_before_a_single_stall_of_progress_are_played_again_and_again() {
-    for_each_seed(|seed| {
-        let is_first = std::cell::Cell::new(true);
-        let records = simulate(seed, |_, outcome| {
-            if outcome.run.injections.len() > 10 && is_first.take() {
-                outcome.run.single_stall_ms = Some(outcome.run.injections[10].begin_ms);
-            }
-        });
-        let is_repetition =
-            |record: &&Record| matches!(record.trial.purpose, Purpose::Replay { .. });
-        let repeating = Vec::from_iter(records.iter().filter(is_repetition));
-        let [again] = repeating[..] else { panic!("expected one repetition") };
-        let scenario = again.trial.config.faults.scenario.as_ref().unwrap();
-        let (first, second) = scenario.experiments.split_at(scenario.experiments.len() / 2);
-        assert!(first == second && scenario.faults().count() > 0);
-        let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
-        let plan = store_of("toy").plan(&again.trial.config, &base, 1);
-        let registry = Registry::builtin().with_system_toml("toy", TOY);
-        plan::validate(plan, &registry, Consent::default()).unwrap();
-    });
-}
-
-#[test]
-fn a_stall_in_a_long_experiment_is_played_again_only_twice() {
-    let is_first = std::cell::Cell::new(true);
-    let records = simulate(0, |trial, outcome| {
-        if trial.purpose == Purpose::Baseline && is_first.take() {
-            outcome.run.single_stall_ms = Some(outcome.run.injections[0].begin_ms);
-            outcome.run.experiments[0].ended_ns = Some(200_000 * NS_PER_MS);
-        }
-    });
-    let replay = records.iter().find(|record| record.replay_of().is_some()).unwrap();
-    assert_eq!(replay.round(), (1, 2));
-}
-
-#[test]
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
     for_each_seed(|seed| {
         let records = simulate(seed, |_, outcome| {
@@ -1346,6 +1310,10 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
     let (records, replays) = with_one_gap(0, GapCause::Store);
     let [replay] = &replays[..] else { panic!("{} replays", replays.len()) };
     assert_eq!(replay.round(), (2, 3));
+    let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
+    let plan = TOY_STORE.plan(&replay.trial.config, &base, 1);
+    let registry = Registry::builtin().with_system_toml("toy", TOY);
+    plan::validate(plan, &registry, Consent::default()).unwrap();
     let judgement = scorecard(&records).judgement;
     assert_eq!((judgement.doubts.len(), judgement.seen_once[0].once_in), (0, Some(4)));
 }

@@ -102,7 +102,7 @@ pub(crate) enum Purpose {
     Storms,
     /// Does it notice the bits that are flipped in each kind of its files?
     Damage,
-    /// Does what another trial could not judge, or its single stall, recur if the steps before it are played again?
+    /// Does what another trial could not judge recur if the steps before it are played again?
     #[serde(alias = "stall")]
     Replay { trial: usize },
     /// Does a finding recur with this trial's configuration?

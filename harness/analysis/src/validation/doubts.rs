@@ -64,7 +64,8 @@ pub fn recurs_in(replay: &RunSummary, gap: &Gap) -> bool {
 /// Counts the `rounds` of a replay that could have shown a gap of `run` again: the faults that preceded it have to
 /// strike, and the guarantee has to be judged.
 pub fn tries_in(replay: &RunSummary, rounds: usize, run: &RunSummary, gap: &Gap) -> usize {
-    if !replay.is_conclusive(gap.guarantee) {
+    let may_have_stalled = gap.guarantee == Some(Guarantee::Progress) && !replay.stalls.is_empty();
+    if may_have_stalled || !replay.is_conclusive(gap.guarantee) {
         return 0;
     }
     let mut tries = rounds;
@@ -133,7 +134,7 @@ fn findings_for<'a>(run: &'a RunSummary, gap: &Gap) -> impl Iterator<Item = &'a 
 
 /// Returns whether another experiment, of any trial, has a gap with the same symptom. A few replays can miss a rare one.
 fn is_seen_elsewhere(gap: &Gap, trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> bool {
-    // Writes have succeeded between two stalls, so they are two sightings even within one experiment.
+    // Stalls that began at different times are two sightings, even within one experiment.
     let is_another_stall =
         |seen: &Gap| seen.guarantee == Some(Guarantee::Progress) && seen.at_ms != gap.at_ms;
     let has_it = |other: &TrialResult<'_>| {
@@ -151,15 +152,10 @@ pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec
     if trial.counts_for_nothing() {
         return Vec::new();
     }
-    let replays = all.iter().filter(|other| is_replay_of(other, trial));
+    let replays = all
+        .iter()
+        .filter(|other| other.replay_of == Some(trial.number) && !other.counts_for_nothing());
     let mut gaps = Vec::new();
-    if let Some(stall) = single_stall(trial.run)
-        && replays.clone().any(|replay| replay.run.single_stall_ms.is_some())
-    {
-        let reason =
-            "writes stalled once with a healthy majority, and once more in a replay".into();
-        gaps.push(TrialGap { trial: trial.number, gap: Gap { reason, ..stall }, once_in: None });
-    }
     for gap in open_gaps(trial.run) {
         if replays.clone().any(|replay| is_convicted_in(replay.run, trial.run, gap)) {
             continue;
@@ -172,35 +168,4 @@ pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec
         gaps.push(TrialGap { trial: trial.number, gap: gap.clone(), once_in });
     }
     gaps
-}
-
-fn is_replay_of(other: &TrialResult<'_>, trial: &TrialResult<'_>) -> bool {
-    other.replay_of == Some(trial.number) && !other.counts_for_nothing()
-}
-
-/// Returns the stall of a run that is no violation only because the run had no second one.
-pub(super) fn single_stall(run: &RunSummary) -> Option<Gap> {
-    Some(Gap { at_ms: Some(run.single_stall_ms?), ..gap_of_stall(run.stalls.first()?) })
-}
-
-fn gap_of_stall(clause: &str) -> Gap {
-    Gap { impact: Impact::Availability, ..Gap::new(clause).of(Guarantee::Progress) }
-}
-
-/// Returns the stalls of a trial that were no violations. The single one has its rate, if its replays had none.
-pub(super) fn stalls(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec<TrialGap> {
-    let mut stalls = Vec::new();
-    for clause in &trial.run.stalls {
-        stalls.push(TrialGap { trial: trial.number, gap: gap_of_stall(clause), once_in: None });
-    }
-    let Some(single) = single_stall(trial.run) else { return stalls };
-    let mut tries = 0;
-    for replay in all.iter().filter(|other| is_replay_of(other, trial)) {
-        if !replay.run.stalls.is_empty() || findings_for(replay.run, &single).next().is_some() {
-            return stalls;
-        }
-        tries += tries_in(replay.run, replay.rounds, trial.run, &single);
-    }
-    stalls[0].once_in = (tries > 0).then_some(tries + 1);
-    stalls
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::doubts::{self, TrialGap};
 use super::{CellResult, Column, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
-use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, RunSummary};
+use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
 #[derive(Debug, Clone, Default)]
@@ -139,8 +139,7 @@ pub struct Judgement {
     /// The cells without a challenge that do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfilled: Vec<UnfilledCell>,
-    /// The stalls of progress that were no violations. They do not affect the verdict, but the cells of one that
-    /// nothing explains have not held.
+    /// The stalls of progress that may not be the store's doing. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<TrialGap>,
     /// The headings of the columns in the scope whose faults took effect in no trial that is evidence.
@@ -198,16 +197,9 @@ impl Judgement {
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
         let mut doubts = Vec::new();
         let mut seen_once = Vec::new();
-        let mut stalls = Vec::new();
         for trial in trials {
-            stalls.extend(doubts::stalls(trial, trials));
-            if let Some(stall) = doubts::single_stall(trial.run) {
-                trial.record_gap(&mut table, scope, &stall, false);
-            }
             let gaps = doubts::remaining(trial, trials);
-            for open in &gaps {
-                trial.record_gap(&mut table, scope, &open.gap, open.is_doubt());
-            }
+            gaps.iter().for_each(|gap| trial.record_gap(&mut table, scope, gap));
             let (mut open, settled): (Vec<_>, Vec<_>) =
                 gaps.into_iter().partition(TrialGap::is_doubt);
             open.sort_by_key(|doubt| doubt.gap.impact);
@@ -222,7 +214,7 @@ impl Judgement {
             guarantees: table,
             doubts,
             seen_once,
-            stalls,
+            stalls: trials.iter().flat_map(TrialResult::stalls).collect(),
             untested_families: untested.iter().map(|column| column.title().into()).collect(),
             unsupported_families: unsupported.iter().map(|column| column.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
@@ -326,21 +318,23 @@ impl TrialResult<'_> {
     }
 
     /// Records something that the trial could not judge, under the faults of the experiment in which it arose.
-    fn record_gap(&self, table: &mut GuaranteeTable, scope: &Scope, gap: &Gap, is_doubt: bool) {
-        let experiment = gap.at_ms.and_then(|time| self.run.experiment_at(time));
+    fn record_gap(&self, table: &mut GuaranteeTable, scope: &Scope, open: &TrialGap) {
+        let experiment = open.gap.at_ms.and_then(|time| self.run.experiment_at(time));
         let is_cause =
             |injection: &Injected| experiment.is_none_or(|own| injection.place.experiment == own);
         let causes = self.run.applied().filter(|injection| is_cause(injection));
         let mut columns = BTreeSet::from_iter(causes.flat_map(Injected::columns));
         columns.insert(self.column_of(is_cause));
         let rows = self.run.guarantees.iter().map(|result| result.guarantee);
-        for row in gap.guarantee.map_or(Vec::from_iter(rows), |only| vec![only]) {
+        for row in open.gap.guarantee.map_or(Vec::from_iter(rows), |only| vec![only]) {
             for &column in &columns {
                 let trials = [self.number].into();
                 match table.cell(row, column.title()) {
                     _ if !scope.applies(row, column) || scope.waives(row, column) => {}
-                    Some(CellResult::NotApplicable { .. }) if gap.guarantee.is_none() => {}
-                    _ if is_doubt => table.record(row, column, CellResult::InDoubt { trials }),
+                    Some(CellResult::NotApplicable { .. }) if open.gap.guarantee.is_none() => {}
+                    _ if open.is_doubt() => {
+                        table.record(row, column, CellResult::InDoubt { trials })
+                    }
                     Some(CellResult::Held { .. } | CellResult::SeenOnce { .. }) => {
                         table.record(row, column, CellResult::SeenOnce { trials })
                     }
@@ -434,5 +428,13 @@ impl TrialResult<'_> {
             .iter()
             .zip(&self.finding_ids)
             .filter(move |(found, _)| names.contains(&found.signature.anomaly))
+    }
+
+    fn stalls(&self) -> impl Iterator<Item = TrialGap> {
+        self.run.stalls.iter().map(|stall| {
+            let gap =
+                Gap { impact: Impact::Availability, ..Gap::new(stall).of(Guarantee::Progress) };
+            TrialGap { trial: self.number, gap, once_in: None }
+        })
     }
 }

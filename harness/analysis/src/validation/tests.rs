@@ -598,17 +598,17 @@ fn progress_has_not_held_under_the_faults_of_a_single_stall() {
     let calm = || trial(Guarantee::Progress, News::Held, &[Crash; 3]);
     let stalled = || {
         let mut stalled = trial(Guarantee::Progress, News::NotTested, &[Crash]);
-        stalled.run.stalls = vec!["no write was served".into()];
-        stalled.run.single_stall_ms = Some(100);
+        let gap = Gap::new("no write was served").of(Guarantee::Progress).at(100_000_000);
+        stalled.run.unjudged = vec![Gap { impact: Impact::Availability, ..gap }];
         stalled
     };
     for (replay, expected) in [
-        (None, (Verdict::Valid, "odd once", None)),
-        (Some(calm()), (Verdict::Valid, "odd once", Some(4))),
-        (Some(stalled()), (Verdict::Unknown, "in doubt", None)),
+        (None, (Verdict::Unknown, "in doubt")),
+        (Some(calm()), (Verdict::Valid, "odd once")),
+        (Some(stalled()), (Verdict::Unknown, "in doubt")),
     ] {
-        let (verdict, cell, judgement) = after_replay(Guarantee::Progress, stalled(), replay);
-        assert_eq!((verdict, cell, judgement.stalls[0].once_in), expected);
+        let (verdict, cell, _) = after_replay(Guarantee::Progress, stalled(), replay);
+        assert_eq!((verdict, cell), expected);
     }
 }
 

@@ -1,7 +1,4 @@
 //! Plays again what a trial could not judge. [`deposed_analysis::validation`] decides what follows from that.
-//!
-//! A stall of progress is a violation only if it recurs, and a walk rarely does the same twice. So a single stall is
-//! played again too.
 
 use std::time::Duration;
 
@@ -15,11 +12,6 @@ use crate::validate::trial::{End, Purpose, Record, Trial};
 /// The number of times that the experiments before something odd are played again.
 const ODDITY_ROUNDS: usize = 3;
 
-/// The same before a stall: the first of these that fits into its part of the budget, or else the last. A stall
-/// keeps no verdict open, so it must not take the time of the challenges.
-const STALL_ROUNDS: [usize; 3] = [8, 4, 2];
-const STALL_BUDGET_PARTS: u32 = 10;
-
 /// The most replays of one trial. A further one is made only if the earlier ones had too few rounds.
 const REPLAYS_MAX: usize = 2;
 
@@ -27,12 +19,10 @@ const REPLAYS_MAX: usize = 2;
 const DEPTH_MAX: usize = 2;
 
 impl Search<'_> {
-    /// The next replay. What keeps the verdict open comes before stalls.
+    /// The next replay.
     pub(super) fn replay(&self, most: Duration) -> Option<Trial> {
-        let open = || self.records.iter().filter(|record| self.may_replay(record));
-        let mut trial = open()
-            .find_map(|record| self.of_gaps(record))
-            .or_else(|| open().find_map(|record| self.of_stall(record)))?;
+        let mut open = self.records.iter().filter(|record| self.may_replay(record));
+        let mut trial = open.find_map(|record| self.of_gaps(record))?;
         trial.config.time = Duration::from_secs(trial.config.time.min(most).as_secs());
         trial.estimate = trial.estimate.min(most);
         Some(trial)
@@ -85,48 +75,25 @@ impl Search<'_> {
             return None;
         }
         let times: Option<Vec<u64>> = times.into_iter().collect();
-        let around = times.and_then(|times| repetition(record, &times, ODDITY_ROUNDS));
+        let around = times.and_then(|times| repetition(record, &times));
         let whole = || Trial { purpose, credits: Vec::new(), ..record.trial.clone() };
         // Alone, the machine's load is no explanation for what the replay sees.
         Some(Trial { is_alone: true, goes_on: true, ..around.unwrap_or_else(whole) })
     }
-
-    fn of_stall(&self, record: &Record) -> Option<Trial> {
-        let has_searched = matches!(
-            record.trial.purpose,
-            Purpose::Baseline
-                | Purpose::Challenges
-                | Purpose::CrashPoints
-                | Purpose::Walk
-                | Purpose::Storms
-        );
-        if !has_searched
-            || record.violations().next().is_some()
-            || self.replays_of(record).next().is_some()
-        {
-            return None;
-        }
-        let time_ms = record.checked_run()?.single_stall_ms?;
-        let mut trials =
-            STALL_ROUNDS.iter().filter_map(|&rounds| repetition(record, &[time_ms], rounds));
-        let fitting =
-            trials.clone().find(|trial| trial.estimate <= self.budget / STALL_BUDGET_PARTS);
-        fitting.or_else(|| trials.next_back())
-    }
 }
 
 /// Returns a trial that repeats the experiments at some times in milliseconds, together with the one before them.
-fn repetition(record: &Record, times: &[u64], rounds: usize) -> Option<Trial> {
+fn repetition(record: &Record, times: &[u64]) -> Option<Trial> {
     let played = record.played()?;
     let first = played.experiment_at(*times.iter().min()?).saturating_sub(1);
     let last = played.experiment_at(*times.iter().max()?);
     let own = played.run.experiments.iter().filter(|own| (first..=last).contains(&own.experiment));
     let took_ns: u64 = own.filter_map(|own| Some(own.ended_ns?.saturating_sub(own.began_ns))).sum();
-    let estimate = Duration::from_nanos(took_ns) * rounds as u32;
+    let estimate = Duration::from_nanos(took_ns) * ODDITY_ROUNDS as u32;
     let mut config = TrialConfig {
         time: (estimate * 2).max(record.trial.config.time),
         ..record.trial.config.clone()
     };
-    config.faults.scenario = Some(played.within(first..last + 1, None)?.repeated(rounds)?);
+    config.faults.scenario = Some(played.within(first..last + 1, None)?.repeated(ODDITY_ROUNDS)?);
     Some(Trial::new(Purpose::Replay { trial: record.number }, config, estimate))
 }

@@ -97,7 +97,7 @@ fn too_little(reason: impl AsRef<str>) -> Gap {
 }
 
 impl Assessment<'_> {
-    /// Returns what the run could not judge: the gaps that are no failures of deposed's, and the checks
+    /// Returns what the run could not judge: the gaps that are no failures of deposed's, single stalls, and the checks
     /// that had something to check and stayed undecided.
     pub fn unjudged(&self) -> Vec<Gap> {
         // A store that cannot start makes the healing of a fault fail, and with it the run.
@@ -113,6 +113,7 @@ impl Assessment<'_> {
             GapCause::Records | GapCause::TooLittleTested => false,
         };
         let mut open = Vec::from_iter(self.gaps.iter().filter(casts_doubt).cloned());
+        open.extend(recovery::single_stalls(self, &open));
         for check in self.analyses().filter(|_| !was_cut_short) {
             // The earliest part concerns the most guarantees.
             let parts = check.undecided.iter().filter(|part| !part.is_vacuous());

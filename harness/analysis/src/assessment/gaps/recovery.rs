@@ -124,6 +124,21 @@ fn unread_in(attempt: &Attempt) -> Option<&Shortfall> {
     shortfalls.find(|shortfall| shortfall.duty.node().is_none() && shortfall.has_worked)
 }
 
+/// Reports the stalls that are no violations only because the run had no second one. They leave the verdict of that
+/// run alone, but a validation has to find out whether they recur. Those that are `known` are left out.
+pub(super) fn single_stalls(assessment: &Assessment<'_>, known: &[Gap]) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for (_, stall) in assessment.recovery.stalls() {
+        let is_promised = !assessment.waivers.at(stall.from_ns).contains(Guarantee::Progress);
+        let gap = Gap::new(&stall.summary).of(Guarantee::Progress).at(stall.from_ns);
+        let is_same = |other: &Gap| (other.guarantee, other.at_ms) == (gap.guarantee, gap.at_ms);
+        if is_promised && stall.doubt == Some(Doubt::Once) && !known.iter().any(is_same) {
+            gaps.push(gap);
+        }
+    }
+    gaps
+}
+
 /// Reports stalls of writes that would be a violation but for the machine's load, or for clients that could not connect.
 pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
     // Missing records are a gap of their own.

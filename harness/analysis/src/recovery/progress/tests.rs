@@ -223,6 +223,17 @@ fn a_stall_is_a_violation_only_if_it_is_long_and_recurs() {
 }
 
 #[test]
+fn a_single_stall_is_left_for_a_validation_to_settle() {
+    for (setting, expected) in [("progress=true", 1), ("progress=false", 0)] {
+        let mut story = stuck_after_restart(Story::new());
+        story.plan.system.guarantees.apply(setting).unwrap();
+        let open = story.assess(|run| run.unjudged());
+        assert_eq!(open.len(), expected, "{open:?}");
+        assert!(open.iter().all(|gap| gap.guarantee == Some(Guarantee::Progress)));
+    }
+}
+
+#[test]
 fn reads_that_stall_while_writes_go_on_are_a_stall_too() {
     let stuck = |story: Story| story.bounce("n1").read(OpType::Fail, 20).read(OpType::Ok, 1);
     assert_eq!(Story::new().read(OpType::Ok, 1).twice(stuck).outcome(), "violated, 2 no-progress");
