@@ -1,8 +1,9 @@
 //! Inspecting and signalling processes. Pids are reused, so a process is identified by its pid and
 //! start time.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,6 +14,9 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::{AgentError, Result};
+
+/// The longest wait for a process to load its program.
+const EXEC_TIME: Duration = Duration::from_secs(2);
 
 /// The identity of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -76,7 +80,7 @@ pub(crate) fn signal_all<'a>(
 }
 
 /// Polls `condition` for at most `limit`, and returns whether it became true.
-pub(crate) fn wait_until(limit: Duration, condition: impl Fn() -> bool) -> bool {
+pub(crate) fn wait_until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
     while !condition() {
         if Instant::now() > deadline {
@@ -115,6 +119,36 @@ impl Process {
     /// Returns the process group of a live process.
     pub fn group(self) -> Option<u32> {
         self.is_alive().then(|| fields(&format!("/proc/{}/stat", self.pid)))??.get(2)?.parse().ok()
+    }
+
+    /// Returns the entries `NAME=value` with which it was started, each ended by a zero byte. A process that has
+    /// exited, or that belongs to another user, has none.
+    ///
+    /// During `execve`, the kernel shows a part of the old environment or nothing at all. So that is awaited.
+    pub fn environment(self) -> Vec<u8> {
+        let mut entries = Vec::new();
+        wait_until(EXEC_TIME, || {
+            entries.clear();
+            let Ok(mut file) = File::open(format!("/proc/{}/environ", self.pid)) else {
+                return true;
+            };
+            // The file stays with the program for which it was opened, and is empty once that is replaced.
+            let is_whole = matches!(
+                (file.read_to_end(&mut entries), file.read_at(&mut [0], 0)),
+                (Ok(1..), Ok(1))
+            );
+            is_whole || !self.may_have_environment()
+        });
+        entries
+    }
+
+    fn may_have_environment(self) -> bool {
+        let fields = fields(&format!("/proc/{}/stat", self.pid)).unwrap_or_default();
+        // They are numbered as in proc_pid_stat(5).
+        let [vsize, start_code, env_start, env_end] = [23, 26, 50, 51]
+            .map(|number: usize| fields.get(number - 3).map_or("0", String::as_str));
+        let is_loading_program = vsize != "0" && start_code == "0";
+        is_loading_program || env_start != env_end
     }
 
     /// Signals a live process, and its whole process group if it is the leader.
@@ -246,4 +280,29 @@ pub(crate) fn describe(pid: u32) -> String {
     let unit = cgroups.split(['/', '\n']).rfind(|part| part.ends_with(".service"));
     let unit = unit.map(|unit| format!(", unit {unit}")).unwrap_or_default();
     format!("{} (pid {pid}{unit})", read("comm").trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_has_its_environment_while_it_replaces_its_program() {
+        let script = r#"[ "$1" = 0 ] || exec sh -c "$0" "$0" $(($1 - 1)); read -r line"#;
+        let mut child = std::process::Command::new("sh")
+            .args(["-c", script, script, "5000"])
+            .env("MARK", "1")
+            .stdin(std::process::Stdio::piped())
+            .spawn()
+            .unwrap();
+        let process = Process::of(child.id()).unwrap();
+        let is_marked =
+            || process.environment().split(|&byte| byte == 0).any(|entry| entry == b"MARK=1");
+        // Until its first `execve` is under way, it has the environment of the test.
+        let has_started = wait_until(Duration::from_secs(60), is_marked);
+        let misses = (0..2000).filter(|_| !is_marked()).count();
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!((has_started, misses), (true, 0));
+    }
 }

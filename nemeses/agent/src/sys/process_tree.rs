@@ -78,10 +78,7 @@ pub(crate) fn with_setting(name: &str, value: &str) -> Vec<Process> {
 
 fn with_environment(is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Process> {
     let mut processes = all_processes();
-    processes.retain(|process| {
-        let environment = fs::read(format!("/proc/{}/environ", process.pid)).unwrap_or_default();
-        environment.split(|&byte| byte == 0).any(&is_wanted)
-    });
+    processes.retain(|process| process.environment().split(|&byte| byte == 0).any(&is_wanted));
     processes
 }
 

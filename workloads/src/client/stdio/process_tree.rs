@@ -51,7 +51,7 @@ pub(super) fn new_marker() -> String {
 pub(super) fn signal_marked(marker: &str, leader: Option<u32>, signal: Signal) {
     let variable = format!("{CLIENT_MARKER}={marker}");
     let is_marked = |pid: &u32| {
-        let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        let environment = Process::of(*pid).map(Process::environment).unwrap_or_default();
         environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes())
     };
     for _ in 0..2 {
