@@ -111,6 +111,7 @@ impl Totals {
         let figures = std::mem::take(&mut analysis.figures);
         total.acknowledged_writes += figures.acknowledged_writes;
         total.lost_writes.extend(figures.lost_writes);
+        total.loss_windows.extend(figures.loss_windows);
         for (total, more) in
             [(&mut total.violations, figures.violations), (&mut total.permitted, figures.permitted)]
         {

@@ -26,6 +26,10 @@ pub struct Figures {
     pub acknowledged_writes: u64,
     /// The positions of the invocations of all lost writes, ascending, even if durability is waived.
     pub lost_writes: Vec<Position>,
+    /// The periods in which they vanished, if the reads tell: each from the last sign of a write to the first read
+    /// without it, in nanoseconds since the run began.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub loss_windows: BTreeSet<(u64, u64)>,
     /// Whether more writes may have been lost, because the loss of an overwritten one leaves no trace.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_miss_losses: bool,

@@ -61,7 +61,11 @@ fn count_losses(mut analysis: Analysis, count: u64) -> Analysis {
     let kind = AnomalyKind::LostElement;
     if !analysis.anomalies.iter().any(|anomaly| anomaly.kind == kind) {
         analysis.figures.lost_writes.clear();
+        analysis.figures.loss_windows.clear();
     }
+    // Of the windows that one read ends, the first contains the others.
+    let mut ends = std::collections::BTreeSet::new();
+    analysis.figures.loss_windows.retain(|&(_, to_ns)| ends.insert(to_ns));
     analysis.figures.lost_writes.sort_unstable();
     classify(analysis, kind, Occurrences { count, ..Occurrences::default() }, false)
 }

@@ -171,6 +171,7 @@ impl SetFull {
                 Fate::Stable => counts.stable += 1,
                 Fate::Gone(read) if is_final(read) && is_acknowledged => {
                     figures.lost_writes.extend(element.acknowledged_add);
+                    figures.loss_windows.extend(element.loss_window(history, &reads));
                     // A read that may be stale does not show that the element was gone by then.
                     let first = element.first_miss(&reads).filter(|_| self.linearizable);
                     report(&mut counts.lost, &|| explain(LostElement, first.unwrap_or(read)));
@@ -301,6 +302,13 @@ impl Element {
         let last_seen = self.seen_by.iter().map(|&read| reads[read].completion).max();
         let unseen = reads.raw.partition_point(|read| Some(read.invocation) < last_seen);
         reads.indices().nth(later.max(unseen))
+    }
+
+    /// Returns the times between which a lost element vanished.
+    fn loss_window(&self, history: &History, reads: &Reads) -> Option<(u64, u64)> {
+        let last_sign = self.seen_by.last().map_or(self.known_by?, |&read| reads[read]);
+        let miss = reads[self.first_miss(reads)?];
+        Some((history.op(last_sign.invocation).time(), history.op(miss.completion).time()))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
+use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, Waivers};
 use deposed_history::{History, Injection, Position};
 
@@ -85,16 +86,27 @@ impl<'a> Finding<'a> {
     }
 
     /// Returns the faults that were active during each witness, or else nearest to the occurrences.
-    /// The witness of a loss lasts until the final reads, so there only the nearest faults and power
-    /// losses count. That of a register ends at the first read that shows the loss, which any fault
-    /// before it may have caused.
+    /// For a loss, those are the faults between the last read that had the data and the first that lacked it. Where
+    /// the checker does not know these reads, its witness lasts until the final ones, so only the nearest faults,
+    /// power losses and repairs count. That of a register ends at the first read that shows the loss, which any
+    /// fault before it may have caused.
     pub fn nearby_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
+        let is_at_loss = |fault: &&Injection| {
+            self.loss_windows().any(|window| window.overlaps(Interval::of_fault(fault)))
+        };
+        let at_loss = Vec::from_iter(faults.iter().filter(is_at_loss));
+        if !at_loss.is_empty() {
+            return at_loss;
+        }
         let nearest = self.nearest_faults(faults);
         let is_nearest = |fault: &Injection| nearest.iter().any(|near| near.id == fault.id);
         if self.is_loss() && !self.counts_keys() && !nearest.is_empty() {
-            // A power loss discards a write that was never synced, however old that is.
-            let may_discard =
-                |fault: &Injection| acts_as(fault, FaultFamily::PowerLoss) && self.overlaps(fault);
+            // A power loss discards a write that was never synced, however old that is. A repair may do
+            // anything that the store's manual says.
+            let may_discard = |fault: &Injection| {
+                (acts_as(fault, FaultFamily::PowerLoss) || Repair::is_repair(fault))
+                    && self.overlaps(fault)
+            };
             return faults.iter().filter(|fault| is_nearest(fault) || may_discard(fault)).collect();
         }
         let during = faults.iter().any(|fault| self.overlaps(fault));
@@ -110,9 +122,16 @@ impl<'a> Finding<'a> {
         self.spans.iter().any(|span| span.from <= active.to && active.from <= span.to)
     }
 
+    fn loss_windows(&self) -> impl Iterator<Item = Interval> {
+        let windows = self.analysis.figures.loss_windows.iter().filter(|_| self.is_loss());
+        windows.map(|&(from, to)| Interval { from, to })
+    }
+
     fn nearest_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
+        let last_signs = Vec::from_iter(self.loss_windows().map(|window| window.from));
+        let times = if last_signs.is_empty() { &self.times } else { &last_signs };
         let mut nearby = BTreeSet::new();
-        for &time in &self.times {
+        for &time in times {
             let distances = (faults.iter().map(Interval::of_fault).enumerate())
                 .filter(|(_, fault)| self.is_loss() || fault.from <= time)
                 .map(|(i, fault)| (i, fault.distance(time)));
@@ -279,7 +298,7 @@ mod tests {
     use crate::script::history;
 
     #[test]
-    fn a_loss_is_related_to_a_power_loss_however_long_after_the_write() {
+    fn a_loss_is_related_to_a_power_loss_however_long_after_the_write_unless_reads_date_it() {
         // Each word takes two seconds, so the write ends at 3 s and the read at 15 s.
         let script = "partition:n2 ok-write:n1 heal:n2 kill:n2 heal:n2 power-off:n1 heal:n1 ok:n1 \
                       power-off:n2";
@@ -300,5 +319,9 @@ mod tests {
         };
         let nearby = loss.nearby_faults(&faults).into_iter().map(|fault| &fault.fault);
         assert_eq!(Vec::from_iter(nearby), ["partition", "power-off"]);
+
+        let mut dated = analysis.clone();
+        dated.figures.loss_windows.insert((6 * SECOND, 9 * SECOND));
+        assert_eq!(Finding { analysis: &dated, ..loss }.nearby_faults(&faults), [&faults[1]]);
     }
 }

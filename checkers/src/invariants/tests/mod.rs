@@ -84,6 +84,17 @@ fn an_acknowledged_element_that_no_later_read_sees_is_lost() {
 }
 
 #[test]
+fn a_loss_is_dated_by_the_reads_around_it() {
+    let read = |seen| call(1, "read", OK, Value::Nil, ints(seen));
+    let events =
+        [call(0, "add", OK, 1.into(), 1.into()), read(&[1]), read(&[1]), read(&[]), read(&[])];
+    assert_eq!(
+        check(&SetFull::default(), &events.concat()).figures.loss_windows,
+        [(40, 70)].into()
+    );
+}
+
+#[test]
 fn a_slow_read_does_not_vouch_for_what_the_last_one_misses() {
     let [asked, answered] = call(1, "read", OK, Value::Nil, ints(&[1]));
     let mut events = call(0, "add", OK, 1.into(), 1.into()).to_vec();

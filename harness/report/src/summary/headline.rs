@@ -2,6 +2,7 @@
 
 use deposed_analysis::{Ending, Finding, Status, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
+use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, corruption_of};
 
 use super::Report;
@@ -103,6 +104,13 @@ impl Report<'_> {
             let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
             let active = finding.is_loss() || overlaps && !is_restart;
             words += &format!(" {}", text::fault::circumstance(&nearby, active));
+            let has_repair = nearby.iter().any(|fault| Repair::is_repair(fault));
+            if finding.is_loss()
+                && has_repair
+                && nearby.iter().any(|fault| fault.caused_by().is_none())
+            {
+                words += ", or when deposed restarted the store";
+            }
         }
         if let Some(waiver) = finding.status.waiver() {
             words += &format!("; {waiver}");

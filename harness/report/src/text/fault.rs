@@ -100,6 +100,7 @@ pub(crate) fn participle(injections: &[&Injection]) -> Option<&'static str> {
         "pause" => "paused",
         "suspend" => "suspended",
         "power-off" => "powered off",
+        "repair" => "restarted by deposed",
         "fence" => "fenced",
         "shutdown" => "shut down by the store",
         "supervisor" => "left without a supervisor",
