@@ -133,6 +133,12 @@ impl Ending {
             _ => *self == Self::Normal,
         }
     }
+
+    /// Returns whether the run was stopped from outside, as a trial is at the end of a budget.
+    pub fn is_cut_off(&self) -> bool {
+        matches!(self, Self::Interrupted { .. }) && !self.is_as_planned()
+    }
+
     /// Returns whether the lab, a client or deposed itself failed.
     pub const fn is_failure(&self) -> bool {
         matches!(self, Self::Infrastructure { .. } | Self::Client { .. } | Self::Bug { .. })

@@ -125,7 +125,8 @@ pub struct SystemPlan {
     /// Derived: the kinds of fault that the store's manual rules out, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub declined_faults: BTreeMap<String, String>,
-    /// Derived: the occasions on which the store may need its `[recover]`. `None` stands for a lost majority.
+    /// Derived: the occasions on which the store may need its `[recover]`, if it has one. Older plans leave out
+    /// the default, which is a lost majority.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recover_after: Option<Vec<ProcedureOccasion>>,
     /// The instruments that have failed their controls. Nothing that relies on one counts as a challenge.

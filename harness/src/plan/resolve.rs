@@ -248,8 +248,12 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.failover_time = system.info().failover_time;
     plan.system.has_client_retries = system.info().has_client_retries;
     plan.system.declined_faults.clone_from(&system.info().declined_faults);
-    plan.system.recover_after =
-        system.recovery_procedure().and_then(|procedure| procedure.after.clone());
+    plan.system.recover_after = system.recovery_procedure().map(|procedure| {
+        procedure
+            .after
+            .clone()
+            .unwrap_or_else(|| vec![deposed_core::ProcedureOccasion::LostMajority])
+    });
     plan.system.shutdown_patterns.clone_from(&system.info().shutdown_patterns);
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
     let actions = system.custom_faults().iter().filter(|fault| fault.is_instantaneous());

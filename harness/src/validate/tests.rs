@@ -1286,9 +1286,9 @@ fn the_faults_that_people_come_for_get_a_handful_of_challenges_early() {
 }
 
 /// Runs a validation whose first part of the baseline has a gap in its second experiment. Returns the replays too.
-fn with_one_gap(seed: u64, cause: GapCause) -> (Vec<Record>, Vec<Record>) {
+fn with_one_gap(cause: GapCause, end: &End) -> (Vec<Record>, Vec<Record>) {
     let is_first = std::cell::Cell::new(true);
-    let records = simulate(seed, |trial, outcome| {
+    let records = simulate(0, |trial, outcome| {
         if trial.purpose == Purpose::Baseline && is_first.take() {
             let gap = Gap::new("late")
                 .of(Guarantee::Recovery)
@@ -1296,7 +1296,7 @@ fn with_one_gap(seed: u64, cause: GapCause) -> (Vec<Record>, Vec<Record>) {
                 .at(outcome.run.experiments[1].began_ns);
             outcome.run.gaps = vec![Gap { impact: Impact::Operations, ..gap }];
             outcome.run.unjudged = outcome.run.gaps.clone();
-            outcome.end = End::Checked { verdict: Verdict::Unknown };
+            outcome.end = end.clone();
         } else if matches!(trial.purpose, Purpose::Replay { .. }) {
             *outcome = play_with(&TOY_STORE, &trial.config, |_, _| false);
         }
@@ -1307,7 +1307,8 @@ fn with_one_gap(seed: u64, cause: GapCause) -> (Vec<Record>, Vec<Record>) {
 
 #[test]
 fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
-    let (records, replays) = with_one_gap(0, GapCause::Store);
+    let (records, replays) =
+        with_one_gap(GapCause::Store, &End::Checked { verdict: Verdict::Unknown });
     let [replay] = &replays[..] else { panic!("{} replays", replays.len()) };
     assert_eq!(replay.round(), (2, 3));
     let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
@@ -1319,8 +1320,17 @@ fn an_oddity_is_played_again_and_then_leaves_no_doubt() {
 }
 
 #[test]
+fn a_trial_that_is_cut_off_keeps_what_was_odd() {
+    let (records, replays) = with_one_gap(GapCause::Suspicious, &End::CutOff);
+    assert_eq!(scorecard(&records).judgement.seen_once.len(), 1);
+    let before_replay = &records[..replays[0].number - 1];
+    assert_eq!(scorecard(before_replay).judgement.doubts.len(), 1);
+}
+
+#[test]
 fn a_starved_trial_is_played_again_alone_and_with_less_load() {
-    let (records, replays) = with_one_gap(0, GapCause::Starved);
+    let (records, replays) =
+        with_one_gap(GapCause::Starved, &End::Checked { verdict: Verdict::Unknown });
     let [replay] = &replays[..] else { panic!("{} replays", replays.len()) };
     let first = &records[replay.replay_of().unwrap() - 1].trial.config;
     assert!(replay.trial.config.faults == first.faults && replay.trial.config.rate < first.rate);

@@ -182,14 +182,17 @@ impl Record {
         self.outcome.as_ref().map(|outcome| &outcome.end)
     }
 
-    /// The trial's verdict, if it ran to its end or found a violation. The trials of a remedy have none,
-    /// since what holds or breaks with other settings is no result for the store that the user named.
+    /// The trial's verdict, if it ran to its end, or saw a violation or something odd. The trials of a remedy have
+    /// none, since what holds or breaks with other settings is no result for the store that the user named.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         if matches!(self.trial.purpose, Purpose::Remedy { .. } | Purpose::Price { .. }) {
             return None;
         }
-        match self.end()? {
+        let Outcome { end, run, .. } = self.outcome.as_ref()?;
+        match end {
             End::Checked { verdict } => Some(*verdict),
+            // A store that is stuck is the likeliest to outlast the budget.
+            End::CutOff if !run.unjudged.is_empty() => Some(Verdict::Unknown),
             _ => None,
         }
     }

@@ -274,3 +274,23 @@ fn a_new_crash_is_listed_however_many_came_before_it() {
     assert_eq!(crashes.found.len(), 21);
     assert_eq!(crashes.abridged().found[20].message.as_deref(), Some("panic: new"));
 }
+
+#[test]
+fn a_store_is_not_blamed_for_awaiting_an_operator_whom_the_end_of_the_run_kept_away() {
+    let majority = "kill:n1 no-restart:n1 kill:n2 no-restart:n2";
+    let cut_off = || crate::Ending::Interrupted { by: "SIGTERM".into() };
+    for (script, has_procedure, ending, gaps) in [
+        (majority, true, cut_off(), 0),
+        (majority, false, cut_off(), 2),
+        (majority, true, crate::Ending::Normal, 2),
+        ("kill:n1 no-restart:n1", true, cut_off(), 1),
+    ] {
+        let mut plan = plan();
+        plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
+        plan.system.recover_after =
+            has_procedure.then(|| vec![deposed_core::ProcedureOccasion::LostMajority]);
+        let record = RunRecord { ending, ..RunRecord::default() };
+        let crashes = Crashes::search(&plan, &record, &history(script), |_| Ok(io::empty()));
+        assert_eq!(crashes.gaps.len(), gaps, "{script}: {crashes:?}");
+    }
+}

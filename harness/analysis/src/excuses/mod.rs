@@ -37,7 +37,7 @@ impl Excuses {
     pub fn new(plan: &Plan, record: &RunRecord, history: &History) -> Self {
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
-        let rules = Rules { plan, deaths: &record.deaths, history, faults: &faults };
+        let rules = Rules { plan, record, history, faults: &faults };
         let excuses = faults.iter().map(|fault| rules.excuses_of(fault)).collect();
         let end_ns = history.ops().map(|op| op.time() as i64).max().unwrap_or(0);
         Self { faults, excuses, end_ns }

@@ -37,7 +37,7 @@ pub(crate) fn may_need_operator(
     })
 }
 
-fn last_served_ns(history: &History, before_ns: u64) -> u64 {
+pub(super) fn last_served_ns(history: &History, before_ns: u64) -> u64 {
     let checkpoints = ExperimentRecord::all(history).into_iter().flat_map(|own| own.checkpoints);
     let attempts = checkpoints.flat_map(|checkpoint| checkpoint.attempts);
     let served =

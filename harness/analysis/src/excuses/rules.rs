@@ -22,6 +22,7 @@
 //! | disturbs peers: any but a clock fault or an operation | `FailedStart` | all | healing |
 //! | | `FailedJoin` | all | healed |
 //! | and is followed by a `[recover]` that was due and helped | `FailedStart`, `FailedJoin` | all | that begins |
+//! | and the run was cut off while a `[recover]` was due | `FailedStart`, `FailedJoin` | all | the end |
 //! | may leave something behind | `Stall` | all | healed |
 //! | was followed by a failed restart | `Unhealthy` | own | the next restart |
 //! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end |
@@ -31,13 +32,14 @@
 
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{Place, Repair};
-use deposed_core::{DamageOutcome, Death, FaultFamily, Span, excessive_clock_offset};
+use deposed_core::{DamageOutcome, FaultFamily, Span, excessive_clock_offset};
 use deposed_history::disturbance::{Disk, Processes};
 use deposed_history::{Disturbance, Effect, History, Injection, Moment, Outcome};
 
-use super::operator::may_need_operator;
+use super::operator::{last_served_ns, may_need_operator};
 use super::symptom::Symptom;
 use crate::interval::Interval;
+use crate::record::RunRecord;
 
 /// The time that a store may take to notice a fault.
 const NOTICE_NS: i64 = 2_000_000_000;
@@ -62,7 +64,7 @@ impl ExcusedSpan {
 /// The facts of a run on which the rules depend.
 pub(super) struct Rules<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) deaths: &'a [Death],
+    pub(super) record: &'a RunRecord,
     pub(super) history: &'a History,
     pub(super) faults: &'a [Injection],
 }
@@ -131,7 +133,10 @@ impl Rules<'_> {
             fault.has(Disturbance::restarts_store) || !matches!(family, Clock | Operation);
         if disturbs_peers {
             until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
-            if let Some(operator_ns) = self.operator_after(fault) {
+            if let Some(operator_ns) = self
+                .operator_after(fault)
+                .or_else(|| self.still_awaits_operator(fault).then_some(THE_END))
+            {
                 until.extend([
                     (Symptom::FailedStart, operator_ns),
                     (Symptom::FailedJoin, operator_ns),
@@ -175,6 +180,20 @@ impl Rules<'_> {
         (has_helped && was_due).then_some(procedure.begin.time as i64)
     }
 
+    /// Returns whether the run was cut off before the declared procedure, which a fault had made due, was carried out.
+    fn still_awaits_operator(&self, fault: &Injection) -> bool {
+        let has_come = |other: &Injection| {
+            other.begin.time >= fault.begin.time
+                && Repair::is_procedure(other)
+                && other.effect() == Effect::Proven
+        };
+        self.record.ending.is_cut_off()
+            && self.plan.system.recover_after.is_some()
+            && !self.faults.iter().any(has_come)
+            && fault.begin.time >= last_served_ns(self.history, u64::MAX)
+            && may_need_operator(self.plan, self.history, self.faults, u64::MAX)
+    }
+
     fn recovery_ns(&self) -> i64 {
         self.plan.limits.recovery_time().as_nanos() as i64
     }
@@ -184,7 +203,7 @@ impl Rules<'_> {
         // A store can die of a call that fails before the fault is recorded as applied.
         let since = time(if fault.hits().is_empty() { fault.applied } else { Some(fault.begin) });
         let later =
-            self.deaths.iter().filter(|other| other.node == node && other.at.to_ns >= since);
+            self.record.deaths.iter().filter(|other| other.node == node && other.at.to_ns >= since);
         later.map(|death| death.at.to_ns).min().unwrap_or(THE_END)
     }
 

@@ -305,3 +305,14 @@ fn a_probe_does_not_excuse_data_that_could_not_be_read_before_it() {
         );
     }
 }
+
+#[test]
+fn the_end_of_a_budget_does_not_take_back_a_failed_checkpoint() {
+    let stuck = lasting(Duty::WriteSteadily, "refused");
+    let history = &failed_checkpoint("ok:n1 ok:n2 partition:n2 heal:n2", stuck, Repair::Restart);
+    let ending = crate::Ending::Interrupted { by: "SIGTERM".into() };
+    let record = &RunRecord { ending, ..record(0.5) };
+    let run = Run { plan: &three_nodes(), record, history, crashes: &NO_CRASHES, checks: &[] };
+    let open = Assessment::new(run).unjudged().into_iter().map(|gap| gap.guarantee);
+    assert_eq!(Vec::from_iter(open), [Some(Guarantee::Recovery)]);
+}

@@ -184,11 +184,15 @@ fn extend_budget(
         focus: Some(focus),
     };
     search.next()?;
-    note(&format!(
-        "the budget assumed {} at once, and this store had {pace:.1}; it grows by up to {} minutes, for what it has not reached",
-        counted(jobs as u64, "trial"),
+    let mut message = format!(
+        "the budget grows by up to {} minutes, for what it has not reached",
         progress::clock(time)
-    ));
+    );
+    if pace < jobs as f64 {
+        let assumed = counted(jobs as u64, "trial");
+        message += &format!("; it assumed {assumed} at once, and this store had {pace:.1}");
+    }
+    note(&message);
     Some(time)
 }
 

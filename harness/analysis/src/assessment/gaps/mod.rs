@@ -109,6 +109,7 @@ impl Assessment<'_> {
         let casts_doubt = |gap: &&Gap| match gap.cause {
             GapCause::Suspicious => true,
             GapCause::Store if gap.at_ms.is_some_and(|at_ms| at_ms < last_began_ms) => true,
+            GapCause::Store if self.precedes_cut_off(gap) => true,
             GapCause::Store | GapCause::Starved | GapCause::Harness => !was_cut_short,
             GapCause::Records | GapCause::TooLittleTested => false,
         };

@@ -24,6 +24,16 @@ impl Assessment<'_> {
     pub(super) fn given_up_ms(&self) -> Option<u64> {
         self.last_attempt().filter(Attempt::needs_repair).map(|last| last.ended_ns / 1_000_000)
     }
+
+    /// Returns whether a gap is a duty that the store had already failed when the run was cut off.
+    pub(super) fn precedes_cut_off(&self, gap: &Gap) -> bool {
+        self.run.record.ending.is_cut_off()
+            && self.recovery.failures().any(|(result, duty, failure)| {
+                let may_be_its_effect =
+                    matches!(failure.doubt, Some(Doubt::Harness | Doubt::Brief));
+                gap.duty.as_deref() == Some(duty) && result.is_problem() && !may_be_its_effect
+            })
+    }
 }
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
@@ -154,15 +164,16 @@ pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
     if stalls.len() < 2 {
         return Vec::new();
     }
-    let was_busy = stalls.iter().any(|(_, stall)| stall.doubt == Some(Doubt::BusyMachine));
     // Each has a gap, so that no replay makes them pass for one that was seen once.
     let mut gaps = Vec::new();
     for (_, stall) in stalls {
-        let gap = if was_busy {
-            Gap::new(format!("more than once on a busy machine, {}", stall.summary))
-                .caused_by(GapCause::Starved)
-        } else {
-            Gap::new(format!("more than once, {}, and clients could not connect", stall.summary))
+        let reason = format!("writes stalled more than once: {}", stall.summary);
+        let gap = match stall.doubt {
+            Some(Doubt::BusyMachine) => {
+                Gap::new(reason + ", on a busy machine").caused_by(GapCause::Starved)
+            }
+            Some(Doubt::Harness) => Gap::new(reason + ", and clients could not connect"),
+            _ => Gap::new(reason),
         };
         gaps.push(gap.of(Guarantee::Progress).at(stall.from_ns));
     }

@@ -325,6 +325,18 @@ fn a_busy_machine_excuses_one_stall_and_leaves_two_in_doubt() {
 }
 
 #[test]
+fn a_busy_machine_explains_only_the_stalls_at_that_time() {
+    let stuck_twice = || Story::new().twice(stuck_after_restart);
+    let to_ns = stuck_twice().assess(|run| run.recovery.stalls().nth(1).unwrap().1.from_ns);
+    let mut story = stuck_twice();
+    let during = deposed_core::Span { from_ns: 0, to_ns: to_ns as i64 };
+    let wait = crate::CpuWait { node: Some("n1".into()), during, waited_ns: to_ns };
+    story.record.cpu_waits = Some(vec![wait]);
+    let causes = story.assess(|run| run.unjudged()).into_iter().map(|gap| gap.cause);
+    assert_eq!(Vec::from_iter(causes), [crate::GapCause::Starved, crate::GapCause::Store]);
+}
+
+#[test]
 fn a_leader_that_is_never_replaced_prevents_valid() {
     for (leader, expected) in [("n1", Verdict::Unknown), ("n2", Verdict::Valid)] {
         let mut story = Story::new();
