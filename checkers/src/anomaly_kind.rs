@@ -108,6 +108,8 @@ anomaly_kinds! {
     PollSkip = "poll-skip" breaks [Delivery];
     /// A consumer got an offset that was no higher than its last.
     NonmonotonicPoll = "nonmonotonic-poll" breaks [Delivery];
+    /// A consumer took a partition over below an offset whose commit had been acknowledged.
+    LostOffset = "lost-offset" breaks [Durability];
     /// A consumer got a record before its transaction asked to commit.
     UncommittedRead = "uncommitted-read" breaks [Isolation];
     /// Only some records of a transaction took effect.

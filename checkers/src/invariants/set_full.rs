@@ -171,9 +171,11 @@ impl SetFull {
                 Fate::Stable => counts.stable += 1,
                 Fate::Gone(read) if is_final(read) && is_acknowledged => {
                     figures.lost_writes.extend(element.acknowledged_add);
-                    figures.loss_windows.extend(element.loss_window(history, &reads));
                     // A read that may be stale does not show that the element was gone by then.
                     let first = element.first_miss(&reads).filter(|_| self.linearizable);
+                    figures
+                        .loss_windows
+                        .extend(first.and_then(|miss| element.loss_window(history, &reads, miss)));
                     report(&mut counts.lost, &|| explain(LostElement, first.unwrap_or(read)));
                 }
                 Fate::Gone(read) if is_final(read) => {
@@ -305,9 +307,14 @@ impl Element {
     }
 
     /// Returns the times between which a lost element vanished.
-    fn loss_window(&self, history: &History, reads: &Reads) -> Option<(u64, u64)> {
+    fn loss_window(
+        &self,
+        history: &History,
+        reads: &Reads,
+        first_miss: ReadId,
+    ) -> Option<(u64, u64)> {
         let last_sign = self.seen_by.last().map_or(self.known_by?, |&read| reads[read]);
-        let miss = reads[self.first_miss(reads)?];
+        let miss = reads[first_miss];
         Some((history.op(last_sign.invocation).time(), history.op(miss.completion).time()))
     }
 }

@@ -64,8 +64,16 @@ pub(super) enum Claim<'h> {
     Reordered { first: Sighting<'h>, second: Sighting<'h>, evidence: Position, is_one_txn: bool },
     /// An acknowledged record is not in a read that has got beyond it.
     Lost { writer: Position, record: Record<'h>, beyond: Beyond<'h> },
-    /// An acknowledged record lies between two that a consumer got in a row, and nobody ever got it.
-    PassedOver { acknowledged: Sighting<'h>, before: Sighting<'h>, after: Sighting<'h> },
+    /// An acknowledged record lies between two that a consumer got in a row, and nobody ever got it. If only its
+    /// offset was acknowledged and not its commit, `evidence` got another of its transaction.
+    PassedOver {
+        acknowledged: Sighting<'h>,
+        before: Sighting<'h>,
+        after: Sighting<'h>,
+        evidence: Option<Position>,
+    },
+    /// A consumer took a partition over at `after`, although `commit` had marked that as consumed.
+    LostOffset { commit: Position, after: Sighting<'h> },
     /// A record is not in a read that has got beyond it, although `evidence` got another of its transaction.
     Torn { writer: Position, record: Record<'h>, later: Sighting<'h>, evidence: Position },
     /// A consumer went from `before` to `after`, although another got `missed`. A read begins without `before`.

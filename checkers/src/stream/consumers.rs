@@ -2,16 +2,17 @@
 //!
 //! Offsets may have gaps, so a consumer has skipped a record only if somebody else has got it. A consumer that
 //! takes a partition over starts at the offset that its group has committed. It may thus get records again, but
-//! must not start beyond one that the group has never asked to commit.
+//! must not start beyond one that the group has never asked to commit, nor at one that it is known to have committed.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::RangeInclusive;
 
-use deposed_history::{Position, Process, ValueRef};
+use deposed_history::{Call, Position, Process, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::claim::{Claim, Committed, Sighting};
+use super::commits::Commits;
 use super::findings::Findings;
 use super::operations::{ConsumerEvent, RecordId};
 use super::records::Records;
@@ -21,13 +22,19 @@ use crate::Consistency;
 #[derive(Clone, Copy)]
 enum Cursor<'h> {
     After(Sighting<'h>),
-    /// The offset that its group has committed.
-    Committed,
+    /// The offset that its group has committed, as it was at some time after this event.
+    Committed {
+        since: Position,
+    },
 }
 
 #[derive(Default)]
 struct Consumer<'h> {
     cursors: FxHashMap<ValueRef<'h>, Cursor<'h>>,
+    /// Those to which it returns if its transaction aborts.
+    marked: FxHashMap<ValueRef<'h>, Cursor<'h>>,
+    /// The invocation of its last poll, since which it may have gained partitions.
+    polled_at: Option<Position>,
     /// Whether a group may reassign its partitions without a trace in the history.
     is_subscribed: bool,
     /// The poll that last reassigned each partition.
@@ -46,15 +53,16 @@ struct Consumption {
 struct Progress<'h> {
     /// A delivery of each offset that is not known to be lost.
     delivered: BTreeMap<i64, Sighting<'h>>,
-    /// The acknowledged records that nobody has got, if there is no read to judge them by.
-    undelivered: BTreeMap<i64, (RecordId, Sighting<'h>)>,
-    /// The highest offset that the group has asked to commit so far.
-    highest_committed: Option<i64>,
+    /// The committed records that nobody has got, if there is no read to judge them by. One whose commit was not
+    /// acknowledged has the operation that got another of its transaction.
+    undelivered: BTreeMap<i64, (RecordId, Sighting<'h>, Option<Position>)>,
+    commits: Commits,
     consumed: BTreeMap<i64, Consumption>,
 }
 
 struct Replay<'a, 'h> {
     partitions: FxHashMap<ValueRef<'h>, Progress<'h>>,
+    level: Consistency,
     lost: Vec<RecordId>,
     findings: &'a mut Findings<'h>,
 }
@@ -65,27 +73,41 @@ pub(super) fn check<'h>(
     findings: &mut Findings<'h>,
 ) {
     let operations = records.operations;
-    let mut replay = Replay { partitions: progress(records), lost: Vec::new(), findings };
+    let mut replay = Replay { partitions: progress(records), level, lost: Vec::new(), findings };
     let mut consumers = FxHashMap::<Process, Consumer<'h>>::default();
+    // A client joins its group at its first poll, which may have failed.
+    for call in operations.history.calls() {
+        let process = operations.history.op(call.invocation()).process();
+        consumers.entry(process).or_default().polled_at.get_or_insert(call.invocation());
+    }
     let mut commits = operations.offset_commits.iter().peekable();
     for (call, event) in &operations.events {
-        while let Some(commit) = commits.next_if(|commit| commit.invocation < call.last_event()) {
+        while let Some(commit) =
+            commits.next_if(|commit| commit.call.invocation() < call.last_event())
+        {
             let progress = replay.partitions.entry(commit.partition).or_default();
-            progress.highest_committed = progress.highest_committed.max(Some(commit.last));
+            progress.commits.add(commit.call, commit.last);
         }
         let process = operations.history.op(call.invocation()).process();
         let consumer = consumers.entry(process).or_default();
         match event {
             ConsumerEvent::Moved { subscribes } => {
                 consumer.cursors.clear();
-                consumer.is_subscribed = subscribes.unwrap_or(consumer.is_subscribed);
+                consumer.is_subscribed |= subscribes;
             }
+            ConsumerEvent::Assigned(partitions) => {
+                let was_subscribed = std::mem::take(&mut consumer.is_subscribed);
+                consumer.cursors.retain(|own, _| !was_subscribed && partitions.contains(own));
+            }
+            ConsumerEvent::Marked => consumer.marked.clone_from(&consumer.cursors),
+            ConsumerEvent::Rewound => consumer.cursors = std::mem::take(&mut consumer.marked),
             ConsumerEvent::Polled { deliveries, reassigned } => {
                 if reassigned.is_none() && consumer.is_subscribed {
                     consumer.cursors.clear();
                 }
+                let since = consumer.polled_at.replace(call.invocation()).unwrap_or_default();
                 for &partition in reassigned.iter().flatten() {
-                    consumer.cursors.insert(partition, Cursor::Committed);
+                    consumer.cursors.insert(partition, Cursor::Committed { since });
                     consumer.assignments.insert(partition, call.last_event());
                 }
                 replay.poll(consumer, &operations.deliveries[deliveries.clone()]);
@@ -122,7 +144,8 @@ fn progress<'h>(records: &Records<'_, 'h>) -> FxHashMap<ValueRef<'h>, Progress<'
             if life.is_lost {
                 progress.delivered.remove(&place.offset);
             } else if life.last_reader.is_none() && partition.last_read.is_none() {
-                progress.undelivered.insert(place.offset, (id, place));
+                let evidence = records.proof_of_commit(id).map(Call::invocation);
+                progress.undelivered.insert(place.offset, (id, place, evidence));
             }
         }
         partitions.insert(name, progress);
@@ -136,7 +159,7 @@ impl<'h> Replay<'_, 'h> {
             let partition = after.record.partition;
             match consumer.cursors.insert(partition, Cursor::After(after)) {
                 Some(Cursor::After(before)) => self.step(Some(before), after),
-                Some(Cursor::Committed) => self.take_over(after),
+                Some(Cursor::Committed { since }) => self.take_over(after, since),
                 None => {}
             }
         }
@@ -157,19 +180,25 @@ impl<'h> Replay<'_, 'h> {
             self.findings.add(Claim::Skipped { before, after, missed });
         }
         let Some(before) = before else { return };
-        for (_, (id, acknowledged)) in progress.undelivered.extract_if(gap, |_, _| true) {
-            self.findings.add(Claim::PassedOver { acknowledged, before, after });
-            self.lost.push(id);
+        for (_, (id, acknowledged, evidence)) in progress.undelivered.extract_if(gap, |_, _| true) {
+            self.findings.add(Claim::PassedOver { acknowledged, before, after, evidence });
+            self.lost.extend(evidence.is_none().then_some(id));
         }
     }
 
     /// Checks the first record that a consumer gets from a partition that it has taken over.
-    fn take_over(&mut self, after: Sighting<'h>) {
+    fn take_over(&mut self, after: Sighting<'h>, since: Position) {
         let progress = self.partitions.entry(after.record.partition).or_default();
-        let start = progress.highest_committed.map_or(Unbounded, Excluded);
+        let start = progress.commits.highest_asked().map_or(Unbounded, Excluded);
         let next = progress.delivered.range((start, Unbounded)).next();
         if let Some((_, &missed)) = next.filter(|(offset, _)| **offset < after.offset) {
             self.findings.add(Claim::SkippedAtTakeover { after, missed });
+        }
+        // A consumer that reads uncommitted does not wait for the offsets of a transaction to settle.
+        if !self.level.allows_dirty_reads()
+            && let Some(commit) = progress.commits.surely_covering(after.offset, since)
+        {
+            self.findings.add(Claim::LostOffset { commit, after });
         }
     }
 

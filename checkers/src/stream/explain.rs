@@ -28,8 +28,9 @@ pub(super) fn kind_of(claim: &Claim<'_>) -> AnomalyKind {
         Claim::Duplicated(_) => AnomalyKind::DuplicateApply,
         Claim::Conflicting(_) => AnomalyKind::InconsistentOffsets,
         Claim::Reordered { .. } => AnomalyKind::ReorderedLog,
-        Claim::Lost { .. } | Claim::PassedOver { .. } => AnomalyKind::LostElement,
-        Claim::Torn { .. } => AnomalyKind::TornTransaction,
+        Claim::Lost { .. } | Claim::PassedOver { evidence: None, .. } => AnomalyKind::LostElement,
+        Claim::LostOffset { .. } => AnomalyKind::LostOffset,
+        Claim::Torn { .. } | Claim::PassedOver { .. } => AnomalyKind::TornTransaction,
         Claim::Skipped { .. } | Claim::SkippedAtTakeover { .. } => AnomalyKind::PollSkip,
         Claim::WentBack { .. } => AnomalyKind::NonmonotonicPoll,
         Claim::ReplacedProducer { .. } | Claim::ConsumedTwice { is_replaced: true, .. } => {
@@ -178,11 +179,27 @@ impl Witness<'_> {
                 let summary = format!("{record} was acknowledged, but the last read lacks it");
                 (summary, format!("{proof} read the whole partition and lacks {}", record.value))
             }
-            Claim::PassedOver { acknowledged, before, after } => {
-                self.saw(acknowledged);
+            Claim::LostOffset { commit, after } => {
+                let Sighting { offset, record: Record { partition, .. }, .. } = after;
+                let commit = self
+                    .add(commit, format!("committed {partition} up to offset {offset} or beyond"));
+                let reader = self.saw(after);
+                let proof = format!(
+                    "{reader} went on from its group's committed offset after {commit} had returned, and no lower \
+                     commit can have come later"
+                );
+                (format!("a group got {after} again after it had committed that offset"), proof)
+            }
+            Claim::PassedOver { acknowledged, before, after, evidence } => {
+                let writer = self.saw(acknowledged);
                 self.saw(before);
                 self.saw(after);
-                let summary = format!("{acknowledged} was acknowledged, but never delivered");
+                let summary = if let Some(evidence) = evidence {
+                    self.evidence(evidence, acknowledged.call, &writer);
+                    format!("a transaction took effect without {acknowledged}")
+                } else {
+                    format!("{acknowledged} was acknowledged, but never delivered")
+                };
                 let value = acknowledged.record.value;
                 (
                     summary,

@@ -121,15 +121,19 @@ pub(super) fn unseen(records: &Records<'_, '_>) -> Option<Undecided> {
     let history = records.operations.history;
     let is_unseen = |&id: &RecordId| {
         let life = &records.lives[id];
-        let last_read = &records.partitions[&records.record(id).partition].last_read;
+        let Partition { last_read, delivered, .. } =
+            &records.partitions[&records.record(id).partition];
         let is_there = match last_read {
             Some((read, _)) => life.last_reader >= Some(*read),
             None => life.last_reader.is_some(),
         };
-        // Without a read, nobody need have looked for the other records of a transaction that was seen.
-        let is_seen_to_commit = records.writer(id).outcome() == Outcome::Info
-            && records.first_readers[records.txn_of(id)].is_some()
-            && last_read.is_some();
+        // Nobody need have looked for the other records of a transaction that was seen.
+        let is_overtaken = |last: &Sighting<'_>| match life.place {
+            Some(own) => last.offset > own.offset,
+            None => records.id_of(last.record) > Some(id),
+        };
+        let is_seen_to_commit = records.proof_of_commit(id).is_some()
+            && (last_read.is_some() || delivered.values().next_back().is_some_and(is_overtaken));
         (records.is_acknowledged(id) || is_seen_to_commit) && !is_there && !life.is_lost
     };
     let mut unseen = records.ids().filter(is_unseen);

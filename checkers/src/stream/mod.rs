@@ -29,6 +29,7 @@
 //! which Maelstrom uses too.
 
 mod claim;
+mod commits;
 mod consumers;
 mod explain;
 mod findings;

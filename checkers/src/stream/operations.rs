@@ -13,6 +13,8 @@
 //! | `[send partition value]` | `[send partition [offset value]]` |
 //! | `[poll stream]`, or Jepsen's `[poll]` | `[poll {partition [[offset value] ...]} reassigned]`; Jepsen has no list of reassigned partitions |
 //! | `[commit partition [first last]]` | the same; it marks these offsets as consumed by the group |
+//!
+//! In Jepsen's histories, an operation that fails or times out has the steps filled in that it got through.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -55,7 +57,13 @@ pub(super) struct Sent {
 /// An event in the life of a consumer.
 pub(super) enum ConsumerEvent<'h> {
     /// Its positions are no longer known. With `subscribes`, they may also change unseen from now on.
-    Moved { subscribes: Option<bool> },
+    Moved { subscribes: bool },
+    /// It has chosen its partitions, and stays where it was in those that it had chosen before.
+    Assigned(Vec<ValueRef<'h>>),
+    /// A transaction that will not succeed is about to poll.
+    Marked,
+    /// That transaction has ended, and the consumer returns to where it was.
+    Rewound,
     /// A poll returned some of [`Operations::deliveries`]. It may list the partitions that the consumer has
     /// gained or lost since the last.
     Polled { deliveries: Range<usize>, reassigned: Option<Vec<ValueRef<'h>>> },
@@ -67,7 +75,7 @@ pub(super) enum ConsumerEvent<'h> {
 
 /// A request to move a group's committed offset, which may have taken effect.
 pub(super) struct OffsetCommit<'h> {
-    pub(super) invocation: Position,
+    pub(super) call: Call,
     pub(super) partition: ValueRef<'h>,
     pub(super) last: i64,
 }
@@ -79,7 +87,7 @@ pub(super) struct Operations<'h> {
     pub(super) txns: IndexVec<TxnId, Txn<'h>>,
     /// In the same order. The index of a record is its [`RecordId`].
     pub(super) sends: IndexMap<Record<'h>, Sent, FxBuildHasher>,
-    /// The records that successful polls and reads returned.
+    /// The records that polls and reads returned.
     pub(super) deliveries: Vec<Sighting<'h>>,
     /// In order of invocation.
     pub(super) offset_commits: Vec<OffsetCommit<'h>>,
@@ -151,11 +159,15 @@ impl<'h> Operations<'h> {
                 let deliveries = first..self.deliveries.len();
                 self.events.push((call, ConsumerEvent::Read { partition, deliveries }));
             }
+            "assign" if reply.is_some() => {
+                let partitions = request.value().as_list().into_iter().flat_map(ListRef::iter);
+                self.events.push((
+                    call,
+                    ConsumerEvent::Assigned(partitions.map(partition_name).collect()),
+                ));
+            }
             f @ ("assign" | "subscribe") => {
-                // After a failed `assign`, an earlier subscription may still stand.
-                let is_known = f == "subscribe" || reply.is_some();
-                let subscribes = is_known.then_some(f == "subscribe");
-                self.events.push((call, ConsumerEvent::Moved { subscribes }));
+                self.events.push((call, ConsumerEvent::Moved { subscribes: f == "subscribe" }));
             }
             "crash" | "debug-topic-partitions" => {}
             _ if call.outcome() == Outcome::Fail => {}
@@ -176,8 +188,12 @@ impl<'h> Operations<'h> {
                 let results = reply.as_list().filter(|results| results.len() == steps.len());
                 Some(results.ok_or("did not return a result for each of its steps")?)
             }
-            None => None,
+            None => self.partial_results(call),
         };
+        let has_aborted = reply.is_none() && results.is_some();
+        if has_aborted {
+            self.events.push((call, ConsumerEvent::Marked));
+        }
         let first_send = self.sends.len();
         let first_delivery = self.deliveries.len();
         for (index, step) in steps.iter().enumerate() {
@@ -201,6 +217,11 @@ impl<'h> Operations<'h> {
                 _ => return Err(malformed()),
             }
         }
+        if has_aborted && self.history.op(call.invocation()).f() == "txn" {
+            self.events.push((call, ConsumerEvent::Rewound));
+        } else if has_aborted {
+            self.events.push((call, ConsumerEvent::Moved { subscribes: false }));
+        }
         Ok(self.txns.push(Txn {
             call,
             commit: None,
@@ -210,8 +231,17 @@ impl<'h> Operations<'h> {
         }))
     }
 
+    /// Returns the steps in the completion of an operation that did not succeed, if it has filled in any.
+    fn partial_results(&self, call: Call) -> Option<ListRef<'h>> {
+        let completion = self.history.op(call.completion()?);
+        let is_filled_in = completion.value() != self.history.op(call.invocation()).value();
+        completion.value().as_list().filter(|_| is_filled_in && completion.f() != "begin")
+    }
+
     fn add_send(&mut self, record: Record<'h>, result: Option<ListRef<'h>>) -> Result<(), String> {
-        let offset = result.and_then(|result| result.get(2)?.as_pair()?.0.as_int());
+        let filled_in =
+            result.and_then(|result| result.get(2)).filter(|&told| told != record.value);
+        let offset = filled_in.and_then(|told| told.as_pair()?.0.as_int());
         match self.sends.insert(record, Sent { txn: self.txns.next_idx(), offset }) {
             None => Ok(()),
             Some(_) => Err(format!(
@@ -228,7 +258,7 @@ impl<'h> Operations<'h> {
         if is_txn && call.outcome() == Outcome::Fail {
             return;
         }
-        self.offset_commits.push(OffsetCommit { invocation, partition, last: *offsets.end() });
+        self.offset_commits.push(OffsetCommit { call, partition, last: *offsets.end() });
         // Outside a transaction, offsets may also be committed any number of times.
         if is_txn {
             let txn = self.txns.next_idx();
@@ -237,9 +267,12 @@ impl<'h> Operations<'h> {
     }
 
     fn add_poll(&mut self, call: Call, result: Option<ListRef<'h>>) -> Result<(), String> {
-        let Some(result) = result else {
+        let has_records = |result: &ListRef<'_>| result.get(1).and_then(ValueRef::as_map).is_some();
+        let Some(result) =
+            result.filter(|result| call.outcome() == Outcome::Ok || has_records(result))
+        else {
             // The consumer may have got records that the history does not show.
-            self.events.push((call, ConsumerEvent::Moved { subscribes: None }));
+            self.events.push((call, ConsumerEvent::Moved { subscribes: false }));
             return Ok(());
         };
         let first = self.deliveries.len();

@@ -83,6 +83,7 @@ impl<'a, 'h> Records<'a, 'h> {
                 }
             }
         }
+        records.place_seen_transactions(findings);
         records.compare_acknowledged_offsets(findings);
         records
     }
@@ -90,9 +91,7 @@ impl<'a, 'h> Records<'a, 'h> {
     fn add_send(&mut self, id: RecordId) {
         let record = self.record(id);
         self.partitions.entry(record.partition).or_default().records.push(id);
-        let offset = self.operations.sends[id.index()].offset.filter(|_| self.is_acknowledged(id));
-        let call = self.writer(id).call.invocation();
-        self.lives[id].place = offset.map(|offset| Sighting { call, record, offset });
+        self.lives[id].place = self.told_place(id).filter(|_| self.is_acknowledged(id));
     }
 
     /// Notes a delivery, and returns what is wrong with it.
@@ -127,6 +126,27 @@ impl<'a, 'h> Records<'a, 'h> {
         claims
     }
 
+    /// Holds a transaction that has timed out to the offsets that it was told, once it is seen to have committed.
+    fn place_seen_transactions(&mut self, findings: &mut Findings<'h>) {
+        for id in self.ids() {
+            let Some(told) = self.proof_of_commit(id).and(self.told_place(id)) else { continue };
+            if let Some(delivery) = self.lives[id].place.filter(|seen| seen.offset != told.offset) {
+                findings.add(Claim::Duplicated([told, delivery]));
+            }
+            self.lives[id].place.get_or_insert(told);
+        }
+    }
+
+    fn told_place(&self, id: RecordId) -> Option<Sighting<'h>> {
+        let offset = self.operations.sends[id.index()].offset?;
+        Some(Sighting { call: self.writer(id).call.invocation(), record: self.record(id), offset })
+    }
+
+    /// For a record whose commit has timed out, returns the first operation that got one of its transaction.
+    pub(super) fn proof_of_commit(&self, id: RecordId) -> Option<Call> {
+        self.first_readers[self.txn_of(id)].filter(|_| self.writer(id).outcome() == Outcome::Info)
+    }
+
     /// Finds the acknowledged records that were never delivered, and whose offsets others have.
     fn compare_acknowledged_offsets(&self, findings: &mut Findings<'h>) {
         for partition in self.partitions.values() {
@@ -139,8 +159,9 @@ impl<'a, 'h> Records<'a, 'h> {
                         (None, Entry::Occupied(first)) => *first.get(),
                         (None, Entry::Vacant(free)) => *free.insert(place),
                     };
-                let is_acknowledgement =
-                    self.id_of(place.record).is_some_and(|id| self.is_acknowledged(id));
+                let is_acknowledgement = self.id_of(place.record).is_some_and(|id| {
+                    self.is_acknowledged(id) || self.told_place(id) == Some(place)
+                });
                 if is_acknowledgement && other.record != place.record {
                     findings.add(Claim::Conflicting([place, other]));
                 }

@@ -14,7 +14,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
     match *claim {
         Claim::Unwritten(delivery) => {
             let sent = raw.writer_of(delivery.record).unwrap_or(Position::NEVER);
-            raw.delivers(delivery) && raw.completion(delivery.call) < sent
+            raw.delivers(delivery) && raw.end(delivery.call) < sent
         }
         Claim::Aborted { writer, delivery } => {
             let has_failed = raw.commit_of(writer).is_none_or(|end| end.outcome() == Outcome::Fail);
@@ -22,7 +22,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
         }
         Claim::Uncommitted { writer, delivery } => {
             let asked = raw.commit_of(writer).map_or(Position::NEVER, Call::invocation);
-            let is_early = writer == delivery.call || raw.completion(delivery.call) < asked;
+            let is_early = writer == delivery.call || raw.end(delivery.call) < asked;
             raw.delivers(delivery) && raw.sends(writer, delivery.record) && is_early
         }
         Claim::Duplicated([one, other]) => {
@@ -59,12 +59,30 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 && raw.lacks(found, record)
                 && is_beyond
         }
-        Claim::PassedOver { acknowledged, before, after } => {
+        Claim::LostOffset { commit, after } => {
+            let ranges = |call| raw.consumed(call, after.record.partition);
+            let may_undo_it = |call: &Call| {
+                let own = call.invocation();
+                let has_aborted = raw.f(own) == "txn" && call.outcome() == Outcome::Fail;
+                (commit < raw.end(own) || call.outcome() == Outcome::Info)
+                    && own < raw.end(after.call)
+                    && !has_aborted
+                    && ranges(own).iter().any(|offsets| *offsets.end() < after.offset)
+            };
+            !ranges(commit).is_empty()
+                && Some(raw.completion(commit)) < raw.gained_since(after)
+                && !history.calls().iter().any(may_undo_it)
+        }
+        Claim::PassedOver { acknowledged, before, after, evidence } => {
+            let writer = acknowledged.call;
+            let is_committed =
+                evidence.map_or(raw.is_committed(writer), |reader| raw.got_from(reader, writer));
             let mut calls = history.calls().iter().map(|call| call.invocation());
             let is_delivered = calls.any(|call| {
                 raw.delivered(call).iter().any(|got| got.record == acknowledged.record)
             });
-            raw.acknowledged(acknowledged.call).contains(&acknowledged)
+            is_committed
+                && raw.acknowledged(writer).contains(&acknowledged)
                 && raw.are_in_a_row(before, after)
                 && is_below(before, acknowledged)
                 && is_below(acknowledged, after)
@@ -90,7 +108,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 let has_aborted =
                     raw.f(call.invocation()) == "txn" && call.outcome() == Outcome::Fail;
                 let ranges = raw.consumed(call.invocation(), missed.record.partition);
-                call.invocation() < raw.completion(after.call)
+                call.invocation() < raw.end(after.call)
                     && !has_aborted
                     && ranges.iter().any(|offsets| *offsets.end() >= missed.offset)
             };
@@ -156,6 +174,11 @@ fn polled(call: Position, poll: ListRef<'_>) -> Vec<Sighting<'_>> {
     partitions.flat_map(|(partition, entries)| listed(call, partition, entries)).collect()
 }
 
+/// Returns whether a poll lists a partition as reassigned, if it has such a list.
+fn is_reassigned(poll: ListRef<'_>, partition: ValueRef<'_>) -> Option<bool> {
+    Some(poll.get(2)?.as_list()?.iter().any(|name| canonical(name) == partition))
+}
+
 /// The history. Its operations are named by the positions of their invocations.
 #[derive(Clone, Copy)]
 struct Raw<'h>(&'h History);
@@ -168,6 +191,11 @@ impl<'h> Raw<'h> {
     /// Returns the position of a successful completion, or else [`Position::NEVER`].
     fn completion(self, call: Position) -> Position {
         self.0.call_at(call).and_then(Call::acknowledgement).unwrap_or(Position::NEVER)
+    }
+
+    /// Returns the position of any completion, or else [`Position::NEVER`].
+    fn end(self, call: Position) -> Position {
+        self.0.call_at(call).and_then(Call::completion).unwrap_or(Position::NEVER)
     }
 
     /// Returns the steps with one name in the request or the reply at a position, if there is one.
@@ -219,8 +247,13 @@ impl<'h> Raw<'h> {
     /// Returns the offsets that a writer was told, if it committed.
     fn acknowledged(self, call: Position) -> Vec<Sighting<'h>> {
         let offset = |step: &ListRef<'h>| step.get(2)?.as_pair()?.0.as_int();
-        let results = self.steps(self.completion(call), "send");
-        let sends = self.sent_by(call).into_iter().zip(results).filter(|_| self.is_committed(call));
+        let results = self.steps(self.end(call), "send");
+        let has_timed_out =
+            self.commit_of(call).is_some_and(|commit| commit.outcome() == Outcome::Info);
+        let is_committed = self.is_committed(call)
+            || has_timed_out
+                && self.0.calls().iter().any(|reader| self.got_from(reader.invocation(), call));
+        let sends = self.sent_by(call).into_iter().zip(results).filter(|_| is_committed);
         sends
             .filter_map(|(record, step)| Some(Sighting { call, record, offset: offset(&step)? }))
             .collect()
@@ -231,7 +264,7 @@ impl<'h> Raw<'h> {
         let completion = self.completion(call);
         if self.f(call) != "read" {
             return self
-                .steps(completion, "poll")
+                .steps(self.end(call), "poll")
                 .into_iter()
                 .flat_map(|poll| polled(call, poll))
                 .collect();
@@ -272,9 +305,9 @@ impl<'h> Raw<'h> {
     ) -> bool {
         let Some(writer) = self.writer_of(earlier) else { return false };
         let siblings = self.sent_by(writer);
-        let is_evidence = evidence == writer
+        let is_evidence = evidence == writer && self.completion(writer) != Position::NEVER
             || self.delivered(evidence).iter().any(|got| siblings.contains(&got.record));
-        is_evidence && self.writer_of(later).is_some_and(|sent| self.completion(evidence) < sent)
+        is_evidence && self.writer_of(later).is_some_and(|sent| self.end(evidence) < sent)
     }
 
     /// Returns whether one consumer, or one read, got two records of a partition in a row.
@@ -300,16 +333,25 @@ impl<'h> Raw<'h> {
             let is_ok = outcome == Outcome::Ok;
             let call = call.invocation();
             let f = self.f(call);
-            is_subscribed = f == "subscribe" || is_subscribed && !(f == "assign" && is_ok);
-            let stays = |poll: &ListRef<'_>| outcome == Outcome::Fail && poll.len() > 1;
-            let may_have_got_more = !is_ok && !self.steps(call, "poll").iter().all(stays);
-            if matches!(f, "assign" | "subscribe") || may_have_got_more {
+            let before = sequence.last().copied().flatten();
+            let request = self.0.op(call).value();
+            let names_it = request
+                .as_list()
+                .is_some_and(|all| all.iter().any(|name| canonical(name) == partition));
+            if f == "subscribe" || f == "assign" && !(is_ok && names_it && !is_subscribed) {
                 sequence.push(None);
             }
-            for poll in self.steps(self.completion(call), "poll") {
-                let may_have_moved = match poll.get(2).and_then(ValueRef::as_list) {
-                    Some(reassigned) => reassigned.iter().any(|name| canonical(name) == partition),
-                    None => is_subscribed,
+            is_subscribed = f == "subscribe" || is_subscribed && !(f == "assign" && is_ok);
+            let has_results = is_ok
+                || self
+                    .0
+                    .get(self.end(call))
+                    .is_some_and(|end| end.value().as_list().is_some() && end.value() != request);
+            for poll in self.steps(if has_results { self.end(call) } else { call }, "poll") {
+                let may_have_moved = if is_ok || poll.get(1).and_then(ValueRef::as_map).is_some() {
+                    is_reassigned(poll, partition).unwrap_or(is_subscribed)
+                } else {
+                    outcome != Outcome::Fail || poll.len() == 1
                 };
                 if may_have_moved {
                     sequence.push(None);
@@ -317,6 +359,10 @@ impl<'h> Raw<'h> {
                 let own =
                     polled(call, poll).into_iter().filter(|got| got.record.partition == partition);
                 sequence.extend(own.map(Some));
+            }
+            // A transaction that aborts takes its consumer back.
+            if has_results && !is_ok {
+                sequence.extend([None, before.filter(|_| f == "txn")]);
             }
         }
         sequence
@@ -340,8 +386,36 @@ impl<'h> Raw<'h> {
     fn proves(self, txn: Committed) -> bool {
         let Some(reader) = txn.reader else { return self.is_committed(txn.writer) };
         let asked = self.commit_of(txn.writer).map_or(Position::NEVER, Call::invocation);
-        asked < self.completion(reader)
-            && self.delivered(reader).iter().any(|got| self.sends(txn.writer, got.record))
+        asked < self.end(reader) && self.got_from(reader, txn.writer)
+    }
+
+    fn got_from(self, reader: Position, writer: Position) -> bool {
+        let sent = self.sent_by(writer);
+        self.delivered(reader).iter().any(|got| sent.contains(&got.record))
+    }
+
+    /// Returns the earliest event at which a consumer can have gained the partition of a delivery, if that is its
+    /// first since then.
+    fn gained_since(self, delivery: Sighting<'_>) -> Option<Position> {
+        let process = self.0.op(delivery.call).process();
+        let partition = delivery.record.partition;
+        let calls = self.0.calls().iter().map(|call| call.invocation());
+        let (mut previous, mut gained) = (None, None);
+        for call in calls.filter(|&call| self.0.op(call).process() == process) {
+            previous.get_or_insert(call);
+            for poll in self.steps(self.completion(call), "poll") {
+                if is_reassigned(poll, partition) == Some(true) {
+                    gained = previous;
+                }
+                match polled(call, poll).into_iter().find(|got| got.record.partition == partition) {
+                    Some(first) if first == delivery => return gained,
+                    Some(_) => gained = None,
+                    None => {}
+                }
+                previous = Some(call);
+            }
+        }
+        None
     }
 
     fn has_dependency(self, dependency: &Dependency<'_>) -> bool {

@@ -10,10 +10,11 @@
 //! name, such as `G2` (PROOFS.md, S9).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
-use deposed_history::{History, OpRef, OpType, Value, ValueRef};
+use deposed_history::{History, ListRef, OpRef, OpType, Value, ValueRef};
 
-use super::witness::certificate::FoundAnomalies;
+use super::witness::certificate::{FoundAnomalies, Proof};
 
 /// The function of a micro-operation that reads all lists in a range of keys: `["rp", [FIRST, LAST], ROWS]`,
 /// where `ROWS` has a `[key, elements]` for each list that exists.
@@ -92,8 +93,8 @@ pub(crate) fn parts(txn: &Value, has_results: bool, absent_rows: AbsentRows) -> 
     parts
 }
 
-/// Returns each key in the range of a predicate read with the row that it found, or `None` if the result has
-/// a key twice, or one outside the range.
+/// Returns each key in the range of a predicate read with the first row that it found, or `None` if it is
+/// malformed. The other rows are [stray](find_stray_rows).
 fn rows_by_key(mop: &[Value]) -> Option<BTreeMap<i64, Option<&Value>>> {
     let [_, range, found] = mop else { return None };
     let &[Value::Int(first), Value::Int(last)] = range.as_list()? else { return None };
@@ -103,11 +104,39 @@ fn rows_by_key(mop: &[Value]) -> Option<BTreeMap<i64, Option<&Value>>> {
     let mut rows = BTreeMap::from_iter((first..=last).map(|key| (key, None)));
     for row in found.as_list()? {
         let [Value::Int(key), elements] = row.as_list()? else { return None };
-        if rows.get_mut(key)?.replace(elements).is_some() {
-            return None;
+        if let Some(row) = rows.get_mut(key) {
+            row.get_or_insert(elements);
         }
     }
     Some(rows)
+}
+
+/// Reports the rows that a predicate read returned twice, or from outside its range, as a broken index does.
+pub(crate) fn find_stray_rows(history: &History, found: &mut FoundAnomalies<'_>) {
+    for call in history.calls() {
+        let reader = call.invocation();
+        let mops = call.acknowledgement().and_then(|reply| history.op(reply).value().as_list());
+        for (mop, recorded) in mops.into_iter().flat_map(ListRef::iter).enumerate() {
+            let Some((range, rows)) = range_and_rows(recorded) else { continue };
+            let mut seen = BTreeSet::new();
+            for key in rows.iter().filter_map(|row| row.as_pair()?.0.as_int()) {
+                if !range.contains(&key) {
+                    found.add("garbage-read", || Proof::RowOutOfRange { reader, mop, key });
+                } else if !seen.insert(key) {
+                    found.add("duplicate-elements", || Proof::DuplicateRow { reader, mop, key });
+                }
+            }
+        }
+    }
+}
+
+fn range_and_rows(mop: ValueRef<'_>) -> Option<(RangeInclusive<i64>, ListRef<'_>)> {
+    let words = mop.as_list()?;
+    if words.get(0)?.as_str()? != READ_RANGE {
+        return None;
+    }
+    let (first, last) = words.get(1)?.as_pair()?;
+    Some((first.as_int()?..=last.as_int()?, words.get(2)?.as_list()?))
 }
 
 /// Returns the name of an anomaly in which absent rows may take part.

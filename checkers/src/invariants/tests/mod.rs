@@ -89,7 +89,7 @@ fn a_loss_is_dated_by_the_reads_around_it() {
     let events =
         [call(0, "add", OK, 1.into(), 1.into()), read(&[1]), read(&[1]), read(&[]), read(&[])];
     assert_eq!(
-        check(&SetFull::default(), &events.concat()).figures.loss_windows,
+        check(&SetFull { linearizable: true }, &events.concat()).figures.loss_windows,
         [(40, 70)].into()
     );
 }

@@ -91,7 +91,21 @@ fn a_consumer_goes_on_where_it_was_unless_it_is_moved() {
         ("1 poll ok [[:poll]] => [[:poll {:p [[2 8]]}]]", "valid"),
         ("1 poll ok [[:poll]] => [[:poll {:p [[4 9]]}]]", "poll-skip"),
         ("1 poll ok [[:poll]] => [[:poll {:p [[0 7]]}]]", "nonmonotonic-poll"),
-        ("1 assign ok [:p]; 1 poll ok [[:poll]] => [[:poll {:p [[4 9]]}]]", "valid"),
+        ("1 assign ok [:p :q]; 1 poll ok [[:poll]] => [[:poll {:p [[4 9]]}]]", "poll-skip"),
+        (
+            "1 assign ok [:q]; 1 assign ok [:p]; 1 poll ok [[:poll]] => [[:poll {:p [[4 9]]}]]",
+            "valid",
+        ),
+        ("1 txn info [[:poll]] => [[:poll {:p [[4 9]]}]]", "poll-skip"),
+        ("2 txn fail [[:poll]] => [[:poll {:p [[5 9]]}]]", "duplicate-apply"),
+        (
+            "1 txn fail [[:poll]] => [[:poll {:p [[2 8]]}]]; 1 txn ok [[:poll]] => [[:poll {:p [[2 8]]}]]",
+            "valid",
+        ),
+        (
+            "1 txn fail [[:poll]] => [[:poll {:p [[2 8]]}]]; 1 txn ok [[:poll]] => [[:poll {:p [[4 9]]}]]",
+            "poll-skip",
+        ),
         ("1 poll fail [[:poll]]; 1 poll ok [[:poll]] => [[:poll {:p [[0 7]]}]]", "valid"),
         (
             "1 subscribe ok [:p]; 1 poll ok [[:poll]] => [[:poll {:p [[2 8]]}]];
@@ -157,6 +171,47 @@ fn a_transaction_whose_end_is_unanswered_may_have_aborted_but_not_in_part() {
 }
 
 #[test]
+fn polls_alone_show_a_torn_transaction_if_it_was_told_its_offsets() {
+    let start = "0 send ok [[:send :r 7]] => [[:send :r [0 7]]]";
+    let script = |told, next, seen| {
+        format!(
+            "1 txn info [[:send :q 1] [:send :r 2]] => [[:send :q 1] [:send :r {told}]];
+             0 send ok [[:send :r 8]] => [[:send :r [{next} 8]]];
+             2 poll ok [[:poll]] => [[:poll {{:q [{seen}] :r [[0 7] [{next} 8]]}}]]"
+        )
+    };
+    let cases = [
+        (&*script("[1 2]", 2, "[0 1]"), "torn-transaction"),
+        (&*script("[1 2]", 1, "[0 1]"), "inconsistent-offsets"),
+        (&*script("[1 2]", 1, ""), "valid"),
+        (&*script("2", 2, "[0 1]"), "unknown"),
+    ];
+    assert_all(Consistency::ReadCommitted, start, &cases);
+}
+
+#[test]
+fn a_committed_offset_survives_unless_a_lower_commit_may_have_landed_later() {
+    let (high, low) = ("1 commit ok [[:commit :p [0 2]]]", "[[:commit :p [0 0]]]");
+    for (commits, expected) in [
+        (high.to_owned(), "lost-offset"),
+        (format!("3 commit ok {low}; {high}"), "lost-offset"),
+        (format!("{high}; 3 txn fail {low}"), "lost-offset"),
+        (format!("{high}; 3 commit ok {low}"), "valid"),
+        (format!("3 commit fail {low}; {high}"), "lost-offset"),
+        (format!("3 commit info {low}; {high}"), "valid"),
+        (format!("3 commit ( {low}; {high}; 3 commit ) {low}"), "valid"),
+        (high.replace("ok", "info"), "valid"),
+        // The successor may have had the partition since its last poll.
+        (format!("2 poll ok [[:poll :s]] => [[:poll {{}} []]]; {high}"), "valid"),
+        (format!("2 poll fail [[:poll :s]]; {high}"), "valid"),
+    ] {
+        let start = format!("{THREE_SENDS}; {FULL_READ}; {commits}");
+        let takeover = "2 poll ok [[:poll :s]] => [[:poll {:p [[2 8]]} [:p]]]";
+        assert_all(Consistency::ReadCommitted, &start, &[(takeover, expected)]);
+    }
+}
+
+#[test]
 fn writes_may_interleave_only_at_a_weak_level() {
     let script = "1 txn ( [[:send :p 1] [:send :p 2]]; 2 send ok [[:send :p 3]] => [[:send :p [1 3]]];
         1 txn ) [[:send :p [0 1]] [:send :p [2 2]]]; 9 read ok [:p nil] => [:p {:values [[0 1] [1 3] [2 2]]}]";
@@ -192,7 +247,10 @@ fn a_replaced_producer_or_consumer_must_not_commit() {
         ("1 begin ok [:x []]; 2 begin ok [:y []]; 1 end ok nil", "valid"),
         ("1 begin ok [:x []]; 2 begin ( [:x []]; 1 end ok nil; 2 begin ) [:x []]", "valid"),
         (&*format!("1 {takes_over}; 2 {takes_over}; 2 {commits}; 1 {commits}"), "zombie-commit"),
-        (&*format!("1 {takes_over}; 1 {commits}; 2 {takes_over}; 2 {commits}"), "consumed-twice"),
+        (
+            &*format!("1 {takes_over}; 1 {commits}; 2 {takes_over}; 2 {commits}"),
+            "consumed-twice lost-offset",
+        ),
         (
             &*format!(
                 "1 {takes_over}; 2 {takes_over}; 2 {commits}; 1 commit ok [[:commit :p [0 0]]]"
@@ -243,7 +301,9 @@ fn the_verifier_refuses_claims_about_a_correct_history() {
             acknowledged: Sighting { call: call(1), ..second },
             before: first,
             after: third,
+            evidence: None,
         },
+        Claim::LostOffset { commit: call(0), after: first },
         Claim::Torn { writer: call(0), record: first.record, later: third, evidence: call(3) },
         Claim::Skipped { before: Some(first), after: third, missed: second },
         Claim::Skipped { before: None, after: second, missed: first },

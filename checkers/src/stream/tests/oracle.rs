@@ -36,11 +36,14 @@ struct Case {
     /// The partition of each value.
     partitions: Vec<usize>,
     operations: Vec<Operation>,
+    /// Whether a transaction that does not succeed is told its offsets too.
+    tells_offsets: bool,
 }
 
 /// Simulates a correct store, and ends with a send to each partition and a read of it.
 fn simulate(random: &mut Random) -> Case {
-    let mut case = Case { partitions: Vec::new(), operations: Vec::new() };
+    let mut case =
+        Case { partitions: Vec::new(), operations: Vec::new(), tells_offsets: random.chance(50) };
     let mut logs = [const { Vec::<Entry>::new() }; PARTITIONS];
     let mut next_offsets = [0; PARTITIONS];
     let mut polled = [0; PARTITIONS];
@@ -113,6 +116,7 @@ fn script(case: &Case) -> String {
                 request += &format!("[:send {} {value}]", case.partitions[value]);
                 reply += &format!("[:send {} [{offset} {value}]]", case.partitions[value]);
             }
+            let reply = if case.tells_offsets || *outcome == "ok" { &reply } else { &request };
             format!("{} txn {outcome} [{request}] => [{reply}];", index + 1)
         }
         Operation::Poll { partition, records } => {
@@ -147,9 +151,12 @@ fn explains(case: &Case, offsets: &[Option<u64>]) -> bool {
         let delivered = match operation {
             Operation::Txn { outcome, records } => {
                 let placed = records.iter().filter(|&&(_, value)| offsets[value].is_some()).count();
+                let is_as_told =
+                    records.iter().all(|&(offset, value)| offsets[value] == Some(offset));
                 let fits = match *outcome {
-                    "ok" => records.iter().all(|&(offset, value)| offsets[value] == Some(offset)),
+                    "ok" => is_as_told,
                     "fail" => placed == 0,
+                    _ if case.tells_offsets => placed == 0 || is_as_told,
                     _ => placed == 0 || placed == records.len(),
                 };
                 let mut earlier = known_written.clone();

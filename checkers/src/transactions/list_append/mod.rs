@@ -80,6 +80,7 @@ impl ListAppend {
         report.absent_rows = absent_rows;
         let lists = Lists::decode(rewritten, level.allows_dirty_reads());
         let mut found = FoundAnomalies::default();
+        predicates::find_stray_rows(recorded, &mut found);
         report.record(lists.decide(level, &mut found, budget));
         found.add_commit_evidence(&lists.txns, |write| lists.observer(write));
         if absent_rows == AbsentRows::Read {

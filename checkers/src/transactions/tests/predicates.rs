@@ -189,11 +189,19 @@ fn two_inserts_into_a_range_that_both_found_empty_are_g2() {
 }
 
 #[test]
-fn a_row_from_outside_the_range_is_never_valid() {
-    let rows = Table::from([(2, vec![1])]);
-    let txns = [
-        vec![Statement::Append { key: 2, element: 1 }],
-        vec![Statement::Select { first: 0, last: 1, rows }],
-    ];
-    assert_eq!(check(true, &history(&txns), "serializable").verdict, Verdict::Unknown);
+fn a_row_that_comes_twice_or_from_outside_the_range_is_a_wrong_answer() {
+    for (key, expected) in [(2, "duplicate-elements"), (9, "garbage-read")] {
+        let writes = json!([["append", 2, 1], ["append", 9, 1]]);
+        let read = json!([["rp", [0, 7], [[2, [1]], [key, [1]]]]]);
+        let call = |txn: serde_json::Value| {
+            [OpType::Invoke, OpType::Ok]
+                .map(|kind| Op::new(kind, Process::Client(0), "txn", txn.clone().into()))
+        };
+        let history = History::from_ops(Header::default(), &[writes, read].map(call).concat());
+        let analysis = check(true, &history, "read-committed");
+        assert_eq!(
+            (analysis.verdict, analysis.anomalies[0].kind.as_str()),
+            (Verdict::Invalid, expected)
+        );
+    }
 }

@@ -111,7 +111,7 @@ impl<'h, R: Copy> Decoder<'h, R> {
             } else if name != "r" {
                 if name == READ_RANGE && write == "append" {
                     return malformed(
-                        "must have a range [FIRST, LAST], and at most one [key, elements] for each key in it",
+                        "must have a range [FIRST, LAST], and a list of rows [key, elements]",
                     );
                 }
                 let hint = match name {

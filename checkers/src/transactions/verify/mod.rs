@@ -74,6 +74,8 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
         Proof::Internal { .. }
         | Proof::MissedOwn { .. }
         | Proof::LostUpdate { .. }
+        | Proof::DuplicateRow { .. }
+        | Proof::RowOutOfRange { .. }
         | Proof::Incompatible { .. } => {}
     }
     pairs
@@ -254,6 +256,14 @@ impl<'h> Raw<'h> {
                     read.as_list().map_or(0, |list| list.iter().filter(|v| *v == value).count())
                 });
                 ensure(most.max() > Some(writes.max(1)), || "the element is not duplicated".into())
+            }
+            Proof::DuplicateRow { reader, mop, key } => {
+                let is_repeated = matches!(self.count_rows(reader, mop, key), Some((2.., _)));
+                ensure(is_repeated, || "the row is not duplicated".into())
+            }
+            Proof::RowOutOfRange { reader, mop, key } => {
+                let is_stray = matches!(self.count_rows(reader, mop, key), Some((1.., false)));
+                ensure(is_stray, || "no such row is outside the range".into())
             }
             Proof::Incompatible { one, other, key } => {
                 self.has_lists()?;
@@ -459,9 +469,9 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>, absent_rows: AbsentRows) -> bool 
         Proof::Future { .. } => &["future-read"],
         Proof::DirtyUpdate { .. } => &["dirty-update"],
         Proof::LostUpdate { .. } => &["lost-update"],
-        Proof::Duplicate { .. } => &["duplicate-elements"],
+        Proof::Duplicate { .. } | Proof::DuplicateRow { .. } => &["duplicate-elements"],
         Proof::Incompatible { .. } => &["incompatible-order"],
-        Proof::Garbage { .. } => &["garbage-read"],
+        Proof::Garbage { .. } | Proof::RowOutOfRange { .. } => &["garbage-read"],
         Proof::OwnOrder { .. } => &["cyclic-versions"],
     };
     names.contains(&anomaly)

@@ -131,6 +131,17 @@ impl<'h> Raw<'h> {
         mops
     }
 
+    /// The number of rows with a key that a predicate read returned, and whether its range has that key.
+    pub(super) fn count_rows(&self, txn: Position, mop: usize, key: i64) -> Option<(usize, bool)> {
+        let reply = self.history.op(self.history.call_at(txn)?.acknowledgement()?);
+        let words = reply.value().as_list()?.get(mop)?.as_list()?;
+        let (first, last) = words.get(1)?.as_pair()?;
+        let rows = words.get(2)?.as_list()?.iter().filter_map(ValueRef::as_pair);
+        let count = rows.filter(|&(id, _)| id == ValueRef::Int(key)).count();
+        let is_in_range = first.as_int()? <= key && key <= last.as_int()?;
+        (words.get(0)?.as_str()? == READ_RANGE).then_some((count, is_in_range))
+    }
+
     /// Scans the history for the writers of `pairs` and for reads of `unseen`.
     pub(super) fn collect(&mut self, pairs: &FxHashSet<Pair<'h>>, unseen: &FxHashSet<Pair<'h>>) {
         let keys: FxHashSet<ValueRef<'h>> = pairs.iter().map(|&(key, _)| key).collect();

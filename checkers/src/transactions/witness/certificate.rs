@@ -75,6 +75,10 @@ pub(crate) enum Proof<'h> {
     LostUpdate { one: Position, other: Position, key: ValueRef<'h> },
     /// A list contains an element twice although it was appended once.
     Duplicate { reader: Position, key: ValueRef<'h>, value: ValueRef<'h> },
+    /// The predicate read at index `mop`, as it was recorded, returned the row of `key` twice.
+    DuplicateRow { reader: Position, mop: usize, key: i64 },
+    /// Such a read returned the row of a `key` that is not in its range.
+    RowOutOfRange { reader: Position, mop: usize, key: i64 },
     /// Neither of two reads of a list is a prefix of the other.
     Incompatible { one: Position, other: Position, key: ValueRef<'h> },
     /// A read returned a value that was never written.
@@ -157,7 +161,10 @@ impl<'h> Proof<'h> {
             Self::LostUpdate { one, other, .. } | Self::Incompatible { one, other, .. } => {
                 vec![*one, *other]
             }
-            Self::Duplicate { reader, .. } | Self::Garbage { reader, .. } => vec![*reader],
+            Self::Duplicate { reader, .. }
+            | Self::DuplicateRow { reader, .. }
+            | Self::RowOutOfRange { reader, .. }
+            | Self::Garbage { reader, .. } => vec![*reader],
             Self::OwnOrder { txn, reader, .. } => vec![*txn, *reader],
         };
         let mut seen = FxHashSet::default();

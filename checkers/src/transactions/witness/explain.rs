@@ -344,6 +344,23 @@ impl<'a> Explainer<'a> {
                 ));
                 (Some(key), format!("{key} holds {value} twice"))
             }
+            Proof::DuplicateRow { reader, key, .. } => {
+                let reader = self.name(reader);
+                sentences.push(format!(
+                    "{reader} got row {key} twice from one read of a range: a contradiction!"
+                ));
+                (Some(ValueRef::Int(key)), format!("a read of a range returned row {key} twice"))
+            }
+            Proof::RowOutOfRange { reader, key, .. } => {
+                let reader = self.name(reader);
+                sentences.push(format!(
+                    "{reader} got row {key} from a range without that key: a contradiction!"
+                ));
+                (
+                    Some(ValueRef::Int(key)),
+                    format!("a read of a range returned row {key}, which lies outside it"),
+                )
+            }
             Proof::Incompatible { one, other, key } => {
                 let a = self.name(one);
                 let b = self.name(other);

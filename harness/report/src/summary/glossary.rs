@@ -219,9 +219,17 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A lease ended while its holder was still entitled to rely on it.",
             MONOTONIC_LEASE,
         ),
-        Kind::DuplicateApply | Kind::DuplicateElements => {
+        Kind::DuplicateElements => {
+            ("duplicated write{s}", "One read returned an element or a row twice.", IDEMPOTENCE)
+        }
+        Kind::DuplicateApply => {
             ("duplicated write{s}", "One write took effect more than once.", IDEMPOTENCE)
         }
+        Kind::Transactional("garbage-read") => (
+            "read{s} of a stray value",
+            "A read returned a value that no transaction wrote to the key or the range that it asked for.",
+            DEFECT,
+        ),
         Kind::DuplicateId => ("duplicate id{s}", "Two clients received the same id.", QUORUM),
         Kind::CounterOutOfBounds => (
             "impossible counter value{s}",
@@ -231,8 +239,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         Kind::ReadOfUnwrittenValue
         | Kind::UnexpectedElement
         | Kind::UnexpectedEvent
-        | Kind::FutureRead
-        | Kind::Transactional("garbage-read") => (
+        | Kind::FutureRead => (
             "read{s} of an unwritten value",
             "A read returned a value that no client can have written by then.",
             DEFECT,
@@ -271,6 +278,11 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "poll{s} that went back",
             "A consumer got an offset that was no higher than its last, although it was not moved.",
             DEFECT,
+        ),
+        Kind::LostOffset => (
+            "lost commit{s} of an offset",
+            "A consumer took a partition over below an offset that its group had committed.",
+            QUORUM,
         ),
         Kind::UncommittedRead => (
             "read{s} of an open transaction",
