@@ -91,6 +91,8 @@ pub(super) const REPLICA_READS: Definition = Definition {
 
 /// The name of a `list-txn` that only reads, and that the client's own node serves even as a replica.
 const REPLICA_TXN: &str = "replica-txn";
+/// The share of a writer's transactions that are such reads. Only these can miss a write of their own session.
+const OWN_READ_SHARE: f64 = 0.25;
 
 /// The name of a `list-txn` that may read ranges.
 const RANGE_TXN: &str = "range-txn";
@@ -103,7 +105,7 @@ const RANGE_WIDTH: usize = 8;
 
 /// Weakens a store's level to what remains of it when replicas are read. They lag, so nothing about
 /// real time remains, and they take no part in the primary's checks for serializability. A level that
-/// names sessions is a promise that they can keep: a client's reads never go back in time.
+/// names sessions is a promise that they can keep: a client sees its writes, and never goes back in time.
 fn level_with_replicas(declared: Consistency) -> Consistency {
     let level = |name| Consistency::parse(name).expect("the level exists");
     let sessions = level("strong-session-snapshot-isolation");
@@ -129,15 +131,15 @@ struct Mix {
     length: usize,
     keys: usize,
     read_percent: usize,
-    /// The threads from this one on read all keys from their own nodes instead.
-    first_reader: Thread,
+    /// If replicas are read, the first of the threads that do nothing else. They read all keys from their own nodes.
+    first_reader: Option<Thread>,
 }
 
 impl Mix {
     fn new(options: &WorkloadOptions) -> Self {
         let [length, keys, read_percent] =
             [LENGTH, KEYS_PER_TXN, READS].map(|option| options.get(option));
-        Self { pool: options.get(KEYS), length, keys, read_percent, first_reader: Thread::MAX }
+        Self { pool: options.get(KEYS), length, keys, read_percent, first_reader: None }
     }
 
     /// Readers can disagree only about writes that commit side by side, so those are short and rarely
@@ -149,7 +151,7 @@ impl Mix {
             length: 2,
             keys: 2,
             read_percent: 0,
-            first_reader: options.concurrency.div_ceil(2),
+            first_reader: Some(options.concurrency.div_ceil(2)),
         }
     }
 }
@@ -235,7 +237,8 @@ impl Generator for Transactions {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
         let Self { writes_per_key, objects, mix, rolls_back, keys, pool } = self;
         let thread = cx.free[rng.random_range(..cx.free.len())];
-        if thread >= mix.first_reader {
+        if mix.first_reader.is_some_and(|first| thread >= first || rng.random_bool(OWN_READ_SHARE))
+        {
             let steps = pool.iter().map(|used| step("r", used.key, Value::Nil)).collect();
             let op = Invocation::new(REPLICA_TXN, Value::List(steps)).recorded_as("txn");
             return Next::Op { op, thread };

@@ -278,9 +278,12 @@ fn replicas_may_be_stale_but_must_not_fork() {
 }
 
 #[test]
-fn a_replica_must_not_go_back_in_time_at_a_session_level() {
-    // The replicas lack the last five transactions, or else any number up to twenty.
-    for (goes_back, verdict) in [(false, Verdict::Valid), (true, Verdict::Invalid)] {
+fn a_replica_must_neither_go_back_in_time_nor_hide_own_writes_at_a_session_level() {
+    use Verdict::{Invalid, Valid};
+    // The replicas lack no transaction, the last five, or any number up to twenty.
+    for (lag, is_monotonic, has_own_writes) in
+        [(Some(0), Valid, Valid), (Some(5), Valid, Invalid), (None, Invalid, Invalid)]
+    {
         let mut log = Vec::<Vec<Value>>::new();
         let mut reads = 0;
         let ops = run("replica-reads", 600, |op| {
@@ -291,7 +294,7 @@ fn a_replica_must_not_go_back_in_time_at_a_session_level() {
                 return Ok(op.value.clone());
             }
             reads += 1;
-            let lag = if goes_back { reads * 7 % 20 } else { 5 };
+            let lag = lag.unwrap_or(reads * 7 % 20);
             let lag = if &*op.name == "replica-txn" { lag } else { 0 };
             let read = |step| {
                 let visible = log[..log.len().saturating_sub(lag)].iter().flatten();
@@ -300,7 +303,12 @@ fn a_replica_must_not_go_back_in_time_at_a_session_level() {
             };
             Ok(json!(Vec::from_iter(steps.iter().map(read))).into())
         });
-        for level in ["strong-session-snapshot-isolation", "strong-session-serializable"] {
+        for (level, verdict) in [
+            ("monotonic-reads", is_monotonic),
+            ("read-your-writes", has_own_writes),
+            ("strong-session-snapshot-isolation", has_own_writes),
+            ("strong-session-serializable", has_own_writes),
+        ] {
             let analysis = check("replica-reads", &ops, &[&format!("consistency={level}")]);
             assert_eq!(analysis.verdict, verdict, "{analysis:?}");
         }
