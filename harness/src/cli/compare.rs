@@ -52,7 +52,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "NAME", num_args = 0.., value_delimiter = ',', require_equals = true)]
     #[arg(group = "designs", conflicts_with_all = ["vary", "against"])]
     protections: Option<Vec<String>>,
-    /// Workloads, each in runs of its own [default: failover-log, or another that all support]
+    /// Workloads, each in runs of its own [default: failover-log or the like, and those for what differs]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     workload: Vec<String>,
     /// Faults, each in runs of its own [default: partition, pause and kill of the leader]
@@ -154,7 +154,10 @@ impl Args {
         if candidates.len() < 2 {
             return Err(Failure::usage(anyhow!("--vary needs two values or more, as in NAME=A,B")));
         }
-        Ok((ComparisonPlan::of_designs(&candidates, selection, consent)?, candidates))
+        let amend = |design: &Candidate, flag| {
+            self.candidate(&[&design.arguments[..], &[flag]].concat(), pool, registry)
+        };
+        Ok((ComparisonPlan::of_designs(&mut candidates, &amend, selection, consent)?, candidates))
     }
 
     /// Makes the design that some arguments select. Except in a dry run, this fetches its store.

@@ -254,6 +254,13 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
             .clone()
             .unwrap_or_else(|| vec![deposed_core::ProcedureOccasion::LostMajority])
     });
+    let kinds = registry.nemeses.kinds_for(&*system);
+    for protection in &mut plan.system.protections {
+        let named = kinds
+            .iter()
+            .filter(|kind| protection.faults.iter().any(|fault| fault.kind == kind.name));
+        protection.families = named.map(|kind| kind.family()).collect();
+    }
     plan.system.shutdown_patterns.clone_from(&system.info().shutdown_patterns);
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
     let actions = system.custom_faults().iter().filter(|fault| fault.is_instantaneous());

@@ -26,7 +26,7 @@ const PRICE_TIME: Duration = Duration::from_secs(4);
 /// A protection against one finding, and the trials that have tried it.
 pub(super) struct Remedy<'a> {
     finding: &'a FindingGroup<'a>,
-    protection: &'a Protection,
+    protection: Protection,
     /// The trial that shows the finding, and whether repetitions have shown it again.
     simplest: &'a Record,
     is_recurring: bool,
@@ -34,7 +34,7 @@ pub(super) struct Remedy<'a> {
 }
 
 impl<'a> Remedy<'a> {
-    /// Returns the first protection that is named for a finding's anomaly, or else for its guarantee, and that
+    /// Returns the protection against a finding's anomaly, or else against its guarantee, that fits its faults and
     /// was off when it showed.
     pub(super) fn of(
         finding: &'a FindingGroup<'a>,
@@ -47,10 +47,14 @@ impl<'a> Remedy<'a> {
         options.extend(simplest.trial.config.settings.clone());
         let signature = &finding.main.signature;
         let subjects = [signature.anomaly.clone(), signature.guarantee().name()];
-        let off = || store.protections.iter().filter(|protection| !protection.is_on(&options));
+        let faults =
+            finding.suspect_injections().iter().map(|injection| injection.family).collect();
         let protection = subjects
             .iter()
-            .find_map(|subject| off().find(|protection| protection.is_about(subject)))?;
+            .filter_map(|subject| {
+                Protection::against(subject, &faults, &store.protections, &options)
+            })
+            .find(|protection| !protection.is_on(&options))?;
         let is_recurring = investigation.reduction.repeats.hits > 0;
         Some(Self { finding, protection, simplest, is_recurring, records })
     }

@@ -46,9 +46,7 @@ fn a_comparison_shows_the_design_that_breaks_and_resumes_only_its_own_designs() 
     };
     until("the first round", || (1..=4).all(has_ended));
     signal(&first, "INT");
-    Finished::of(first.wait_with_output().unwrap())
-        .exits(130)
-        .prints(&["too few runs to tell", "stopped by SIGINT"]);
+    Finished::of(first.wait_with_output().unwrap()).exits(130).prints(&["stopped by SIGINT"]);
 
     let json = std::fs::read(dir.join("comparison.json")).unwrap();
     let report: ComparisonReport = serde_json::from_slice(&json).unwrap();
@@ -58,6 +56,9 @@ fn a_comparison_shows_the_design_that_breaks_and_resumes_only_its_own_designs() 
         guarantees.map(|row| row.samples[design].rate().hits).sum::<u32>()
     };
     assert!(broken(0) == 0 && broken(1) > 0, "{report:#?}");
+    // One run proves a violation, although it says little about its rate.
+    let title = report.title();
+    assert!(title.contains("with keep=no, \"") && title.contains("\" breaks ("), "{title}");
     let page = std::fs::read_to_string(dir.join("comparison.md")).unwrap();
     assert_eq!(page.matches("](comparison-trial-").count(), 2, "{page}");
 

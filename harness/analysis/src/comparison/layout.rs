@@ -17,6 +17,12 @@ pub struct Layout {
     /// The protections, if the designs were made by switching these off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub protections: Vec<SwitchedProtection>,
+    /// The level to which the transactions of all designs are held, if they promise different ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<String>,
+    /// The guarantees that only other workloads of the designs would test.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub untested: BTreeSet<Guarantee>,
 }
 
 /// A store in one version, of one size and with one set of options.

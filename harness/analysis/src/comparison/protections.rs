@@ -5,7 +5,7 @@
 //! | holds   | breaks     |                         | load-bearing      |
 //! | breaks  |            |                         | insufficient      |
 //! | holds   | holds      | breaks                  | covered           |
-//! | holds   | holds      | holds                   | not needed        |
+//! | holds   | holds      | holds                   | not seen to matter |
 //!
 //! Runs that break a guarantee prove that their experiment challenges it. Only the last row has none, and so
 //! needs the runs' own evidence of a challenge.
@@ -47,8 +47,9 @@ pub enum Reliance {
     Covered(Vec<String>),
     /// It has not broken without the protection, but further runs are needed to say why.
     TooFewRuns,
-    /// It held without the protection, although the fault challenged it.
-    NotNeeded,
+    /// It held without the protection, although the fault challenged it. A few runs can miss a rare race.
+    #[serde(alias = "not-needed")]
+    NotSeenToMatter,
     /// It was not seen to break without the protection, but nothing shows that it could have.
     NotChallenged,
     /// One of the two designs has no run that could tell.
@@ -115,7 +116,7 @@ fn reliance(
     } else if is_open {
         Reliance::TooFewRuns
     } else if without.held > 0 {
-        Reliance::NotNeeded
+        Reliance::NotSeenToMatter
     } else {
         Reliance::NotChallenged
     }

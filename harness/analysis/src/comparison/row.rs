@@ -4,6 +4,9 @@
 //! and Hochberg (1995) therefore judges all p-values of a comparison together. If the designs are alike, it
 //! claims any difference with a probability of at most its level.
 
+use std::collections::BTreeSet;
+
+use deposed_checkers::AnomalyKind;
 use serde::{Deserialize, Serialize};
 
 use super::measure::{Measure, status};
@@ -46,6 +49,9 @@ pub struct Sample {
     pub held: usize,
     /// For a guarantee, whether it was waived or not even judged in every run.
     pub is_waived: bool,
+    /// For a guarantee, the anomalies that broke it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub anomalies: BTreeSet<AnomalyKind>,
     /// The relation to the design's reference, if it has one and both have values.
     pub contrast: Option<Contrast>,
 }
@@ -100,6 +106,7 @@ impl Sample {
             out_of: None,
             held: 0,
             is_waived: false,
+            anomalies: BTreeSet::new(),
             contrast: None,
         };
         if measure == Measure::LostWrites {
@@ -112,6 +119,13 @@ impl Sample {
             sample.is_waived = !sample.values.is_empty();
             for run in runs.iter().filter(|run| measure.of(run).is_some()) {
                 let status = status(guarantee, run);
+                if let Some(
+                    GuaranteeStatus::Violated { anomalies }
+                    | GuaranteeStatus::Waived { anomalies, .. },
+                ) = status
+                {
+                    sample.anomalies.extend(anomalies.iter().cloned());
+                }
                 sample.held += usize::from(matches!(status, Some(GuaranteeStatus::Held { .. })));
                 sample.is_waived &= matches!(status, None | Some(GuaranteeStatus::Waived { .. }));
             }

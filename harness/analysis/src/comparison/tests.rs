@@ -68,7 +68,7 @@ fn layout(designs: usize, faults: &[&str]) -> Layout {
     Layout {
         designs: (0..designs).map(design).collect(),
         experiments: faults.iter().map(experiment).collect(),
-        protections: Vec::new(),
+        ..Layout::default()
     }
 }
 
@@ -239,7 +239,7 @@ fn a_protection_is_judged_by_the_runs_with_it_without_it_and_without_another_too
         ([1, 6, 0], Reliance::Insufficient, false),
         ([0, 0, 6], Reliance::Covered(vec!["quorum".into()]), true),
         ([0, 0, 1], Reliance::TooFewRuns, true),
-        ([0, 0, 0], Reliance::NotNeeded, true),
+        ([0, 0, 0], Reliance::NotSeenToMatter, true),
     ] {
         let mut runs = Vec::new();
         for (design, broken) in broken.into_iter().enumerate() {

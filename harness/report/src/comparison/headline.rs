@@ -35,20 +35,65 @@ impl ComparisonReport {
     }
 
     /// States the most important difference, and the most important one of the same design in the other direction.
+    /// A violation comes first, even if the designs share it.
     fn design_result(&self) -> String {
-        let differences = self.comparison.differences();
-        let Some(&(row, sample)) = differences.first() else { return self.lack_of_difference() };
-        let mut text =
-            format!("with {}, {}", self.design(sample.design).name, self.change(row, sample));
-        let is_price = |(_, other): &&(&Row, &Sample)| {
-            other.design == sample.design && other.difference() != sample.difference()
+        let changes = self.changes();
+        let is_about_violation =
+            |row: &Row| matches!(row.measure, Measure::LostWrites | Measure::Broken(_));
+        let mut text = match changes.first() {
+            Some((row, ..)) if is_about_violation(row) => String::new(),
+            _ => self.first_violation().map(|clause| clause + "; ").unwrap_or_default(),
         };
-        if let Some((row, other)) = differences.iter().find(is_price) {
-            text += &format!(", but {}", self.change(row, other));
-        } else if sample.difference() == Some(Difference::Better) && self.caveats().is_empty() {
-            text += "; these runs show no price";
-        }
+        let Some(&(row, sample, direction)) = changes.first() else {
+            return text + &self.lack_of_difference();
+        };
+        text += &format!("with {}, {}", self.design(sample.design).name, self.change(row, sample));
+        let price = changes
+            .iter()
+            .find(|(_, other, own)| other.design == sample.design && *own != direction);
+        text.extend(price.map(|(row, other, _)| format!(", but {}", self.change(row, other))));
         text
+    }
+
+    /// Lists the ways in which designs are better or worse than their references, the most important first. A
+    /// violation is a proof, so one in only one of the two counts whatever the rank test says of its rate.
+    fn changes(&self) -> Vec<(&Row, &Sample, Difference)> {
+        let mut changes = Vec::new();
+        for row in &self.comparison.rows {
+            for sample in &row.samples {
+                let Some(difference) = sample.difference() else { continue };
+                let has_broken =
+                    [sample, self.reference(row, sample)].map(|one| one.rate().hits > 0);
+                let direction = match (row.measure, has_broken) {
+                    _ if difference.is_claimed() => difference,
+                    (Measure::Broken(_), [true, false]) => Difference::Worse,
+                    (Measure::Broken(_), [false, true]) => Difference::Better,
+                    _ => continue,
+                };
+                changes.push((row, sample, direction));
+            }
+        }
+        changes.sort_by_key(|(row, sample, _)| {
+            (row.measure, !sample.difference().is_some_and(Difference::is_claimed))
+        });
+        changes
+    }
+
+    /// Names the most important guarantee that broke, and the designs in which it did.
+    fn first_violation(&self) -> Option<String> {
+        let has_broken = |sample: &Sample| !sample.anomalies.is_empty();
+        let rows = self.comparison.rows.iter().filter(|row| row.samples.iter().any(has_broken));
+        let row = rows.min_by_key(|row| row.measure)?;
+        let broken = row.samples.iter().filter(|sample| has_broken(sample));
+        let names =
+            Vec::from_iter(broken.clone().map(|sample| self.design(sample.design).name.clone()));
+        Some(format!(
+            "\"{}\" breaks{} with {} {}",
+            wording::title(row.measure),
+            wording::anomalies(broken),
+            list(&names),
+            self.setting(row.experiment)
+        ))
     }
 
     fn lack_of_difference(&self) -> String {
@@ -84,7 +129,8 @@ impl ComparisonReport {
         let what = match row.measure {
             Measure::LostWrites => format!("the writes lost are {own} instead of {other}"),
             Measure::Broken(guarantee) => {
-                format!("\"{}\" breaks in {own} instead of {other}", guarantee.title())
+                let anomalies = wording::anomalies([sample, reference]);
+                format!("\"{}\" breaks{anomalies} in {own} instead of {other}", guarantee.title())
             }
             Measure::TwoLeaders => format!("two nodes lead for {own} instead of {other}"),
             Measure::Failover => format!("a failover takes {own} instead of {other}"),
@@ -107,7 +153,7 @@ impl ComparisonReport {
     }
 
     /// Returns a sentence for each difference, labeled `better` or `worse`. A guarantee that broke in only one
-    /// of two designs is a fact even if its rate may be chance, and is labeled `perhaps`.
+    /// of two designs is a fact even if its rate may be chance, and is labeled `seen`.
     pub(crate) fn findings(&self) -> Vec<(&'static str, String)> {
         let sentence = |row: &Row, sample: &Sample| {
             let reference = self.reference(row, sample);
@@ -125,48 +171,38 @@ impl ComparisonReport {
                 self.design(reference.design).name,
             )
         };
-        let mut findings = Vec::new();
-        for (row, sample) in self.comparison.differences() {
-            findings.extend(
-                sample
-                    .difference()
-                    .map(|conclusion| (wording::difference(conclusion), sentence(row, sample))),
-            );
-        }
-        for row in
-            self.comparison.rows.iter().filter(|row| matches!(row.measure, Measure::Broken(_)))
-        {
-            for sample in &row.samples {
-                let is_unclaimed =
-                    sample.difference().is_some_and(|conclusion| !conclusion.is_claimed());
-                if is_unclaimed
-                    && (sample.rate().hits == 0) != (self.reference(row, sample).rate().hits == 0)
-                {
-                    findings.push(("perhaps", sentence(row, sample)));
-                }
-            }
-        }
-        findings
+        let labeled = |(row, sample, direction): (&Row, &Sample, Difference)| {
+            let is_claimed = sample.difference() == Some(direction);
+            (
+                if is_claimed { wording::difference(direction) } else { "seen" },
+                sentence(row, sample),
+            )
+        };
+        self.changes().into_iter().map(labeled).collect()
     }
 
     /// Names each protection by the most that any guarantee owes to it.
     fn protection_result(&self) -> String {
-        let mut by_result = BTreeMap::<(Reliance, &str), Vec<String>>::new();
+        let mut by_result = BTreeMap::<(Reliance, String), Vec<String>>::new();
         for protection in &self.comparison.layout.protections {
             let own = self
                 .comparison
                 .reliances
                 .iter()
                 .filter(|result| result.protection == protection.name);
-            let reliances = BTreeSet::from_iter(own.map(|result| result.reliance.clone()));
+            let reliances = BTreeSet::from_iter(own.clone().map(|result| result.reliance.clone()));
             let most = reliances.first().cloned().unwrap_or(Reliance::NotTested);
             let limit =
                 if most < Reliance::Insufficient && reliances.contains(&Reliance::Insufficient) {
-                    ", but not always enough"
-                } else if most == Reliance::NotNeeded {
-                    " under the faults that challenged it"
+                    ", but not always enough".into()
+                } else if most == Reliance::NotSeenToMatter {
+                    let challenged = own.filter(|result| result.reliance == most);
+                    let runs = BTreeMap::from_iter(
+                        challenged.map(|result| (result.experiment, result.broken_without.runs)),
+                    );
+                    format!(" in {}", counted(runs.values().sum::<u32>().into(), "run"))
                 } else {
-                    ""
+                    String::new()
                 };
             by_result.entry((most, limit)).or_default().push(protection.name.clone());
         }
@@ -236,6 +272,19 @@ impl ComparisonReport {
             Vec::from_iter(comparison.untested_designs().iter().map(|design| design.name.clone()));
         if !untested.is_empty() {
             sentences.push(format!("No run gave figures for {}.", list(&untested)));
+        }
+        if let Some(level) = &comparison.layout.level {
+            sentences
+                .push(format!("All designs are held to {level}, although not all promise it."));
+        }
+        let untested = comparison.layout.untested.iter();
+        let untested =
+            Vec::from_iter(untested.map(|guarantee| format!("\"{}\"", guarantee.title())));
+        if !untested.is_empty() {
+            sentences.push(format!(
+                "No workload tested {}; --workload selects others.",
+                list(&untested)
+            ));
         }
         let mut open = Vec::new();
         for experiment in 0..comparison.layout.experiments.len() {

@@ -1,8 +1,13 @@
 //! The words for the measures, figures and conclusions of a comparison.
 
+use std::collections::BTreeSet;
+
 use deposed_analysis::comparison::{ComparedExperiment, Difference, Measure, Reliance, Sample};
 
 use crate::text::{self, count, counted, duration, list};
+
+/// The most anomalies that a headline names.
+const ANOMALIES_MAX: usize = 3;
 
 /// Names a measure, as the heading of a row.
 pub(crate) const fn title(measure: Measure) -> &'static str {
@@ -60,6 +65,16 @@ pub(crate) fn spread(measure: Measure, sample: &Sample) -> String {
     format!("{} ({})", middle(measure, sample), range(measure, sample))
 }
 
+/// Names the first anomalies that broke a guarantee, after a space and in parentheses.
+pub(super) fn anomalies<'s>(samples: impl IntoIterator<Item = &'s Sample>) -> String {
+    let all = BTreeSet::from_iter(samples.into_iter().flat_map(|sample| &sample.anomalies));
+    let mut names = Vec::from_iter(all.iter().take(ANOMALIES_MAX).map(ToString::to_string));
+    if all.len() > ANOMALIES_MAX {
+        names.push(format!("{} more", all.len() - ANOMALIES_MAX));
+    }
+    if names.is_empty() { String::new() } else { format!(" ({})", list(&names)) }
+}
+
 /// Says how a design relates to its reference.
 pub(crate) const fn difference(difference: Difference) -> &'static str {
     match difference {
@@ -80,7 +95,7 @@ pub(crate) fn reliance(reliance: &Reliance) -> String {
         Reliance::Insufficient => "not enough".into(),
         Reliance::Covered(others) => format!("covered by {}", list(others)),
         Reliance::TooFewRuns => "undecided".into(),
-        Reliance::NotNeeded => "not needed".into(),
+        Reliance::NotSeenToMatter => "not seen to matter".into(),
         Reliance::NotChallenged => "not challenged".into(),
         Reliance::NotTested => "not tested".into(),
     }

@@ -74,7 +74,7 @@ fn protections(report: &ComparisonReport) -> Block {
             Reliance::PerhapsLoadBearing => Style::Colored(Verdict::Unknown),
             Reliance::Covered(_) => Style::Strong,
             Reliance::TooFewRuns
-            | Reliance::NotNeeded
+            | Reliance::NotSeenToMatter
             | Reliance::NotChallenged
             | Reliance::NotTested => Style::Soft,
         };

@@ -4,6 +4,7 @@ use deposed_analysis::{Finding, GuaranteeStatus, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::FaultFamily;
 use deposed_core::plan::{Claim, Plan, Protection};
+use deposed_core::scenario::Repair;
 
 use super::{Report, glossary};
 use crate::text;
@@ -22,7 +23,9 @@ impl Report<'_> {
     /// Returns the system's most specific claim about a finding.
     pub(crate) fn claim(&self, finding: &Finding<'_>) -> Option<&Claim> {
         let claims = &self.run.plan.system.claims;
-        most_specific(self.run.plan, finding, claims, |claim, subject| claim.subject == subject)
+        most_specific(self.run.plan, finding, |subject| {
+            claims.iter().find(|claim| claim.subject == subject)
+        })
     }
 
     /// Returns what prevents a finding, without recommending anything that the run already had.
@@ -36,7 +39,10 @@ impl Report<'_> {
             general = Some(glossary::QUORUM);
         }
         // Without a failover, or once the power was cut, no deposed leader is to blame for a loss.
-        let nearby = finding.nearby_faults(&self.faults);
+        let mut nearby = finding.nearby_faults(&self.faults);
+        if !nearby.iter().all(|fault| Repair::is_repair(fault)) {
+            nearby.retain(|fault| !Repair::is_repair(fault));
+        }
         let all_of = |family: FaultFamily| {
             !nearby.is_empty() && nearby.iter().all(|fault| acts_as(fault, family))
         };
@@ -58,9 +64,11 @@ impl Report<'_> {
         let held = general.as_ref().and_then(|general| self.held(general.shown_by?));
         let mut general = general.filter(|_| held.is_none());
         let mut untried = None;
-        if let Some(protection) =
-            most_specific(self.run.plan, finding, &system.protections, Protection::is_about)
-        {
+        let faults = nearby.iter().map(|fault| FaultFamily::of_injection(fault)).collect();
+        let against = |subject: &str| {
+            Protection::against(subject, &faults, &system.protections, &system.options)
+        };
+        if let Some(protection) = most_specific(self.run.plan, finding, against) {
             if protection.is_on(&system.options) {
                 let settings = text::settings(&protection.on);
                 sentences.push(format!("The run had {settings}, which did not prevent it."));
@@ -102,12 +110,11 @@ impl Report<'_> {
 }
 
 /// Selects the entry about the finding's anomaly, or else about its guarantee or its checker.
-fn most_specific<'e, T>(
+fn most_specific<T>(
     plan: &Plan,
     finding: &Finding<'_>,
-    entries: &'e [T],
-    is_about: impl Fn(&T, &str) -> bool,
-) -> Option<&'e T> {
+    entry_about: impl Fn(&str) -> Option<T>,
+) -> Option<T> {
     // On a register, a stale read is still a matter of read guarantees if those are waived.
     let tested = &plan.workload.guarantees;
     let own = finding.kind.guarantees().iter().filter(|guarantee| tested.contains(guarantee));
@@ -116,5 +123,5 @@ fn most_specific<'e, T>(
     let checker =
         Some(finding.analysis.checker.clone()).filter(|name| *name != Guarantee::Fencing.name());
     let mut subjects = [finding.kind.to_string()].into_iter().chain(guarantees).chain(checker);
-    subjects.find_map(|name| entries.iter().find(|entry| is_about(entry, &name)))
+    subjects.find_map(|name| entry_about(&name))
 }

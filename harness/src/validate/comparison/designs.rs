@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::anyhow;
 use deposed_analysis::comparison::Design;
-use deposed_checkers::Guarantee;
-use deposed_core::plan::Plan;
+use deposed_checkers::{Consistency, Guarantee, Stream};
+use deposed_core::plan::{Plan, Protection};
 
-use crate::Failure;
 use crate::validate::store::Target;
 
 /// A design as the user has chosen it.
@@ -77,20 +75,48 @@ fn build(plan: &Plan) -> String {
     version.or(path).or(system.image.clone()).unwrap_or("the default build".into())
 }
 
-/// Refuses designs whose transactions are held to different levels. Each could keep its own, and they would
-/// seem alike.
-pub(super) fn refuse_unequal_levels(targets: &[&Target], workload: &str) -> Result<(), Failure> {
-    let mut workloads = targets.iter().flat_map(|target| &target.store.workloads);
-    let has_transactions =
-        workloads.any(|own| own.name == workload && own.guarantees.contains(&Guarantee::Isolation));
-    let levels = targets.iter().map(|target| target.test.plan.system.guarantees.level().as_str());
-    let levels = Vec::from_iter(BTreeSet::from_iter(levels));
-    if has_transactions && levels.len() > 1 {
-        return Err(Failure::usage(anyhow!(
-            "the designs promise different levels ({}), but must be held to one: pass the one that \
-             you need as --consistency",
-            levels.join(", ")
-        )));
+/// Returns the weakest level that implies those of all designs, if these differ and one of the workloads has
+/// transactions. Held to its own, each design could keep it, and they would seem alike.
+pub(super) fn common_level(targets: &[&Target], workloads: &[String]) -> Option<Consistency> {
+    let all = targets.iter().flat_map(|target| &target.store.workloads);
+    let transactional = Vec::from_iter(all.filter(|own| {
+        workloads.contains(&own.name) && own.guarantees.contains(&Guarantee::Isolation)
+    }));
+    // A stream that declares no level has a weaker one than other stores.
+    let are_streams = transactional.iter().all(|own| own.guarantees.contains(&Guarantee::Delivery));
+    let level = |target: &&Target| {
+        let declared = &target.test.plan.system.guarantees;
+        if are_streams { Stream::new(declared).consistency } else { declared.level() }
+    };
+    let levels = Vec::from_iter(targets.iter().map(level));
+    if transactional.is_empty() || levels.iter().all(|&level| level == levels[0]) {
+        return None;
     }
-    Ok(())
+    Consistency::ALL.into_iter().find(|common| levels.iter().all(|&level| common.implies(level)))
+}
+
+/// Returns the guarantees in which the designs may differ, by what they declare and by their protections.
+pub(super) fn guarantees_at_stake(targets: &[&Target]) -> BTreeSet<Guarantee> {
+    let level = |target: &Target| target.test.plan.system.guarantees.level();
+    let mut at_stake = BTreeSet::new();
+    for other in &targets[1..] {
+        at_stake.extend(&targets[0].store.waived ^ &other.store.waived);
+        at_stake.extend((level(targets[0]) != level(other)).then_some(Guarantee::Isolation));
+    }
+    at_stake.extend(switched_protections(targets).flat_map(Protection::guarantees));
+    at_stake
+}
+
+/// Returns the protections whose options differ between designs of the first one's store.
+pub(super) fn switched_protections<'t>(
+    targets: &'t [&Target],
+) -> impl Iterator<Item = &'t Protection> {
+    let first = &targets[0].test.plan.system;
+    let differs = move |option: &String| {
+        let mut systems = targets.iter().map(|target| &target.test.plan.system);
+        systems.any(|other| {
+            other.name == first.name && other.options.get(option) != first.options.get(option)
+        })
+    };
+    first.protections.iter().filter(move |protection| protection.off.keys().any(differs))
 }

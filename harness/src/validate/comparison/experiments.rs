@@ -9,6 +9,7 @@ use deposed_checkers::Guarantee;
 use deposed_core::scenario::{Condition, Experiment, Scenario, Step};
 use deposed_core::{FaultPlan, FaultSpec};
 
+use super::designs::{guarantees_at_stake, switched_protections};
 use crate::Failure;
 use crate::plan::{self, Consent};
 use crate::shrink::TrialConfig;
@@ -34,9 +35,6 @@ const EARLIER_FAULT: &str = "earlier";
 
 /// Returns the workload that all designs support, and that says the most about a failover.
 pub(super) fn default_workload(targets: &[&Target]) -> Result<String, Failure> {
-    let is_common = |name: &str| {
-        targets.iter().all(|target| target.store.workloads.iter().any(|own| own.name == name))
-    };
     let first = targets[0];
     let counting_losses = first.store.workloads.iter().filter(|workload| {
         workload.keeps_values && workload.guarantees.contains(&Guarantee::Durability)
@@ -45,12 +43,41 @@ pub(super) fn default_workload(targets: &[&Target]) -> Result<String, Failure> {
     preferred.extend(counting_losses.map(|workload| workload.name.as_str()));
     preferred.push(&first.test.plan.workload.name);
     preferred.extend(first.store.workloads.iter().map(|workload| workload.name.as_str()));
-    let common = preferred.into_iter().find(|name| is_common(name));
+    let common = preferred.into_iter().find(|name| is_common(targets, name));
     common.map(String::from).ok_or_else(|| {
         Failure::usage(anyhow!(
             "the designs have no workload in common; see `deposed list systems`"
         ))
     })
+}
+
+/// Returns the [default workload](default_workload), after those that can show a difference which it cannot.
+pub(super) fn telling_workloads(targets: &[&Target]) -> Result<Vec<String>, Failure> {
+    let usual = default_workload(targets)?;
+    let mut common = Vec::from_iter(targets.iter().flat_map(|target| &target.store.workloads));
+    common.retain(|workload| is_common(targets, &workload.name));
+    let own = &targets[0].test.plan.workload.name;
+    common.sort_by_key(|workload| (workload.name != *own, !workload.keeps_values));
+
+    let mut chosen = vec![usual];
+    for name in switched_protections(targets).filter_map(|protection| protection.workloads.first())
+    {
+        if is_common(targets, name) && !chosen.contains(name) {
+            chosen.push(name.clone());
+        }
+    }
+    for guarantee in guarantees_at_stake(targets) {
+        let mut able = common.iter().filter(|workload| workload.guarantees.contains(&guarantee));
+        if !able.clone().any(|workload| chosen.contains(&workload.name)) {
+            chosen.extend(able.next().map(|workload| workload.name.clone()));
+        }
+    }
+    chosen.rotate_left(1);
+    Ok(chosen)
+}
+
+fn is_common(targets: &[&Target], workload: &str) -> bool {
+    targets.iter().all(|target| target.store.workloads.iter().any(|own| own.name == workload))
 }
 
 /// Returns the faults that depose a leader and that all designs allow. Without a leader they hit any one node.

@@ -42,32 +42,42 @@ pub(crate) struct Selection<'a> {
 }
 
 impl ComparisonPlan {
-    /// Plans a comparison of each candidate with the first.
+    /// Plans a comparison of each candidate with the first. Where their levels differ, `amend` makes each anew with
+    /// a further flag that holds it to the stronger.
     ///
     /// # Errors
     /// If they have no workload or no fault in common, or cannot all play the selected ones.
     pub(crate) fn of_designs(
-        candidates: &[Candidate],
+        candidates: &mut [Candidate],
+        amend: &dyn Fn(&Candidate, String) -> Result<Candidate, Failure>,
         selection: Selection<'_>,
         consent: Consent,
     ) -> Result<Self, Failure> {
         let targets = Vec::from_iter(candidates.iter().map(|candidate| &candidate.target));
-        let mut layout = Layout::default();
+        let workloads = match selection.workloads {
+            [] => experiments::telling_workloads(&targets)?,
+            selected => selected.to_vec(),
+        };
+        let mut layout = Layout {
+            level: designs::common_level(&targets, &workloads).map(|level| level.to_string()),
+            ..Layout::default()
+        };
+        if let Some(level) = &layout.level {
+            for candidate in &mut *candidates {
+                *candidate = amend(candidate, format!("--consistency={level}"))?;
+            }
+        }
+        let targets = Vec::from_iter(candidates.iter().map(|candidate| &candidate.target));
         for (position, name) in designs::names(&targets).into_iter().enumerate() {
             let reference = (position > 0).then_some(0);
             layout.designs.push(candidates[position].design(name, reference));
         }
-        let workloads = match selection.workloads {
-            [] => vec![experiments::default_workload(&targets)?],
-            selected => selected.to_vec(),
-        };
         let faults = match selection.faults {
             [] => experiments::default_faults(&targets)?,
             selected => selected.to_vec(),
         };
         let all = Vec::from_iter(0..candidates.len());
         for workload in &workloads {
-            designs::refuse_unequal_levels(&targets, workload)?;
             for fault in faults.iter().map(Some).chain([None]) {
                 experiments::add(&mut layout, workload, fault, None, &all);
             }
@@ -89,6 +99,12 @@ impl ComparisonPlan {
                 experiments::check(&config, &layout.designs[design], targets[design], consent)?;
             }
             configs.push(config);
+        }
+        layout.untested = targets.iter().flat_map(|target| target.store.guarantees()).collect();
+        for workload in targets.iter().flat_map(|target| &target.store.workloads) {
+            if layout.experiments.iter().any(|experiment| experiment.workload == workload.name) {
+                layout.untested.retain(|guarantee| !workload.guarantees.contains(guarantee));
+            }
         }
         let plans = targets.iter().map(|target| target.test.plan.clone()).collect();
         Ok(Self { layout, plans, configs })

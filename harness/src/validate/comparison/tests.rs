@@ -11,7 +11,7 @@ use crate::validate::trial::Outcome;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Makes a design as the command line does. It understands `--set` and `--guarantee`.
+/// Makes a design as the command line does. It understands `--set`, `--consistency` and `--guarantee`.
 fn candidate(system: &str, nodes: u8, flags: &[String]) -> Result<Candidate, Failure> {
     let mut base = Plan { cluster: plan::embedded_lab(nodes), ..Plan::new(system, 1) };
     base.faults.faults = deposed_core::FaultPlan::none().faults;
@@ -20,6 +20,9 @@ fn candidate(system: &str, nodes: u8, flags: &[String]) -> Result<Candidate, Fai
         base.system.set.insert(name.into(), value.into());
     }
     let mut test = plan::validate(base.clone(), &Registry::builtin(), Consent::default())?;
+    let flags = &Vec::from_iter(
+        flags.iter().map(|flag| flag.replace("--consistency", "--guarantee=consistency")),
+    )[..];
     for demand in flags.iter().filter_map(|flag| flag.strip_prefix("--guarantee=")) {
         test.plan.system.guarantees.apply(demand).unwrap();
         base.system.guarantee_overrides.push(demand.into());
@@ -34,8 +37,17 @@ fn of_designs(designs: &[(&str, u8, &str)], workload: &str) -> Result<Comparison
     };
     let workloads = Vec::from_iter(workload.split_whitespace().map(String::from));
     let selection = Selection { workloads: &workloads, faults: &[] };
+    let amend = |design: &Candidate, flag| {
+        let plan = &design.target.test.plan;
+        candidate(
+            &plan.system.name,
+            plan.cluster.nodes.len() as u8,
+            &[&design.arguments[..], &[flag]].concat(),
+        )
+    };
     ComparisonPlan::of_designs(
-        &Vec::from_iter(designs.iter().map(make)),
+        &mut Vec::from_iter(designs.iter().map(make)),
+        &amend,
         selection,
         Consent::default(),
     )
@@ -65,10 +77,15 @@ fn designs_are_named_by_what_differs_and_play_the_same_experiments() {
 }
 
 #[test]
-fn designs_are_not_held_to_different_levels() {
-    let designs = [("postgres", 1, ""), ("postgres", 1, "--set=isolation=read-committed")];
-    let refusal = of_designs(&designs, "list-append").err().unwrap().to_string();
-    assert!(refusal.contains("--consistency"), "{refusal}");
+fn designs_with_different_levels_run_transactions_and_are_held_to_the_stronger() {
+    use deposed_checkers::{Consistency, Guarantee};
+
+    let designs = [("postgres", 1, "--set=isolation=read-committed"), ("postgres", 1, "")];
+    let comparison = of_designs(&designs, "").unwrap();
+    assert_eq!(comparison.layout.experiments[0].workload, "list-append");
+    assert_eq!(comparison.plans[0].system.guarantees.level(), Consistency::Serializable);
+    assert!(!comparison.layout.untested.contains(&Guarantee::Isolation));
+    assert!(of_designs(&designs, "set").unwrap().layout.untested.contains(&Guarantee::Isolation));
 }
 
 #[test]

@@ -54,6 +54,7 @@ pub(super) fn protections(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Protec
             faults: section.faults.clone(),
             after: section.after.clone(),
             note: section.note.clone(),
+            ..Protection::default()
         });
     }
     protections
