@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::config::TrialConfig;
 pub(crate) use self::played::Played;
-pub(crate) use self::reducer::{Attempt, Origin, Reduction};
+pub(crate) use self::reducer::{Attempt, Origin, Reduction, Unshared};
 pub(crate) use self::trial::ShrinkTrial;
 use self::trial::Trials;
 use crate::Failure;
@@ -110,6 +110,7 @@ pub(crate) fn shrink(
     let run = &RunSummary::of(&results);
     let config = &config_of(&plan, run);
     let origin = Origin {
+        unshared: Unshared::default(),
         config,
         violation: violation.expect("it was selected from these"),
         played: config.faults.scenario.as_ref().map(|scenario| Played { scenario, run }),

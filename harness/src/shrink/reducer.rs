@@ -4,6 +4,7 @@
 //! and stops at the first that is missing, which is then the next trial to run. So it has no state,
 //! and `deposed shrink` and the workers of `deposed validate` can drive it alike.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_analysis::{FindingRecord, HitRate};
@@ -29,10 +30,36 @@ pub(crate) struct Origin<'a> {
     pub(crate) config: &'a TrialConfig,
     pub(crate) violation: &'a FindingRecord,
     pub(crate) played: Option<Played<'a>>,
+    /// The names of the faults and of the settings without which other runs have shown it.
+    pub(crate) unshared: Unshared,
     /// The sizes of cluster that can be tried.
     pub(crate) sizes: Vec<usize>,
     /// The number of runs that measure a rate.
     pub(crate) repeats: usize,
+}
+
+/// Parts of a configuration that a finding probably does not need.
+#[derive(Default)]
+pub(crate) struct Unshared {
+    pub(crate) faults: BTreeSet<String>,
+    pub(crate) settings: BTreeSet<String>,
+}
+
+impl Unshared {
+    /// Returns a configuration without them, if it has any.
+    fn take_from(&self, config: &TrialConfig) -> Option<TrialConfig> {
+        let mut scenario = config.faults.scenario.clone()?;
+        for experiment in &mut scenario.experiments {
+            let is_kept =
+                |step: &Step| step.fault().is_none_or(|fault| !self.faults.contains(&fault.kind));
+            let kept = Vec::from_iter(experiment.steps().map(is_kept));
+            *experiment = experiment.keeping(|position| kept[position]);
+        }
+        let mut rest = config.with_scenario(scenario);
+        rest.settings.retain(|name, _| !self.settings.contains(name));
+        (rest.injections() < config.injections() || rest.settings != config.settings)
+            .then_some(rest)
+    }
 }
 
 /// A trial that has ended.
@@ -180,7 +207,8 @@ impl<'a> Procedure<'a> {
     /// The answers that matter most come first, because the time may run out at any step.
     fn simplify_all(&mut self) -> Progress<()> {
         let cuts = self.cuts;
-        let has_recurred = self.try_cuts(cuts.iter().take(1))?;
+        let shared = cuts.first().and_then(|cut| self.origin.unshared.take_from(cut));
+        let has_recurred = self.try_cuts(shared.iter().chain(cuts.first()))?;
         if self.origin.violation.signature.anomaly != AnomalyKind::CannotRestart.as_str() {
             self.try_without_faults()?;
         }
@@ -414,7 +442,14 @@ mod tests {
                 FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
             let violation =
                 &FindingRecord { first_ms: Some(time_ms), observed_ms: Some(time_ms), ..violation };
-            let origin = Origin { config, violation, played, sizes: Vec::new(), repeats: 3 };
+            let origin = Origin {
+                config,
+                violation,
+                unshared: Unshared::default(),
+                played,
+                sizes: Vec::new(),
+                repeats: 3,
+            };
             let Reduction { next, confirmation, .. } = origin.reduce(&[]);
             assert_eq!(next, confirmation);
             let first = next.unwrap();
@@ -436,7 +471,14 @@ mod tests {
     ) -> Option<TrialConfig> {
         let violation = FindingRecord::new(Signature::new("toy", "crash"), Severity::Violation);
         let violation = &FindingRecord { workload: Some("set".into()), ..violation };
-        let origin = Origin { config, violation, played: None, sizes: vec![3, 1], repeats: 3 };
+        let origin = Origin {
+            config,
+            violation,
+            unshared: Unshared::default(),
+            played: None,
+            sizes: vec![3, 1],
+            repeats: 3,
+        };
         let mut done: Vec<(TrialConfig, bool)> = Vec::new();
         loop {
             let attempts = done.iter().map(|(config, hit)| Attempt { config, hit: Some(*hit) });

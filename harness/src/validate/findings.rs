@@ -5,7 +5,7 @@
 //! also grants a lock twice under a partition, that must not disappear in the first report.
 //!
 //! So a finding is a [symptom](Violation) together with the faults that it needs. Reduction trials show which those
-//! are. Until then, the faults around its first occurrence are its *suspects*.
+//! are. Until then, its *suspects* are the faults around its first occurrence that came before the others too.
 //!
 //! Every violation starts as a finding of its own. They are visited causes first, and each is merged into the first
 //! finding that [explains](FindingGroup::explains) it. That is done afresh after every trial, so a reduction can split
@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use deposed_analysis::validation::{Column, FaultsNeeded, Injected};
 use deposed_analysis::{FindingRecord, Impact, Recurrence, RunSummary, Signature};
+use deposed_core::FaultFamily;
 
 use super::store::Store;
 use super::trial::{FindingKey, Purpose, Record};
@@ -74,6 +75,11 @@ fn causes_in<'a>(record: &'a Record, violation: &FindingRecord) -> Vec<&'a Injec
     run.injections.iter().filter(|injection| injection.precedes(violation)).collect()
 }
 
+/// The faults of a family have much the same effect, but each admin operation has its own.
+fn are_alike(one: &Injected, other: &Injected) -> bool {
+    one.family == other.family && (one.family != FaultFamily::Operation || one.fault == other.fault)
+}
+
 fn recurrence_in(record: &Record, violation: &FindingRecord) -> Recurrence {
     Recurrence::of(&violation.signature, record.checked_run().expect("it has a violation"))
 }
@@ -121,8 +127,8 @@ impl FindingGroup<'_> {
 
     /// Returns whether two have the same symptom, and their faults do not tell them apart.
     ///
-    /// A stale read after a pause and one after a partition are one finding, until either is reduced. One without any
-    /// fault is another from the start.
+    /// A stale read after a pause and one after a partition and a pause are one finding, until either is reduced. One
+    /// that shares no fault with them is another from the start.
     fn is_indistinguishable_from(&self, other: &Self) -> bool {
         if !self.symptom.is_like(other.symptom) {
             return false;
@@ -132,9 +138,7 @@ impl FindingGroup<'_> {
         if self.reduced.is_some() || other.reduced.is_some() {
             return own == others;
         }
-        let is_same_anomaly = self.main.signature.anomaly == other.main.signature.anomaly;
-        let both_had_faults = !own.is_empty() && !others.is_empty();
-        own == others || !own.is_disjoint(&others) || is_same_anomaly && both_had_faults
+        own == others || !own.is_disjoint(&others)
     }
 
     /// Returns whether the other's symptom may follow from this one, in a trial in which this one can occur.
@@ -285,12 +289,29 @@ impl<'a> FindingGroup<'a> {
         self.first.workload_of(self.main)
     }
 
-    /// The injections that it needs or, until that is known, those around its first occurrence.
+    /// The injections that it needs or, until that is known, those that its occurrences share.
     pub(super) fn suspect_injections(&self) -> Vec<&'a Injected> {
         if self.reduced.is_some() {
             return self.causes.clone();
         }
-        self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default()
+        self.suspects_shared_with(self.later_occurrences())
+    }
+
+    /// The injections around its first occurrence that also preceded some others. One that shares none is passed over.
+    pub(super) fn suspects_shared_with<'r>(
+        &self,
+        others: impl Iterator<Item = (&'r Record, &'r FindingRecord)>,
+    ) -> Vec<&'a Injected> {
+        let mut suspects =
+            self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default();
+        for (record, violation) in others {
+            let causes = causes_in(record, violation);
+            let is_shared = |own: &&Injected| causes.iter().any(|other| are_alike(own, other));
+            if suspects.iter().any(is_shared) {
+                suspects.retain(is_shared);
+            }
+        }
+        suspects
     }
 
     /// The families of the suspect injections.

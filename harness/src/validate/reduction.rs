@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use deposed_analysis::validation::Injected;
+
 use super::findings::FindingGroup;
 use super::store::Store;
 use super::trial::{End, Purpose, Record, Trial};
-use crate::shrink::{Attempt, Origin, Reduction};
+use crate::shrink::{Attempt, Origin, Reduction, Unshared};
 
 /// The runs that measure the rate of a finding.
 pub(super) const REPEATS: usize = 3;
@@ -47,10 +49,22 @@ pub(super) fn investigate<'a>(
     sizes.sort_unstable();
     let is_idle = own.iter().all(|record| record.outcome.is_some());
     let seen_with_defaults = sightings_with_defaults(finding);
+    // What is seen once the reduction has begun must not change its first step.
+    let first_step = own.first().and_then(|record| record.outcome.as_ref());
+    let began = first_step.map_or(Duration::MAX, |step| step.ended_after.saturating_sub(step.took));
+    let mut earlier =
+        Vec::from_iter(records.iter().take_while(|record| record.trial.purpose != purpose));
+    earlier.retain(|record| record.outcome.as_ref().is_some_and(|end| end.ended_after <= began));
     let from = |occurrence: &'a Record, violation| {
         let config = &occurrence.trial.config;
         let played = occurrence.played();
-        let origin = Origin { config, violation, played, sizes: sizes.clone(), repeats: REPEATS };
+        let unshared = if occurrence.number == first.number {
+            unshared(finding, &earlier)
+        } else {
+            Unshared::default()
+        };
+        let origin =
+            Origin { unshared, config, violation, played, sizes: sizes.clone(), repeats: REPEATS };
         let mut reduction = origin.reduce(&attempts);
         // A rare finding may be reduced under other settings, although the search has seen it without them.
         reduction.with_defaults.hits += seen_with_defaults;
@@ -83,6 +97,22 @@ pub(super) fn investigate<'a>(
         }
     }
     known
+}
+
+/// Returns what the first occurrence of a finding had, and another among some trials lacked.
+fn unshared(finding: &FindingGroup<'_>, records: &[&Record]) -> Unshared {
+    let sightings =
+        records.iter().filter_map(|&record| Some((record, finding.violation_in(record)?)));
+    let names = |suspects: Vec<&Injected>| {
+        BTreeSet::from_iter(suspects.iter().map(|one| one.fault.clone()))
+    };
+    let all = names(finding.suspects_shared_with(std::iter::empty()));
+    let shared = names(finding.suspects_shared_with(sightings.clone()));
+    let mut settings = finding.first.trial.config.settings.clone();
+    settings.retain(|name, value| {
+        sightings.clone().any(|(record, _)| record.trial.config.settings.get(name) != Some(value))
+    });
+    Unshared { faults: &all - &shared, settings: settings.into_keys().collect() }
 }
 
 /// Counts the trials of the search that showed a finding without any change of settings.

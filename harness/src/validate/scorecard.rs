@@ -101,9 +101,15 @@ impl Validation<'_> {
         let Investigation { simplest: record, reduction, .. } = investigation;
         let (_, rounds) = record.round();
         let played = steps_that_show(finding, record).unwrap_or_default();
+        let suspects = finding.suspects_shared_with(finding.later_occurrences());
+        let names_all = record.number != finding.first.number
+            || suspects.iter().all(|suspect| self.store.is_bulk_load(&suspect.fault));
+        let is_suspect =
+            |name: &str| names_all || suspects.iter().any(|suspect| suspect.fault == name);
         // A bulk load is no fault.
-        let family =
-            |name: &str| (!self.store.is_bulk_load(name)).then(|| self.store.family_of(name));
+        let family = |name: &str| {
+            (is_suspect(name) && !self.store.is_bulk_load(name)).then(|| self.store.family_of(name))
+        };
         let faults = distinct(played.faults().filter(|spec| family(&spec.kind).is_some()));
         // Causes were added before their consequences.
         let symptoms =
@@ -126,8 +132,12 @@ impl Validation<'_> {
             occurrence: record
                 .outcome
                 .iter()
-                .map(|outcome| example(finding.main, &outcome.run))
+                .map(|outcome| {
+                    example(finding.violation_in(record).unwrap_or(finding.main), &outcome.run)
+                })
                 .collect(),
+            sightings: 1 + distinct(finding.later_occurrences().map(|(record, _)| &record.number))
+                .len(),
             first_trial: finding.key().trial,
             position_in_trial: finding.key().position,
             found_after_seconds: found_after.unwrap_or_default().as_secs(),
@@ -372,13 +382,13 @@ fn steps_that_show(finding: &FindingGroup<'_>, record: &Record) -> Option<Scenar
     played.within(played.experiments_around(violation, 0), Some(violation))
 }
 
-/// Returns the title of a run that shows a finding. It names only the run's worst anomaly, which may be another.
+/// Describes a finding in one run. The run's title has the figures, but only of its worst anomaly.
 fn example(found: &FindingRecord, run: &RunSummary) -> String {
     let anomaly = &found.signature.anomaly;
-    if run.findings.first().is_none_or(|worst| worst.signature.anomaly == *anomaly) {
+    if run.findings.first().is_none_or(|worst| worst.signature == found.signature) {
         return run.title.clone();
     }
-    format!("{anomaly}, beside this in the same trial: {}", run.title)
+    format!("{} of {anomaly}", deposed_report::counted(found.count, "case"))
 }
 
 /// Returns each item once, in the order of first appearance.

@@ -1015,6 +1015,38 @@ fn symptoms_that_were_only_seen_together_are_one_finding() {
 }
 
 #[test]
+fn an_entry_and_its_reduction_begin_with_the_faults_that_all_sightings_share() {
+    let follows_another = |run: &RunSummary, own: &Injected| {
+        run.applied().any(|other| {
+            other.place.experiment == own.place.experiment
+                && other.begin_ms < own.begin_ms
+                && other.family != own.family
+        })
+    };
+    let mut first = Record { number: 1, ..any_walk() };
+    let run = first.checked_run().unwrap();
+    let cause = run
+        .applied()
+        .find(|own| own.effect == Effect::Proven && follows_another(run, own))
+        .unwrap()
+        .clone();
+    violate(first.outcome.as_mut().unwrap(), "stale-read", |injection| *injection == cause);
+    let mut second = Record { number: 2, ..first.clone() };
+    second.outcome.as_mut().unwrap().run.injections = vec![cause.clone()];
+    let records = &[first, second];
+
+    let is_shared =
+        |fault: &deposed_core::FaultSpec| TOY_STORE.family_of(&fault.kind) == cause.family;
+    let [entry] = &scorecard(records).findings[..] else { panic!("expected one finding") };
+    assert!(
+        entry.sightings == 2 && !entry.faults.is_empty() && entry.faults.iter().all(is_shared),
+        "{entry:?}"
+    );
+    let next = investigate(&findings_of(records)[0], records, &TOY_STORE).next.unwrap();
+    assert!(next.config.faults.scenario.unwrap().faults().all(is_shared));
+}
+
+#[test]
 fn one_symptom_under_unrelated_faults_is_two_findings() {
     for_each_seed(|seed| {
         let families = [FaultFamily::Pause, FaultFamily::Clock];

@@ -93,8 +93,11 @@ pub struct ScorecardFinding {
     pub takes: FaultsNeeded,
     /// The names of all anomalies that were counted for it, the worst first.
     pub symptoms: Vec<String>,
-    /// The title of the report of its simplest trial, which has the figures.
+    /// Its figures in its simplest trial.
     pub occurrence: String,
+    /// The number of trials that showed it, other than those of reductions.
+    #[serde(default)]
+    pub sightings: usize,
     /// The number of the trial that first showed it.
     pub first_trial: usize,
     /// Its position among the violations of that trial.

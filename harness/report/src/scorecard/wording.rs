@@ -256,10 +256,14 @@ impl ScorecardFinding {
 
     /// Says how often the finding recurred.
     pub(crate) fn rate_phrase(&self) -> String {
-        match (self.repeats.hits, self.repeats.runs) {
+        let repeats = match (self.repeats.hits, self.repeats.runs) {
             (_, 0) => "not tried again".into(),
             (0, runs) => format!("did not recur in {}", counted(runs.into(), "run")),
             _ => format!("recurred in {}", self.repeats),
+        };
+        match self.sightings {
+            0 => repeats,
+            trials => format!("seen in {}; on its own, {repeats}", counted(trials as u64, "trial")),
         }
     }
 }
