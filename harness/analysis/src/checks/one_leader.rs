@@ -2,7 +2,8 @@
 //!
 //! If one node acknowledged a write in some epoch, and a write that began later was acknowledged by
 //! another node in the same or an earlier epoch, then the second node led when it should not have.
-//! Appends and fenced writes are left to the fencing checker, which also considers their reads.
+//! Appends and fenced writes whose results name the server are left to the fencing checker, which also
+//! considers their reads. A client in Rust may name it only beside the result.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use deposed_checkers::{
     Analysis, Anomaly, AnomalyKind, Budget, Checker, DualLeaderWindow, Guarantee, Occurrences,
 };
 use deposed_core::Function;
+use deposed_history::fencing::Served;
 use deposed_history::{History, Position, Server, groups, leadership};
 
 use crate::leadership::{AcknowledgedWrite, acknowledged_writes};
@@ -83,8 +85,11 @@ fn comparable_writes(history: &History) -> BTreeMap<Option<String>, Vec<Write<'_
     let mut objects: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for write in acknowledged_writes(history) {
         let function = Function::of(history, &write.call);
+        let result = history.op(write.call.last_event()).pair();
+        let is_left_to_fencing = matches!(function, Some(Function::Append | Function::FencedWrite))
+            && result.is_some_and(|(_, result)| Served::parse(result).is_some());
         if let Some(epoch) = write.primary.and_then(|primary| primary.epoch)
-            && !matches!(function, Some(Function::Append | Function::FencedWrite))
+            && !is_left_to_fencing
             && (history.op(write.call.invocation()).is_keyed() || is_unsharded)
         {
             objects.entry(write.key(history)).or_default().push(Write { write, epoch });
