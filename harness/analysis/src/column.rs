@@ -77,7 +77,7 @@ impl Column {
             | Guarantee::LeaseExpiry
             | Guarantee::Fencing
             | Guarantee::ZombieFencing => !matches!(self, Self::CrashPoints),
-            // Amid a storm's own restarts, an exit is excused and the store is started again.
+            // A storm restarts the store so often that most exits pass for failed starts.
             Guarantee::NoCrash => !matches!(self, Self::Family(FaultFamily::Storm)),
             // It takes a leader that was replaced without being asked.
             Guarantee::OneLeader => is_outage || matches!(self, Self::Family(Clock) | Self::Mixes),

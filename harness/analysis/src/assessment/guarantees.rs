@@ -226,6 +226,7 @@ mod tests {
             ("position:n1 position:n2", "not tested"),
             ("digest:n1 digest:n2", "held"),
             ("digest:n1 digest:n2 position:n3", "not tested"),
+            ("digest:n1 ok-write:n1 digest:n1 digest:n2", "not tested"),
             ("own-read:n1", "not tested"),
             ("own-read:n1 own-read:n2", "held"),
         ] {

@@ -32,6 +32,32 @@ pub(super) fn is_doing_of_fault(death: &Death, excuses: &Excuses) -> bool {
     })
 }
 
+/// Returns whether a process that a storm had restarted exited before it was known to work. It may have given up on
+/// peers that it could not reach. `served` tells whether its node served a client in an interval.
+pub(super) fn is_failed_start_in_storm(
+    death: &Death,
+    all: &[Death],
+    excuses: &Excuses,
+    served: impl Fn(Span) -> bool,
+) -> bool {
+    let storm_of = |death: &Death| {
+        excuses.cause(Symptom::ExitWhileStarting, Some(&death.node), death.at).map(|storm| storm.id)
+    };
+    if !matches!(death.status, Some(ExitStatus::Code(_))) || storm_of(death).is_none() {
+        return false;
+    }
+    let is_earlier = |other: &&Death| {
+        !std::ptr::eq(*other, death)
+            && other.node == death.node
+            && other.at.from_ns <= death.at.to_ns
+    };
+    let previous = all.iter().filter(is_earlier).max_by_key(|other| other.at.to_ns);
+    previous.filter(|&previous| storm_of(previous) == storm_of(death)).is_some_and(|previous| {
+        let lived = Span { from_ns: previous.at.to_ns, to_ns: death.at.from_ns };
+        lived.to_ns - lived.from_ns <= STARTING_NS || !served(lived)
+    })
+}
+
 /// Returns the fault after which the process was starting when it died. `served` tells whether its
 /// node served a client in an interval.
 pub(super) fn restart_of<'a>(

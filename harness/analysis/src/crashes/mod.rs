@@ -116,8 +116,11 @@ impl Crashes {
             shutdown: compile(&plan.system.shutdown_patterns),
         };
         let own = record.deaths.iter().filter(|death| !deaths::is_doing_of_fault(death, excuses));
-        let (excused, deaths): (Vec<_>, Vec<_>) = own
-            .partition(|death| excuses.explain(symptom(death.status, None), &death.node, death.at));
+        let (excused, deaths): (Vec<_>, Vec<_>) = own.partition(|death| {
+            let served = |during| served(history, &death.node, during);
+            excuses.explain(symptom(death.status, None), &death.node, death.at)
+                || deaths::is_failed_start_in_storm(death, &record.deaths, excuses, served)
+        });
         let mut scans = Vec::new();
         for log in &record.logs {
             let on_node = deaths.iter().filter(|death| death.node == log.node);
@@ -190,7 +193,8 @@ struct Judge<'a> {
 impl Judge<'_> {
     fn death(&mut self, death: &Death) {
         let Death { node, service, status, at, seen_ns, .. } = death;
-        let restart = deaths::restart_of(death, self.excuses, |during| self.served(node, during));
+        let restart =
+            deaths::restart_of(death, self.excuses, |during| served(self.history, node, during));
         let started_ns = restart.and_then(|e| e.heal).map_or(i64::MIN, |heal| heal.time as i64);
         let from_ns = at.from_ns.saturating_sub(LAST_WORDS_NS).max(started_ns);
         let during = Span { from_ns, to_ns: *seen_ns };
@@ -217,9 +221,9 @@ impl Judge<'_> {
         self.add(Crash { kind, event: format!("{service} on {node} {ended}"), ..crash }, *at);
     }
 
-    /// Keeps a death under a disk fault if it was no orderly exit, such as one by SIGABRT.
+    /// Keeps a death that a fault excuses, unless a crash report already stands for it.
     fn excused_death(&mut self, Death { node, service, status, at, seen_ns, .. }: &Death) {
-        let Some(status) = status.filter(|status| status.is_program_error()) else { return };
+        let Some(status) = *status else { return };
         let during = Span { from_ns: at.from_ns.saturating_sub(LAST_WORDS_NS), to_ns: *seen_ns };
         let mut scans = self.scans.iter().filter(|scan| scan.log.node == *node);
         if !scans.any(|scan| scan.reports.iter().any(|report| report.written.overlaps(during))) {
@@ -352,13 +356,6 @@ impl Judge<'_> {
         announced
     }
 
-    fn served(&self, node: &str, during: Span) -> bool {
-        let succeeded = self.history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
-        succeeded.map(|call| self.history.op(call.invocation())).any(|op| {
-            op.node() == Some(node) && (during.from_ns..=during.to_ns).contains(&(op.time() as i64))
-        })
-    }
-
     /// Describes the restart that ends an injection, as the end of a clause.
     fn occasion(&self, injection: &Injection) -> String {
         let (verb, version) = match injection.upgrade_step().map(|step| step.build) {
@@ -454,6 +451,13 @@ impl Crash {
             lines: Vec::new(),
         }
     }
+}
+
+fn served(history: &History, node: &str, during: Span) -> bool {
+    let succeeded = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+    succeeded.map(|call| history.op(call.invocation())).any(|op| {
+        op.node() == Some(node) && (during.from_ns..=during.to_ns).contains(&(op.time() as i64))
+    })
 }
 
 /// Tells a memory error from other crashes, by the exit status or the message.

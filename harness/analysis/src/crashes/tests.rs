@@ -280,7 +280,8 @@ fn a_store_is_not_blamed_for_awaiting_an_operator_whom_the_end_of_the_run_kept_a
     let majority = "kill:n1 no-restart:n1 kill:n2 no-restart:n2";
     let cut_off = || crate::Ending::Interrupted { by: "SIGTERM".into() };
     for (script, has_procedure, ending, gaps) in [
-        (majority, true, cut_off(), 0),
+        // n1 failed beside a healthy majority.
+        (majority, true, cut_off(), 1),
         (majority, false, cut_off(), 2),
         (majority, true, crate::Ending::Normal, 2),
         ("kill:n1 no-restart:n1", true, cut_off(), 1),
@@ -293,4 +294,21 @@ fn a_store_is_not_blamed_for_awaiting_an_operator_whom_the_end_of_the_run_kept_a
         let crashes = Crashes::search(&plan, &record, &history(script), |_| Ok(io::empty()));
         assert_eq!(crashes.gaps.len(), gaps, "{script}: {crashes:?}");
     }
+}
+
+#[test]
+fn a_storm_excuses_only_the_exits_of_a_store_that_it_has_restarted_and_shows_those() {
+    let script = &format!("storm:n1 {} heal:n1", "ok:n1 ".repeat(10));
+    Case { script, deaths: &[(5.0, 1)], ..Case::default() }.gives("unexpected-exit");
+    Case { script, deaths: &[(3.0, 137), (20.0, 1)], ..Case::default() }.gives("unexpected-exit");
+    let starting = Case { script, deaths: &[(3.0, 137), (4.0, 1)], ..Case::default() };
+    starting.gives("");
+    assert_eq!(starting.search().excused_examples[0].event, "db on n1 ended with exit code 1");
+}
+
+#[test]
+fn an_excuse_ends_with_its_experiment() {
+    let lines = &[(4.5, "panic: x")];
+    Case { script: "disk-full:n1 heal:n1", lines, ..Case::default() }.gives("");
+    Case { script: "disk-full:n1 heal:n1 experiment:1", lines, ..Case::default() }.gives("gap");
 }

@@ -10,6 +10,7 @@ mod rules;
 mod symptom;
 use deposed_core::Span;
 use deposed_core::plan::Plan;
+use deposed_core::scenario::ExperimentRecord;
 use deposed_history::{Effect, History, Injection, injections};
 
 use crate::record::RunRecord;
@@ -37,7 +38,8 @@ impl Excuses {
     pub fn new(plan: &Plan, record: &RunRecord, history: &History) -> Self {
         let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
-        let rules = Rules { plan, record, history, faults: &faults };
+        let experiments = ExperimentRecord::all(history);
+        let rules = Rules { plan, record, history, faults: &faults, experiments };
         let excuses = faults.iter().map(|fault| rules.excuses_of(fault)).collect();
         let end_ns = history.ops().map(|op| op.time() as i64).max().unwrap_or(0);
         Self { faults, excuses, end_ns }

@@ -3,12 +3,16 @@
 //! A fault *begins*, later its *healing* starts, and it is *healed* once its nodes are ready again.
 //! Its nodes are its *own*. Some faults match several rows.
 //!
+//! A crash or an outage is excused only in the fault's own experiment, unless that lasts until the end. An abort that
+//! comes in time, but in the next experiment, is a `LateCrash`.
+//!
 //! | a fault that | explains | on nodes | from its beginning until |
 //! |---|---|---|---|
 //! | restarts the store | `Kill` | own | healed |
-//! | stops the store, or is a storm that kills it | `Exit` | own | healing |
+//! | stops the store | `Exit` | own | healing |
+//! | is a storm that kills it | `ExitWhileStarting` | own | healing |
 //! | fails a disk | `Abort` | own | 2 s after healed |
-//! | | `Outage` | own | the store's process ends |
+//! | | `Outage`, `Unhealthy` | own | the store's process ends |
 //! | starts the store on damage | `Abort`, `MemoryError` | own | 2 s after healed |
 //! | and the store ran on it | `Damage` | all | healed |
 //! | | `WrongContents` | all | the end |
@@ -31,7 +35,7 @@
 //! is in [`deposed_history::leaderless`].
 
 use deposed_core::plan::Plan;
-use deposed_core::scenario::{Place, Repair};
+use deposed_core::scenario::{ExperimentRecord, Place, Repair};
 use deposed_core::{DamageOutcome, FaultFamily, Span, excessive_clock_offset};
 use deposed_history::disturbance::{Disk, Processes};
 use deposed_history::{Disturbance, Effect, History, Injection, Moment, Outcome};
@@ -67,6 +71,7 @@ pub(super) struct Rules<'a> {
     pub(super) record: &'a RunRecord,
     pub(super) history: &'a History,
     pub(super) faults: &'a [Injection],
+    pub(super) experiments: Vec<ExperimentRecord>,
 }
 
 /// Symptoms, each with the time until which a fault explains it.
@@ -85,7 +90,26 @@ impl Rules<'_> {
                 excuses.push(ExcusedSpan { symptom, node, time: Span { from_ns, to_ns } });
             }
         }
+        let end_ns = self.end_of_experiment(fault);
+        let mut late = Vec::new();
+        for ExcusedSpan { symptom, node, time } in &mut excuses {
+            let is_crash = matches!(symptom, Symptom::Abort | Symptom::MemoryError);
+            if is_crash && end_ns < time.to_ns {
+                let time = Span { from_ns: end_ns, ..*time };
+                late.push(ExcusedSpan { symptom: Symptom::LateCrash, node: node.clone(), time });
+            }
+            if is_crash || *symptom == Symptom::WrongClock {
+                time.to_ns = time.to_ns.min(end_ns);
+            }
+        }
+        excuses.extend(late);
         excuses
+    }
+
+    /// Returns the last moment before the experiment after a fault. The last one includes the final phase.
+    fn end_of_experiment(&self, fault: &Injection) -> i64 {
+        let mut starts = self.experiments.iter().map(|experiment| experiment.began_ns as i64);
+        starts.find(|&start| start > time(fault.healed)).map_or(THE_END, |next| next - 1)
     }
 
     fn on_own_node(&self, fault: &Injection, node: &str) -> Until {
@@ -99,7 +123,15 @@ impl Rules<'_> {
             vec![(Kill, healed), (Abort, noticed), (MemoryError, noticed)]
         } else if disturbance.disk == Disk::Failing {
             // A store may give up on a failing disk, but it does not follow a null pointer on purpose.
-            vec![(Kill, healed), (Abort, noticed), (Outage, self.next_death(fault, node))]
+            let death = self.next_death(fault, node);
+            vec![
+                (Kill, healed),
+                (Abort, noticed),
+                (Outage, death.min(self.end_of_experiment(fault))),
+                (Unhealthy, death),
+            ]
+        } else if disturbance.processes == Processes::KilledRepeatedly {
+            vec![(Kill, healed), (Symptom::ExitWhileStarting, healing)]
         } else if disturbance.restarts_store() {
             vec![(Kill, healed), (Exit, healing)]
         } else {
@@ -180,18 +212,15 @@ impl Rules<'_> {
         (has_helped && was_due).then_some(procedure.begin.time as i64)
     }
 
-    /// Returns whether the run was cut off before the declared procedure, which a fault had made due, was carried out.
+    /// Returns whether the run was cut off before the declared procedure began, which was due when a fault was healed.
     fn still_awaits_operator(&self, fault: &Injection) -> bool {
-        let has_come = |other: &Injection| {
-            other.begin.time >= fault.begin.time
-                && Repair::is_procedure(other)
-                && other.effect() == Effect::Proven
-        };
+        let has_come =
+            |other: &Injection| other.begin.time >= fault.begin.time && Repair::is_procedure(other);
         self.record.ending.is_cut_off()
             && self.plan.system.recover_after.is_some()
             && !self.faults.iter().any(has_come)
             && fault.begin.time >= last_served_ns(self.history, u64::MAX)
-            && may_need_operator(self.plan, self.history, self.faults, u64::MAX)
+            && may_need_operator(self.plan, self.history, self.faults, time(fault.healed) as u64)
     }
 
     fn recovery_ns(&self) -> i64 {

@@ -9,6 +9,8 @@ pub enum Symptom {
     Exit,
     /// A process that is being started exits.
     FailedStart,
+    /// The same, at one of the starts that a node makes by itself, and of which the history has no record.
+    ExitWhileStarting,
     /// A node that needs its peers to serve, and not only to run, does not come up.
     FailedJoin,
     /// A process gives up in any way but a [`MemoryError`](Self::MemoryError): it exits, panics or

@@ -3,12 +3,13 @@
 //! The executor has already waited for the recovery time, with every fault healed. So a shortfall is a
 //! violation the first time, unless a fault, the store's `[recover]` or a starved machine explains it.
 
+use deposed_checkers::Guarantee;
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{
     Attempt, Duty, ExperimentRecord, Place, ReadBackOccasion, ReadBackRecord, Repair, Shortfall,
     last_checkpoint,
 };
-use deposed_core::{DAMAGED, Death, WrongTime, wrong_times};
+use deposed_core::{DAMAGED, Death, Waivers, WrongTime, excessive_clock_offset, wrong_times};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
@@ -176,7 +177,7 @@ impl<'a> Checkpoints<'a> {
         let processor_ns = shortfall.lasted_ns as f64 * self.record.processor_share(during);
         if has_death {
             Some(Doubt::Died)
-        } else if self.is_explained_by_fault(&shortfall.duty, failed, causes) {
+        } else if self.is_explained_by_fault(shortfall, failed, causes) {
             Some(Doubt::Fault)
         } else if failed.has_needed_operator
             && !matches!(shortfall.duty, Duty::Grant { .. } | Duty::Agree)
@@ -190,7 +191,8 @@ impl<'a> Checkpoints<'a> {
             Some(Doubt::Brief)
         } else if shortfall.error.starts_with(DAMAGED) {
             None
-        } else if shortfall.lasted_ns < recovery_ns + largest_clock_error(failed, causes) {
+        } else if shortfall.lasted_ns < recovery_ns + largest_clock_error(self.plan, failed, causes)
+        {
             Some(Doubt::WrongClock)
         } else if processor_ns < recovery_ns as f64 {
             Some(Doubt::BusyMachine)
@@ -205,7 +207,7 @@ impl<'a> Checkpoints<'a> {
     /// passed a checkpoint in spite of that node, it explains only its own shortfalls.
     fn is_explained_by_fault(
         &self,
-        duty: &Duty,
+        shortfall: &Shortfall,
         failed: &FailedAttempt<'_>,
         causes: &Causes,
     ) -> bool {
@@ -215,9 +217,21 @@ impl<'a> Checkpoints<'a> {
         let is_excused = |node: &str| excuses.explain(Symptom::Outage, node, during);
         let nodes = &self.plan.cluster.nodes;
         let excused = nodes.iter().filter(|node| is_excused(&node.name)).count();
-        excuses.cause(Symptom::WrongClock, None, during).is_some()
+        // After a loss, consumers wait at offsets that their partitions no longer reach.
+        if matches!(shortfall.duty, Duty::Deliver { .. })
+            && Waivers::new(&self.plan.system.guarantees, self.history)
+                .at(during.from)
+                .contains(Guarantee::Durability)
+        {
+            return true;
+        }
+        // A wrong clock explains an outage only for as long as it lasts itself.
+        let lasted_until = (during.from + shortfall.lasted_ns).min(during.to);
+        excuses
+            .cause(Symptom::WrongClock, None, Interval { from: lasted_until, ..during })
+            .is_some()
             || excuses.causes(Symptom::Outage, None, during).any(is_recent)
-            || duty.node().is_some_and(is_excused)
+            || shortfall.duty.node().is_some_and(is_excused)
             || 2 * excused >= nodes.len()
     }
 
@@ -237,10 +251,16 @@ impl<'a> Checkpoints<'a> {
 }
 
 /// Returns the nanoseconds by which a clock was wrong in the experiment. A deadline that it gave is as far off.
-fn largest_clock_error(failed: &FailedAttempt<'_>, causes: &Causes) -> u64 {
-    let own = Vec::from_iter(
-        causes.faults.iter().filter(|fault| is_in(fault, failed.experiment)).cloned(),
-    );
+/// An earlier clock beyond its bounds counts until such deadlines have passed.
+fn largest_clock_error(plan: &Plan, failed: &FailedAttempt<'_>, causes: &Causes) -> u64 {
+    let began_ns = time_of(failed.attempt).from;
+    let has_open_deadlines = |fault: &Injection| {
+        let offset_ns = excessive_clock_offset(fault, &causes.faults, &plan.system.guarantees);
+        let since_ns = Interval::of_fault(fault).distance(began_ns);
+        fault.begin.time < began_ns && offset_ns.is_some_and(|ns| since_ns < ns.unsigned_abs())
+    };
+    let matters = |fault: &&Injection| is_in(fault, failed.experiment) || has_open_deadlines(fault);
+    let own = Vec::from_iter(causes.faults.iter().filter(matters).cloned());
     let errors = wrong_times(&own, failed.attempt.ended_ns).into_values().flatten();
     errors.map(WrongTime::error_ns).max().unwrap_or(0)
 }
@@ -248,7 +268,10 @@ fn largest_clock_error(failed: &FailedAttempt<'_>, causes: &Causes) -> u64 {
 /// Returns whether the store took writes, and fell short only in reads or in single kinds of operation.
 fn has_only_reads_failing(attempt: &Attempt) -> bool {
     attempt.shortfalls.iter().all(|shortfall| {
-        matches!(shortfall.duty, Duty::Read { .. } | Duty::ReadBack { .. } | Duty::Perform { .. })
+        matches!(
+            shortfall.duty,
+            Duty::Read { .. } | Duty::ReadBack { .. } | Duty::Perform { .. } | Duty::Deliver { .. }
+        )
     })
 }
 

@@ -180,10 +180,9 @@ fn a_store_that_reports_damage_cannot_plead_a_busy_machine() {
 /// Returns a history that has a fault, and then a checkpoint whose first attempt has one shortfall.
 fn failed_checkpoint(script: &str, shortfall: Shortfall, repair: Repair) -> History {
     let checked = |attempt| ExperimentEvent::Checked { part: ExperimentPart::Checkpoint, attempt };
-    let began = ExperimentEvent::Began { experiment: 0, name: String::new() };
     ending_with(
-        script,
-        [began, checked(attempt(None, &[shortfall])), checked(attempt(Some(repair), &[]))],
+        &format!("experiment:0 {script}"),
+        [checked(attempt(None, &[shortfall])), checked(attempt(Some(repair), &[]))],
     )
 }
 
@@ -315,4 +314,20 @@ fn the_end_of_a_budget_does_not_take_back_a_failed_checkpoint() {
     let run = Run { plan: &three_nodes(), record, history, crashes: &NO_CRASHES, checks: &[] };
     let open = Assessment::new(run).unjudged().into_iter().map(|gap| gap.guarantee);
     assert_eq!(Vec::from_iter(open), [Some(Guarantee::Recovery)]);
+}
+
+#[test]
+fn a_wrong_clock_excuses_no_outage_that_lasts_longer_or_comes_in_a_later_experiment() {
+    for (later, seconds, is_excused) in [("", 2, true), ("", 60, false), ("experiment:1", 2, false)]
+    {
+        let stuck = Shortfall {
+            lasted_ns: seconds * SECOND,
+            ..lasting(Duty::Read { node: None }, "refused")
+        };
+        let checked = ExperimentEvent::CheckedLast { attempt: attempt(None, &[stuck]) };
+        let history = ending_with(&format!("drift-2%:n1 heal:n1 {later}"), [checked]);
+        let recovery = Recovery::new(&three_nodes(), &record(0.5), &history);
+        let doubt = recovery.results[0].failure().unwrap().doubt;
+        assert_eq!(doubt == Some(Doubt::Fault), is_excused, "{later} {seconds}");
+    }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
+use deposed_core::scenario::ExperimentEvent;
 use deposed_history::disturbance::{Clock, Disk, Links, Processes};
 use deposed_history::{
     Build, Disturbance, Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader,
@@ -32,6 +33,9 @@ pub(crate) fn history(script: &str) -> History {
             "drift-2%" => Some(Clock::DriftPpm(20_000).into()),
             "slow-disk" => Some(Disk::Slow.into()),
             "kill" | "stop" => Some(Processes::Stopped.into()),
+            "storm" => {
+                Some(Disturbance { links: Links::Stormy, ..Processes::KilledRepeatedly.into() })
+            }
             "power-off" => Some(Disk::LosesUnsynced.into()),
             "remove-member" => Some(Disturbance { is_removed: true, ..Processes::Stopped.into() }),
             "upgrade" | "roll-back" => Some(Processes::Upgraded.into()),
@@ -109,6 +113,10 @@ pub(crate) fn history(script: &str) -> History {
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
             "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),
+            "experiment" => {
+                let experiment = node.parse().unwrap();
+                ops.push(ExperimentEvent::Began { experiment, name: String::new() }.to_op());
+            }
             "own-read" => {
                 let server = deposed_history::Server { node, epoch: None, leader: false };
                 let [invoke, ok] = client(OpType::Ok, "");

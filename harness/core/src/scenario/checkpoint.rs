@@ -42,10 +42,20 @@ pub enum Duty {
     },
     /// No write fails for a second, in a store in which none failed without a fault.
     WriteSteadily,
+    /// The group of a stream's consumers gets a record, as it did before.
+    Deliver {
+        /// Its workload, if the run has several.
+        workload: Option<String>,
+    },
     /// A lock that nobody holds any more is granted.
     Grant {
         /// The lock's key.
         lock: String,
+    },
+    /// A replica that has given its position does so again.
+    GivePosition {
+        /// The replica.
+        node: String,
     },
     /// A replica reaches the position that another had.
     CatchUp {
@@ -67,17 +77,30 @@ impl Duty {
     /// Returns the one node that owes it, if it is not the whole store.
     pub fn node(&self) -> Option<&str> {
         match self {
-            Self::Run { node } | Self::Ready { node } | Self::CatchUp { node } => Some(node),
+            Self::Run { node }
+            | Self::Ready { node }
+            | Self::GivePosition { node }
+            | Self::CatchUp { node } => Some(node),
             Self::Read { node } | Self::Write { node, .. } | Self::ReadBack { node, .. } => {
                 node.as_deref()
             }
-            Self::Perform { .. } | Self::WriteSteadily | Self::Grant { .. } | Self::Agree => None,
+            Self::Perform { .. }
+            | Self::Deliver { .. }
+            | Self::WriteSteadily
+            | Self::Grant { .. }
+            | Self::Agree => None,
         }
     }
 
     /// Returns whether a store that fails only this duty still serves in part.
     pub const fn is_partial(&self) -> bool {
-        matches!(self, Self::Perform { .. } | Self::WriteSteadily)
+        matches!(
+            self,
+            Self::Perform { .. }
+                | Self::Deliver { .. }
+                | Self::WriteSteadily
+                | Self::GivePosition { .. }
+        )
     }
 }
 
@@ -104,8 +127,13 @@ impl fmt::Display for Duty {
                 write!(f, "every {function} of the {workload} workload failed")
             }
             Self::Perform { function, .. } => write!(f, "every {function} failed"),
+            Self::Deliver { workload: Some(workload) } => {
+                write!(f, "the consumers of the {workload} workload got no record")
+            }
+            Self::Deliver { .. } => write!(f, "the consumers got no record"),
             Self::WriteSteadily => write!(f, "some writes kept failing"),
             Self::Grant { lock } => write!(f, "the expired lock {lock} was not granted again"),
+            Self::GivePosition { node } => write!(f, "{node} no longer gave its position"),
             Self::CatchUp { node } => write!(f, "{node} did not catch up"),
             Self::Agree => write!(f, "the nodes gave different answers to one read"),
         }

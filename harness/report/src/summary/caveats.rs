@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Caveat, FailedInjections};
+use deposed_analysis::{Caveat, Doubt, FailedInjections};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::Repair;
 use deposed_history::Injection;
@@ -12,7 +12,7 @@ use crate::text::{self, counted};
 
 impl Report<'_> {
     /// Returns sentences on the injections that failed, on stops that were not graceful, on
-    /// partitions that may have leaked, and on crashes that a fault excuses.
+    /// partitions that may have leaked, and on crashes and outages that a fault excuses.
     pub(crate) fn fault_caveats(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         for FailedInjections { first, count, of } in self.failed_injections() {
@@ -51,6 +51,11 @@ impl Report<'_> {
                 text::list(&nodes),
                 counted(isolated.values().sum(), "write")
             ));
+        }
+        for result in &self.recovery.results {
+            if result.failure().is_some_and(|failure| failure.doubt == Some(Doubt::Fault)) {
+                sentences.push(format!("After a fault that excuses it, {result}."));
+            }
         }
         for crash in &self.run.crashes.excused_examples {
             let quote =

@@ -82,6 +82,8 @@ pub(super) struct Experience {
     last_server: BTreeMap<Access, Arc<str>>,
     /// The workloads that have had a write acknowledged, at any time, each with the keys of those writes.
     pub(super) writers: BTreeMap<WorkloadName, BTreeSet<String>>,
+    /// The workloads whose consumers have got a record, at any time.
+    pub(super) consumers: BTreeSet<WorkloadName>,
     /// The latest reads that succeeded, and those as of the last strike.
     pub(super) latest_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
     pub(super) old_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
@@ -110,6 +112,9 @@ impl Experience {
         if is_typical && access != Some(Access::Read) {
             let function = (workload.clone(), call.request.f.to_string());
             self.by_function.entry(function).or_default().count(is_served, !self.was_disturbed);
+        }
+        if call.has_delivered() {
+            self.consumers.insert(workload.clone());
         }
         let Some(access) = access else { return };
         if answer == Answer::Progress && access == Access::Write {

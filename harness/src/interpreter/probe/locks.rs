@@ -150,19 +150,13 @@ struct Wanted {
 }
 
 impl LockProbe {
-    pub(super) fn new(
-        grants: &Grants,
-        seats: &[&Seat],
-        grace_ns: u64,
-        recovery_ns: u64,
-        now: u64,
-    ) -> Self {
+    pub(super) fn new(grants: &Grants, seats: &[&Seat], grace_ns: u64, now: u64) -> Self {
         let mut open = Vec::new();
         for (key, grant) in
             grants.by_key.iter().filter(|(_, grant)| grant.has_met_fault && grant.has_expired(now))
         {
             let lease_ns = grant.lease_ns.unwrap_or_default();
-            if lease_ns < recovery_ns && seats.iter().any(|seat| seat.workload == grant.workload) {
+            if seats.iter().any(|seat| seat.workload == grant.workload) {
                 open.push(Wanted {
                     key: key.clone(),
                     grant: grant.clone(),

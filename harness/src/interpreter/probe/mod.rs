@@ -23,7 +23,7 @@ use deposed_core::generator::nanos;
 use deposed_core::{
     ChaCha8Rng, Context, Generator, Invocation, LoadOrder, ProbeReport, ServiceProbe, Thread,
 };
-use deposed_history::{Op, OpType};
+use deposed_history::{Op, OpType, Value};
 
 use self::experience::Experience;
 use self::locks::{Grants, LockProbe};
@@ -99,6 +99,23 @@ impl Call<'_> {
         self.completion.kind == OpType::Info
             || self.completion.kind == OpType::Fail && took >= REFUSAL_MAX_NS
     }
+
+    /// Returns whether it has polled a record from a stream.
+    fn has_delivered(&self) -> bool {
+        let is_filled =
+            |(_, records): &(Value, Value)| records.as_list().is_some_and(|all| !all.is_empty());
+        polls(&self.completion.value).any(
+            |polled| matches!(polled, Value::Map(partitions) if partitions.iter().any(is_filled)),
+        )
+    }
+}
+
+/// Returns the argument or the result of each poll among the steps of an operation on a stream.
+fn polls(steps: &Value) -> impl Iterator<Item = &Value> {
+    steps.as_list().unwrap_or_default().iter().filter_map(|step| match step.as_list()? {
+        [name, polled, ..] if name.as_str() == Some("poll") => Some(polled),
+        _ => None,
+    })
 }
 
 /// The limits of a run that its probes apply.
@@ -250,13 +267,7 @@ impl Prober {
             ServiceProbe::Service { lock_grace } => Probe::Service {
                 reads: ReadProbe::of_old_keys(&self.experience, &working),
                 writes: WriteProbe::new(&self.experience, &working, now),
-                locks: LockProbe::new(
-                    &self.grants,
-                    &working,
-                    nanos(lock_grace),
-                    self.recovery_ns,
-                    now,
-                ),
+                locks: LockProbe::new(&self.grants, &working, nanos(lock_grace), now),
                 // A store whose reads are stuck must still have time to show what its writes do.
                 writes_from: now.saturating_add(self.recovery_ns / 3),
             },

@@ -1,6 +1,7 @@
 //! The failed attempts at one duty.
 
 use deposed_core::scenario::{Duty, Shortfall};
+use deposed_history::OpType;
 
 use super::Call;
 
@@ -27,7 +28,9 @@ impl Streak {
         self.failed_at = call.completion.time;
         self.witness.truncate(1);
         self.witness.push(call.index);
-        self.error = call.completion.error.as_str().unwrap_or("no reply").to_owned();
+        let otherwise =
+            if call.completion.kind == OpType::Ok { "an empty reply" } else { "no reply" };
+        self.error = call.completion.error.as_str().unwrap_or(otherwise).to_owned();
         self.has_timeouts |= call.has_timed_out();
     }
 

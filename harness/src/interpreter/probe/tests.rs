@@ -5,7 +5,7 @@ use std::cell::Cell;
 use deposed_core::Next;
 use deposed_core::generator::from_iter;
 use deposed_core::scenario::Duty;
-use deposed_history::{Process, Value};
+use deposed_history::Process;
 use rand::SeedableRng;
 use serde_json::json;
 
@@ -107,7 +107,11 @@ impl Clients {
             let tick = (self.now / TICK_NS) as usize;
             let key = Value::Int((self.now / nanos(RECOVERY)) as i64);
             let function = self.functions[tick / 3 % self.functions.len()];
-            let request = Invocation::new(function, Value::pair(key, Value::Nil));
+            let value = match function {
+                "poll" => json!([["poll", "events"]]).into(),
+                _ => Value::pair(key, Value::Nil),
+            };
+            let request = Invocation::new(function, value);
             self.prober.workload_invokes(tick % 3, &request);
             self.perform(tick % 3, &request, store(tick % 3 + 1, &request));
         }
@@ -188,6 +192,22 @@ fn each_kind_of_operation_that_was_served_is_owed_again() {
 }
 
 #[test]
+fn a_group_that_gets_nothing_any_more_has_not_recovered() {
+    let delivering = |count: usize| {
+        move |node, request: &Invocation| match &*request.f {
+            "poll" => Ok(json!([["poll", { "events-0": vec![[0, 1]; count] }, []]]).into()),
+            _ => healthy(node, request),
+        }
+    };
+    for (count, expected) in [(1, None), (0, Some(Duty::Deliver { workload: None }))] {
+        let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
+        clients.meet_fault(delivering(1));
+        let shortfall = clients.probe(SERVICE, delivering(count)).shortfalls.pop();
+        assert_eq!(shortfall.map(|shortfall| shortfall.duty), expected);
+    }
+}
+
+#[test]
 fn each_node_owes_what_all_nodes_did_before() {
     let is_write = |request: &Invocation| &*request.f == "write";
     let is_old = |request: &Invocation| request.value.as_list().unwrap()[0] == Value::Int(0);
@@ -233,7 +253,7 @@ fn a_store_that_serves_only_after_the_recovery_time_has_still_failed() {
 #[test]
 fn an_expired_lock_is_owed_only_once_its_holder_is_known_not_to_have_it() {
     let lock = |argument: serde_json::Value| Value::pair(Value::str("lock"), argument);
-    let grant = || Ok(lock(json!({ "token": 7, "lease_ms": 1000 })));
+    let grant = || Ok(lock(json!({ "token": 7, "lease_ms": RECOVERY.as_millis() as u64 })));
     for (acquire, release, is_owed) in [
         (grant(), Ok(Value::Nil), false),
         // The holder's library has kept the lease alive.

@@ -3,7 +3,8 @@
 //! For example, a store with three shards serves every write until one primary is killed. After its restart,
 //! a third of the writes fail. Each node still acknowledges some, but no second passes without a failure.
 //!
-//! Every other operation but reads is watched here too. A store may take writes and yet fail every `cas` or `poll`.
+//! Every other operation but reads is watched here too. A store may take writes and yet fail every `cas` or `poll`,
+//! or answer every poll with nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use deposed_core::{Answer, Invocation};
 
 use super::experience::{Access, Experience};
 use super::streak::{FAILURES_MIN, Streak};
-use super::{Call, Seat, WorkloadName};
+use super::{Call, Seat, WorkloadName, polls};
 
 /// The time without a failure after which a duty is dropped that no write has met. The workload may have only
 /// writes that the store rightly declines, such as requests for a lock that is held, or none at all.
@@ -63,6 +64,9 @@ impl WriteProbe {
                 duties.push(Duty::Perform { function: function.clone(), workload });
             }
         }
+        for workload in workloads.intersection(&experience.consumers) {
+            duties.push(Duty::Deliver { workload: workload.as_deref().map(String::from) });
+        }
         Self {
             began_at: now,
             duties: duties.into_iter().map(|duty| (duty, Progress::default())).collect(),
@@ -95,6 +99,9 @@ impl WriteProbe {
             .filter(|(duty, progress)| !progress.is_met && concerns(duty, call.seat, call.request))
         {
             match answer {
+                _ if matches!(duty, Duty::Deliver { .. }) && !call.has_delivered() => {
+                    progress.failures.add(call)
+                }
                 Answer::Unserved if duty.node().is_some() && !is_owed_by_node => {}
                 Answer::Unserved if duty.is_partial() && is_conflict(call.completion) => {}
                 Answer::Unserved => {
@@ -130,7 +137,10 @@ impl WriteProbe {
             let is_steady = *duty == Duty::WriteSteadily
                 && served_until >= since.saturating_add(STEADY_WRITES_NS);
             let patience = if progress.is_failing { UNASKED_AFTER_FAILURE_NS } else { UNASKED_NS };
-            let is_unasked = pending_since.is_none() && now >= since.saturating_add(patience);
+            // Consumers rest for a while now and then, but they come back.
+            let is_unasked = !matches!(duty, Duty::Deliver { .. })
+                && pending_since.is_none()
+                && now >= since.saturating_add(patience);
             progress.is_met =
                 is_steady || is_unasked && !(progress.is_failing && *duty == ANY_WRITE);
         }
@@ -196,6 +206,10 @@ fn concerns(duty: &Duty, seat: &Seat, request: &Invocation) -> bool {
         Duty::Perform { function, workload } => {
             access != Some(Access::Read)
                 && **function == *request.f
+                && workload.as_deref() == seat.workload.as_deref()
+        }
+        Duty::Deliver { workload } => {
+            polls(&request.value).next().is_some()
                 && workload.as_deref() == seat.workload.as_deref()
         }
         _ if access != Some(Access::Write) => false,

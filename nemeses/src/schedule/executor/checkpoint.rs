@@ -7,7 +7,7 @@
 //!
 //! Every run ends with one more checkpoint, and with the final reads. Data that cannot be read is treated alike.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
@@ -21,7 +21,7 @@ use deposed_core::{
 };
 use deposed_history::disturbance::Processes;
 use deposed_history::fencing::LogEvent;
-use deposed_history::{Disturbance, Op};
+use deposed_history::{Disturbance, Op, ReplicaState};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -81,13 +81,32 @@ pub(super) struct Checker<'a> {
     have_diverged: bool,
     /// Whether a fault has struck after which durability is not promised.
     is_probing: bool,
+    /// The replicas that have given a position, and so have to give one again.
+    have_position: BTreeSet<String>,
     /// The latest attempt to see the store recovered, and its end.
     latest: Option<(Attempt, Instant)>,
 }
 
 impl<'a> Checker<'a> {
     pub(super) const fn new(executor: &'a Executor, events: EventSender, stop: Stop) -> Self {
-        Self { executor, events, stop, have_diverged: false, is_probing: false, latest: None }
+        Self {
+            executor,
+            events,
+            stop,
+            have_diverged: false,
+            is_probing: false,
+            have_position: BTreeSet::new(),
+            latest: None,
+        }
+    }
+
+    /// Asks every replica for its position, and remembers who has answered.
+    pub(super) async fn sample_positions(&mut self) -> Vec<ReplicaState> {
+        let Some(probe) = self.executor.run.cx.system.state_probe() else { return Vec::new() };
+        let states =
+            sample_states(probe, self.members(), StateDetail::Position, &self.events).await;
+        self.have_position.extend(states.iter().map(|state| state.node.clone()));
+        states
     }
 
     /// Makes a checkpoint, and repairs the store as far as necessary. With `needs_tracer`, that includes
@@ -151,6 +170,10 @@ impl<'a> Checker<'a> {
     /// Notes that a fault with this effect has struck.
     pub(super) fn note_strike(&mut self, effect: Disturbance) {
         self.is_probing |= self.executor.demands.forecast.ends_durability(effect);
+        // A spare may take over the replica of a member that leaves.
+        if effect.is_removed {
+            self.have_position.clear();
+        }
     }
 
     /// Waits until no operation is in flight. Returns false if the clients have stopped for good.
@@ -298,12 +321,12 @@ impl<'a> Checker<'a> {
             return;
         };
         attempt.shortfalls = shortfalls;
-        if !attempt.needs_repair() {
+        if !is_decided(attempt) {
             let waits =
                 run.cx.cluster.remotes().iter().map(|remote| self.unreadiness(&**remote, limit));
             attempt.shortfalls.extend(join_all(waits).await.into_iter().flatten());
         }
-        if attempt.needs_repair() {
+        if is_decided(attempt) {
             return attempt.shortfalls.extend(self.nodes_down().await);
         }
         if demands.converges && !self.have_diverged && self.members().len() > 1 {
@@ -386,8 +409,11 @@ impl<'a> Checker<'a> {
     /// Waits under load until the replicas have caught up, and then compares them while writes pause.
     async fn compare_replicas(&mut self, attempt: &mut Attempt) {
         let Executor { run, load, demands, .. } = self.executor;
-        attempt.shortfalls.extend(self.laggards().await);
-        if attempt.needs_repair() {
+        attempt.shortfalls.extend(self.silent_replicas().await);
+        if !is_decided(attempt) {
+            attempt.shortfalls.extend(self.laggards().await);
+        }
+        if is_decided(attempt) {
             return;
         }
         // Some stores never come to rest at one position. They are then not known to agree.
@@ -405,6 +431,37 @@ impl<'a> Checker<'a> {
             }
             Err(_) => {}
         }
+    }
+
+    /// Waits until every replica that has given a position does so again. Returns those that do not.
+    async fn silent_replicas(&mut self) -> Vec<Shortfall> {
+        let start = Instant::now();
+        let mut silent = self.have_position.clone();
+        let mut attempts = 0;
+        let mut paused_writes = None;
+        let mut pause = POLL_INTERVAL;
+        loop {
+            for state in self.sample_positions().await {
+                silent.remove(&state.node);
+            }
+            attempts += 1;
+            if silent.is_empty() || start.elapsed() >= self.executor.demands.recovery_time * 2 {
+                break;
+            }
+            // Some stores can tell a position only at rest.
+            paused_writes.get_or_insert_with(|| self.events.activity().pause());
+            sleep(pause).await;
+            pause = (pause * 2).min(BACKOFF_MAX);
+        }
+        let shortfall = |node| Shortfall {
+            attempts,
+            lasted_ns: start.elapsed().as_nanos() as u64,
+            ..Shortfall::new(
+                Duty::GivePosition { node },
+                "the `position` under [state] has no answer",
+            )
+        };
+        silent.into_iter().map(shortfall).collect()
     }
 
     /// Waits until every replica has the highest position that any had at first. Returns those that stayed at
@@ -452,6 +509,13 @@ impl<'a> Checker<'a> {
             pause = (pause * 2).min(BACKOFF_MAX);
         }
     }
+}
+
+/// Returns whether an attempt has failed so that the further duties would add nothing. Idle consumers may have an
+/// excuse, which must hide nothing else.
+fn is_decided(attempt: &Attempt) -> bool {
+    let mut open = attempt.shortfalls.iter().filter(|shortfall| shortfall.needs_repair());
+    open.any(|shortfall| !matches!(shortfall.duty, Duty::Deliver { .. }))
 }
 
 /// The samples in which a replica that is behind gave the same position.

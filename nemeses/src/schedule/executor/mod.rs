@@ -185,6 +185,7 @@ impl<'a> Course<'a> {
                 .await;
         }
         if !self.executor.scenario.experiments.is_empty() {
+            self.checker.sample_positions().await;
             self.sequencer.begin().await;
         }
     }

@@ -1,19 +1,41 @@
 //! The challenges of the guarantees that every run has: that the store keeps running, serves while
 //! it can, and ends up with equal replicas.
 
+use deposed_core::{Death, Function};
 use deposed_history::fencing::final_phase;
-use deposed_history::state_samples;
+use deposed_history::{Call, Disturbance, History, StateSample, state_samples};
 
 use super::accesses::Accesses;
 use super::checkpoint::recovery_from;
 use super::window::{Challenged, FaultWindow, SPARED_LEADER, State, require};
+use crate::assessment::NOT_PROMISED;
 use crate::checks::{compared_digests, compared_reads};
-use crate::{Assessment, Gap, Interval};
+use crate::{Assessment, Gap, Interval, Symptom};
 
 /// A store can crash on a fault, or serve what it has damaged, only if it works on afterwards.
 pub(super) fn served_since(accesses: &Accesses<'_>, window: &FaultWindow<'_>) -> Challenged {
     let mut later = accesses.pending_in(Interval { from: window.during.from, to: u64::MAX });
     require(later.any(|access| access.succeeded()), "no operation succeeded")
+}
+
+/// A fault under which a store may give up, or did and was excused, does not show that it keeps running.
+pub(super) fn no_crash(
+    assessment: &Assessment<'_>,
+    accesses: &Accesses<'_>,
+    window: &FaultWindow<'_>,
+) -> Challenged {
+    if let Some(fault) = window.fault {
+        let is_excused = |death: &Death| {
+            let mut causes = assessment.excuses.causes(Symptom::Abort, Some(&death.node), death.at);
+            death.status.is_some_and(|status| !status.is_kill())
+                && !fault.disturbance_on(&death.node).is_removed
+                && causes.any(|cause| cause.id == fault.id)
+        };
+        let may_give_up = fault.has(Disturbance::excuses_crashes)
+            || assessment.run.record.deaths.iter().any(is_excused);
+        require(!may_give_up, NOT_PROMISED)?;
+    }
+    served_since(accesses, window)
 }
 
 /// A fault challenges convergence if the replicas agreed at the checkpoint after it.
@@ -75,6 +97,10 @@ pub(super) fn progress(
 pub(super) fn uncompared_replicas(assessment: &Assessment<'_>) -> Option<Gap> {
     let history = assessment.run.history;
     let samples = state_samples(history).unwrap_or_default();
+    if has_constant_digest(history, &samples) {
+        let gap = Gap::new("the digest stayed the same while writes were acknowledged");
+        return Some(gap.advice("make the `digest` under [state] cover the workload's data"));
+    }
     let mut compared = compared_reads(history);
     compared.extend(compared_digests(&samples));
     let mut uncompared: Vec<&str> = if samples.is_empty() {
@@ -97,4 +123,19 @@ pub(super) fn uncompared_replicas(assessment: &Assessment<'_>) -> Option<Gap> {
     } else {
         Gap::new(format!("{nodes} did not serve a final read of every key"))
     })
+}
+
+/// Returns whether all digests are equal, although a write lies between the first and the last.
+fn has_constant_digest(history: &History, samples: &[StateSample]) -> bool {
+    let digests = Vec::from_iter(samples.iter().filter(|sample| sample.state.digest.is_some()));
+    let [first, .., last] = digests[..] else { return false };
+    let is_write_between = |call: &Call| {
+        let request = history.op(call.invocation()).value();
+        first.answered < call.invocation()
+            && call.acknowledgement().is_some_and(|reply| reply < last.asked)
+            && Function::of(history, call)
+                .is_some_and(|function| function.writes(&request.to_value()))
+    };
+    digests.iter().all(|sample| sample.state.digest == first.state.digest)
+        && history.calls().iter().any(is_write_between)
 }

@@ -313,6 +313,14 @@ fn recovery_needs_a_passed_checkpoint_before_any_restart() {
 }
 
 #[test]
+fn a_fault_that_excuses_a_crash_does_not_show_that_there_is_none() {
+    assert_challenges(
+        NoCrash,
+        &[("pause:1 heal:", "pause"), ("disk-full:1 heal:", "does not promise")],
+    );
+}
+
+#[test]
 fn a_write_can_be_repeated_only_if_a_fault_interrupts_it() {
     assert_challenges(
         WritesOnce,

@@ -28,11 +28,10 @@ impl Assessment<'_> {
     /// Returns whether a gap is a duty that the store had already failed when the run was cut off.
     pub(super) fn precedes_cut_off(&self, gap: &Gap) -> bool {
         self.run.record.ending.is_cut_off()
-            && self.recovery.failures().any(|(result, duty, failure)| {
-                let may_be_its_effect =
-                    matches!(failure.doubt, Some(Doubt::Harness | Doubt::Brief));
-                gap.duty.as_deref() == Some(duty) && result.is_problem() && !may_be_its_effect
-            })
+            && self
+                .recovery
+                .failures()
+                .any(|(result, duty, _)| gap.duty.as_deref() == Some(duty) && result.is_problem())
     }
 }
 
@@ -164,13 +163,13 @@ pub(super) fn recurring_stalls(assessment: &Assessment<'_>) -> Vec<Gap> {
     if stalls.len() < 2 {
         return Vec::new();
     }
-    // Each has a gap, so that no replay makes them pass for one that was seen once.
+    // Each has a gap, since a busy machine explains only those at its own time.
     let mut gaps = Vec::new();
     for (_, stall) in stalls {
-        let reason = format!("writes stalled more than once: {}", stall.summary);
+        let reason = format!("{}, beside another stall", stall.summary);
         let gap = match stall.doubt {
             Some(Doubt::BusyMachine) => {
-                Gap::new(reason + ", on a busy machine").caused_by(GapCause::Starved)
+                Gap::new(reason + " and on a busy machine").caused_by(GapCause::Starved)
             }
             Some(Doubt::Harness) => Gap::new(reason + ", and clients could not connect"),
             _ => Gap::new(reason),
