@@ -28,13 +28,18 @@ pub(super) struct Committed {
     pub(super) reader: Option<Position>,
 }
 
-/// The proof that a read has got beyond the place of a record.
+/// The proof that a read or a poll has got as far as the place of a record.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Beyond<'h> {
     /// It has this record, whose offset is no less than the one that was acknowledged.
     ByOffset(Sighting<'h>),
     /// It has this record, which was sent after `evidence` had shown that the other was written.
     ByTime { later: Sighting<'h>, evidence: Position },
+    /// It has this record, which a later step of the same transaction sent.
+    ByStep(Sighting<'h>),
+    /// It has this record at the offset of the other, which nobody ever got. A poll may begin anywhere, so this is
+    /// the only proof that needs no read.
+    InItsPlace(Sighting<'h>),
 }
 
 /// An edge between two transactions.
@@ -62,8 +67,9 @@ pub(super) enum Claim<'h> {
     /// `second` was sent after `evidence` had shown that `first` was written, or after it in one transaction,
     /// but has the lower offset.
     Reordered { first: Sighting<'h>, second: Sighting<'h>, evidence: Position, is_one_txn: bool },
-    /// An acknowledged record is not in a read that has got beyond it.
-    Lost { writer: Position, record: Record<'h>, beyond: Beyond<'h> },
+    /// A committed record is missing from its place. If its commit was not acknowledged, `reader` got another of its
+    /// transaction.
+    Lost { writer: Position, reader: Option<Position>, record: Record<'h>, beyond: Beyond<'h> },
     /// An acknowledged record lies between two that a consumer got in a row, and nobody ever got it. If only its
     /// offset was acknowledged and not its commit, `evidence` got another of its transaction.
     PassedOver {
@@ -74,8 +80,6 @@ pub(super) enum Claim<'h> {
     },
     /// A consumer took a partition over at `after`, although `commit` had marked that as consumed.
     LostOffset { commit: Position, after: Sighting<'h> },
-    /// A record is not in a read that has got beyond it, although `evidence` got another of its transaction.
-    Torn { writer: Position, record: Record<'h>, later: Sighting<'h>, evidence: Position },
     /// A consumer went from `before` to `after`, although another got `missed`. A read begins without `before`.
     Skipped { before: Option<Sighting<'h>>, after: Sighting<'h>, missed: Sighting<'h> },
     /// A consumer took a partition over at `after`, although its group had not asked to commit `missed`.

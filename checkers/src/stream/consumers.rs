@@ -53,7 +53,7 @@ struct Consumption {
 struct Progress<'h> {
     /// A delivery of each offset that is not known to be lost.
     delivered: BTreeMap<i64, Sighting<'h>>,
-    /// The committed records that nobody has got, if there is no read to judge them by. One whose commit was not
+    /// The committed records that nobody has got, and that are not known to be lost. One whose commit was not
     /// acknowledged has the operation that got another of its transaction.
     undelivered: BTreeMap<i64, (RecordId, Sighting<'h>, Option<Position>)>,
     commits: Commits,
@@ -143,7 +143,7 @@ fn progress<'h>(records: &Records<'_, 'h>) -> FxHashMap<ValueRef<'h>, Progress<'
             let Some(place) = life.place else { continue };
             if life.is_lost {
                 progress.delivered.remove(&place.offset);
-            } else if life.last_reader.is_none() && partition.last_read.is_none() {
+            } else if life.last_reader.is_none() {
                 let evidence = records.proof_of_commit(id).map(Call::invocation);
                 progress.undelivered.insert(place.offset, (id, place, evidence));
             }
@@ -182,7 +182,7 @@ impl<'h> Replay<'_, 'h> {
         let Some(before) = before else { return };
         for (_, (id, acknowledged, evidence)) in progress.undelivered.extract_if(gap, |_, _| true) {
             self.findings.add(Claim::PassedOver { acknowledged, before, after, evidence });
-            self.lost.extend(evidence.is_none().then_some(id));
+            self.lost.push(id);
         }
     }
 

@@ -28,9 +28,11 @@ pub(super) fn kind_of(claim: &Claim<'_>) -> AnomalyKind {
         Claim::Duplicated(_) => AnomalyKind::DuplicateApply,
         Claim::Conflicting(_) => AnomalyKind::InconsistentOffsets,
         Claim::Reordered { .. } => AnomalyKind::ReorderedLog,
-        Claim::Lost { .. } | Claim::PassedOver { evidence: None, .. } => AnomalyKind::LostElement,
+        Claim::Lost { reader: None, .. } | Claim::PassedOver { evidence: None, .. } => {
+            AnomalyKind::LostElement
+        }
         Claim::LostOffset { .. } => AnomalyKind::LostOffset,
-        Claim::Torn { .. } | Claim::PassedOver { .. } => AnomalyKind::TornTransaction,
+        Claim::Lost { .. } | Claim::PassedOver { .. } => AnomalyKind::TornTransaction,
         Claim::Skipped { .. } | Claim::SkippedAtTakeover { .. } => AnomalyKind::PollSkip,
         Claim::WentBack { .. } => AnomalyKind::NonmonotonicPoll,
         Claim::ReplacedProducer { .. } | Claim::ConsumedTwice { is_replaced: true, .. } => {
@@ -160,24 +162,40 @@ impl Witness<'_> {
                 let shown = self.add(evidence, format!("showed that {earlier} was written"));
                 (summary, format!("{shown} did so before {later} was sent"))
             }
-            Claim::Lost { writer: call, record, beyond } => {
+            Claim::Lost { writer: call, reader, record, beyond } => {
                 let writer = self.sent(call, record);
-                let proof = match beyond {
-                    Beyond::ByOffset(last) => {
-                        let reader = self.saw(last);
-                        format!("{writer} was acknowledged with no higher offset, but {reader}")
-                    }
-                    Beyond::ByTime { later, evidence } => {
-                        let evidence = self.evidence(evidence, call, &writer);
-                        let reader = self.saw(later);
-                        let value = later.record.value;
+                let (summary, committed) = match reader {
+                    Some(reader) => (
+                        format!("a transaction took effect without {record}"),
                         format!(
-                            "{writer} was acknowledged, and {value} was sent after {evidence}, but {reader}"
-                        )
+                            "{} shows that {writer} committed",
+                            self.evidence(reader, call, &writer)
+                        ),
+                    ),
+                    None => (
+                        format!("{record} was acknowledged, but is missing"),
+                        format!("{writer} was acknowledged"),
+                    ),
+                };
+                let value = record.value;
+                let (found, order) = match beyond {
+                    Beyond::ByOffset(last) => (last, format!("has no lower offset than {value}")),
+                    Beyond::ByTime { later, evidence } => (
+                        later,
+                        format!("was sent after {}", self.evidence(evidence, call, &writer)),
+                    ),
+                    Beyond::ByStep(later) => (later, format!("follows {value} in {writer}")),
+                    Beyond::InItsPlace(other) => {
+                        self.saw(other);
+                        return (
+                            summary,
+                            format!("{committed} with that offset, but nobody ever got {value}"),
+                        );
                     }
                 };
-                let summary = format!("{record} was acknowledged, but the last read lacks it");
-                (summary, format!("{proof} read the whole partition and lacks {}", record.value))
+                let lack =
+                    format!("{} read the whole partition and lacks {value}", self.saw(found));
+                (summary, format!("{committed}, and {} {order}, but {lack}", found.record.value))
             }
             Claim::LostOffset { commit, after } => {
                 let Sighting { offset, record: Record { partition, .. }, .. } = after;
@@ -205,18 +223,6 @@ impl Witness<'_> {
                     summary,
                     format!("The consumer got nothing in between, and nobody ever got {value}"),
                 )
-            }
-            Claim::Torn { writer: call, record, later, evidence } => {
-                let writer = self.sent(call, record);
-                let evidence = self.evidence(evidence, call, &writer);
-                let reader = self.saw(later);
-                let summary = format!("a transaction took effect without {record}");
-                let proof = format!(
-                    "{evidence} shows that {writer} committed, before {} was sent. But {reader} read the whole \
-                     partition and lacks {}",
-                    later.record.value, record.value
-                );
-                (summary, proof)
             }
             Claim::Skipped { before, after, missed } => {
                 if let Some(before) = before {

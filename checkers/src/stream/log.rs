@@ -4,77 +4,75 @@
 //! higher offset, or a record that was sent later. That is why a workload sends one more record to each partition
 //! before its final reads.
 
-use deposed_history::{Call, Outcome};
+use deposed_history::Call;
 
 use super::claim::{Beyond, Claim, Sighting};
 use super::findings::Findings;
 use super::operations::RecordId;
 use super::records::{Partition, Records};
+use crate::Undecided;
 use crate::analysis::counted;
-use crate::{Consistency, Undecided};
 
-pub(super) fn check<'h>(
-    records: &mut Records<'_, 'h>,
-    level: Consistency,
-    findings: &mut Findings<'h>,
-) {
+pub(super) fn check<'h>(records: &mut Records<'_, 'h>, findings: &mut Findings<'h>) {
     for index in 0..records.partitions.len() {
-        for id in missing_records(records, &records.partitions[index], level, findings) {
+        for id in missing_records(records, &records.partitions[index], findings) {
             records.lives[id].is_lost = true;
         }
         check_order(records, &records.partitions[index], findings);
     }
 }
 
-/// Finds the committed records that the last read lacks. Returns those that were acknowledged.
+/// Finds the committed records that the last read lacks, or in whose place a consumer got another.
 fn missing_records<'h>(
     records: &Records<'_, 'h>,
     partition: &Partition<'h>,
-    level: Consistency,
     findings: &mut Findings<'h>,
 ) -> Vec<RecordId> {
+    let read = partition.last_read.as_ref().map(|(read, _)| *read);
+    let contents = partition.last_read.iter().flat_map(|(_, contents)| contents).copied();
+    let highest = contents.clone().max_by_key(|delivery| delivery.offset);
+    let mut by_id =
+        Vec::from_iter(contents.filter_map(|got| Some((records.id_of(got.record)?, got))));
+    by_id.sort_by_key(|&(id, _)| id);
     let mut lost = Vec::new();
-    let Some((read, contents)) = &partition.last_read else { return lost };
-    let highest = contents.iter().copied().max_by_key(|delivery| delivery.offset);
-    let with_id = contents.iter().filter_map(|&found| Some((records.id_of(found.record)?, found)));
-    let last_sent = with_id.max_by_key(|&(id, _)| id);
     for &id in &partition.records {
-        let life = &records.lives[id];
-        if life.last_reader >= Some(*read) {
+        let last_reader = records.lives[id].last_reader;
+        let reader = records.proof_of_commit(id).map(Call::invocation);
+        let is_missing = match last_reader {
+            None => records.is_acknowledged(id) || reader.is_some(),
+            // A record that was delivered does not tear its transaction: the read has skipped it or replaced it.
+            Some(_) => records.is_acknowledged(id) && last_reader < read,
+        };
+        if !is_missing {
             continue;
         }
-        let record = records.record(id);
-        let txn = records.writer(id);
-        let writer = txn.call.invocation();
-        let evidence = match txn.outcome() {
-            Outcome::Ok => records.evidence(id),
-            // The reply to a `begin` says nothing about its commit.
-            _ => records.first_readers[records.txn_of(id)],
-        };
-        let by_time = last_sent.zip(evidence).and_then(|((other, later), evidence)| {
-            let is_later = evidence.last_event() < records.writer(other).call.invocation();
-            is_later.then_some((later, evidence.invocation()))
-        });
-        match (txn.outcome(), by_time) {
-            (Outcome::Ok, _) => {
-                let offset = records.operations.sends[id.index()].offset;
-                let by_offset = highest.filter(|last| offset.is_some_and(|own| own <= last.offset));
-                let by_time = by_time.map(|(later, evidence)| Beyond::ByTime { later, evidence });
-                if let Some(beyond) = by_offset.map(Beyond::ByOffset).or(by_time) {
-                    findings.add(Claim::Lost { writer, record, beyond });
-                    lost.push(id);
-                }
-            }
-            // If the record itself was delivered once, the read has skipped it or replaced it.
-            (Outcome::Info, Some((later, evidence)))
-                if !level.allows_dirty_reads() && life.last_reader.is_none() =>
-            {
-                findings.add(Claim::Torn { writer, record, later, evidence });
-            }
-            _ => {}
+        let offset = records.operations.sends[id.index()].offset;
+        let by_offset = highest.filter(|last| offset.is_some_and(|own| own <= last.offset));
+        let by_read = by_offset.map(Beyond::ByOffset).or_else(|| sent_later(records, id, &by_id));
+        let other =
+            offset.and_then(|own| partition.delivered.get(&own)).filter(|_| last_reader.is_none());
+        if let Some(beyond) = by_read.or(other.copied().map(Beyond::InItsPlace)) {
+            let writer = records.writer(id).call.invocation();
+            findings.add(Claim::Lost { writer, reader, record: records.record(id), beyond });
+            lost.push(id);
         }
     }
     lost
+}
+
+/// Finds a record that must lie after `id` among those of a read, which are in the order of their sends.
+fn sent_later<'h>(
+    records: &Records<'_, 'h>,
+    id: RecordId,
+    read: &[(RecordId, Sighting<'h>)],
+) -> Option<Beyond<'h>> {
+    let &(next, sibling) = read.get(read.partition_point(|&(other, _)| other < id))?;
+    if records.txn_of(next) == records.txn_of(id) {
+        return Some(Beyond::ByStep(sibling));
+    }
+    let (&(last, later), evidence) = read.last().zip(records.evidence(id))?;
+    let is_later = evidence.last_event() < records.writer(last).call.invocation();
+    is_later.then_some(Beyond::ByTime { later, evidence: evidence.invocation() })
 }
 
 /// Finds the records that lie before one that was written before they were sent.

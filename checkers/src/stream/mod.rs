@@ -82,7 +82,7 @@ impl Stream {
         let level = self.consistency;
         let mut findings = Findings::default();
         let mut records = Records::new(operations, level, &mut findings);
-        log::check(&mut records, level, &mut findings);
+        log::check(&mut records, &mut findings);
         consumers::check(&mut records, level, &mut findings);
         transactions::check(&records, level, &mut findings);
 

@@ -107,14 +107,16 @@ impl<'a, 'h> Records<'a, 'h> {
         if first_there.record != delivery.record {
             claims.push(Claim::Conflicting([first_there, delivery]));
         }
+        let id = self.id_of(delivery.record);
+        if let Some(id) = id {
+            self.lives[id].last_reader = self.lives[id].last_reader.max(Some(delivery.call));
+        }
         let was_sent = |id: &RecordId| self.writer(*id).call.invocation() < reader.last_event();
-        let Some(id) = self.id_of(delivery.record).filter(was_sent) else {
+        let Some(id) = id.filter(was_sent) else {
             claims.push(Claim::Unwritten(delivery));
             return claims;
         };
-        let life = &mut self.lives[id];
-        life.last_reader = life.last_reader.max(Some(delivery.call));
-        let place = *life.place.get_or_insert(delivery);
+        let place = *self.lives[id].place.get_or_insert(delivery);
         if place.offset != delivery.offset {
             claims.push(Claim::Duplicated([place, delivery]));
         }
@@ -223,7 +225,7 @@ impl<'a, 'h> Records<'a, 'h> {
 
     /// Returns the invocations of the operations that acknowledged a lost record, ascending.
     pub(super) fn lost_writes(&self) -> Vec<Position> {
-        let lost = self.ids().filter(|&id| self.lives[id].is_lost);
+        let lost = self.ids().filter(|&id| self.lives[id].is_lost && self.is_acknowledged(id));
         let commits = lost.filter_map(|id| self.writer(id).commit);
         let mut invocations = Vec::from_iter(commits.map(Call::invocation));
         invocations.sort_unstable();

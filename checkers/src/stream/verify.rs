@@ -32,32 +32,36 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 && one.offset != other.offset
         }
         Claim::Conflicting([one, other]) => {
-            let is_same_place = is_same_partition(one, other) && one.offset == other.offset;
-            raw.shows(one) && raw.shows(other) && is_same_place && one.record != other.record
+            raw.shows(one)
+                && raw.shows(other)
+                && is_same_place(one, other)
+                && one.record != other.record
         }
         Claim::Reordered { first, second, evidence, .. } => {
-            let sends = raw.sent_by(evidence);
-            let step =
-                |sighting: Sighting<'_>| sends.iter().position(|sent| *sent == sighting.record);
-            let is_earlier_step = step(first).is_some() && step(first) < step(second);
-            let came_first =
-                is_earlier_step || raw.was_written_before(first.record, evidence, second.record);
+            let came_first = raw.sends_in_order(evidence, first.record, second.record)
+                || raw.was_written_before(first.record, evidence, second.record);
             raw.shows(first) && raw.shows(second) && is_below(second, first) && came_first
         }
-        Claim::Lost { writer, record, beyond } => {
-            let (found, is_beyond) = match beyond {
+        Claim::Lost { writer, reader, record, beyond } => {
+            let own = raw.acknowledged(writer).into_iter().find(|own| own.record == record);
+            let is_missing = match beyond {
                 Beyond::ByOffset(last) => {
-                    let own = raw.acknowledged(writer).into_iter().find(|own| own.record == record);
-                    (last, own.is_some_and(|own| own.offset <= last.offset))
+                    raw.lacks(last, record) && own.is_some_and(|own| own.offset <= last.offset)
                 }
                 Beyond::ByTime { later, evidence } => {
-                    (later, raw.was_written_before(record, evidence, later.record))
+                    raw.lacks(later, record)
+                        && raw.was_written_before(record, evidence, later.record)
+                }
+                Beyond::ByStep(later) => {
+                    raw.lacks(later, record) && raw.sends_in_order(writer, record, later.record)
+                }
+                Beyond::InItsPlace(other) => {
+                    own.is_some_and(|own| is_same_place(own, other))
+                        && raw.delivers(other)
+                        && !raw.is_delivered(record)
                 }
             };
-            raw.sends(writer, record)
-                && raw.is_committed(writer)
-                && raw.lacks(found, record)
-                && is_beyond
+            raw.sends(writer, record) && raw.took_effect(writer, reader) && is_missing
         }
         Claim::LostOffset { commit, after } => {
             let ranges = |call| raw.consumed(call, after.record.partition);
@@ -75,24 +79,12 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
         }
         Claim::PassedOver { acknowledged, before, after, evidence } => {
             let writer = acknowledged.call;
-            let is_committed =
-                evidence.map_or(raw.is_committed(writer), |reader| raw.got_from(reader, writer));
-            let mut calls = history.calls().iter().map(|call| call.invocation());
-            let is_delivered = calls.any(|call| {
-                raw.delivered(call).iter().any(|got| got.record == acknowledged.record)
-            });
-            is_committed
+            raw.took_effect(writer, evidence)
                 && raw.acknowledged(writer).contains(&acknowledged)
                 && raw.are_in_a_row(before, after)
                 && is_below(before, acknowledged)
                 && is_below(acknowledged, after)
-                && !is_delivered
-        }
-        Claim::Torn { writer, record, later, evidence } => {
-            raw.sends(writer, record)
-                && evidence != writer
-                && raw.was_written_before(record, evidence, later.record)
-                && raw.lacks(later, record)
+                && !raw.is_delivered(acknowledged.record)
         }
         Claim::Skipped { before, after, missed } => {
             let starts_below = match before {
@@ -145,12 +137,12 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
     }
 }
 
-fn is_same_partition(one: Sighting<'_>, other: Sighting<'_>) -> bool {
-    one.record.partition == other.record.partition
+fn is_same_place(one: Sighting<'_>, other: Sighting<'_>) -> bool {
+    one.record.partition == other.record.partition && one.offset == other.offset
 }
 
 fn is_below(lower: Sighting<'_>, higher: Sighting<'_>) -> bool {
-    is_same_partition(lower, higher) && lower.offset < higher.offset
+    lower.record.partition == higher.record.partition && lower.offset < higher.offset
 }
 
 /// Returns a partition's name in one form, whether it is a number or a number in a string.
@@ -221,6 +213,14 @@ impl<'h> Raw<'h> {
         self.sent_by(call).contains(&record)
     }
 
+    fn sends_in_order(self, call: Position, first: Record<'_>, second: Record<'_>) -> bool {
+        self.sent_by(call)
+            .into_iter()
+            .skip_while(|&sent| sent != first)
+            .skip(1)
+            .any(|sent| sent == second)
+    }
+
     fn writer_of(self, record: Record<'_>) -> Option<Position> {
         self.0.calls().iter().map(|call| call.invocation()).find(|&call| self.sends(call, record))
     }
@@ -242,6 +242,10 @@ impl<'h> Raw<'h> {
 
     fn is_committed(self, writer: Position) -> bool {
         self.commit_of(writer).is_some_and(|commit| commit.outcome() == Outcome::Ok)
+    }
+
+    fn took_effect(self, writer: Position, reader: Option<Position>) -> bool {
+        reader.map_or(self.is_committed(writer), |reader| self.got_from(reader, writer))
     }
 
     /// Returns the offsets that a writer was told, if it committed.
@@ -280,6 +284,11 @@ impl<'h> Raw<'h> {
 
     fn delivers(self, sighting: Sighting<'_>) -> bool {
         self.delivered(sighting.call).contains(&sighting)
+    }
+
+    fn is_delivered(self, record: Record<'_>) -> bool {
+        let mut all = self.0.calls().iter().flat_map(|call| self.delivered(call.invocation()));
+        all.any(|got| got.record == record)
     }
 
     fn shows(self, sighting: Sighting<'_>) -> bool {

@@ -4,7 +4,7 @@ mod oracle;
 
 use deposed_history::{History, read_str};
 
-use super::claim::{Claim, Committed, Record, Sighting};
+use super::claim::{Beyond, Claim, Committed, Record, Sighting};
 use super::verify::verify;
 use super::{Stream, late_commits};
 use crate::{Analysis, Budget, Checker, Consistency, Verdict};
@@ -78,6 +78,14 @@ fn a_partition_keeps_each_record_once_and_at_its_offset() {
         ),
         ("1 poll ok [[:poll]] => [[:poll {:p [[0 7] [4 9]]}]]", "lost-element"),
         ("1 poll ok [[:poll]] => [[:poll {:p [[4 9]]}]]", "unknown"),
+        (
+            "9 read ok [:p nil] => [:p []]; 1 poll ok [[:poll]] => [[:poll {:p [[0 7] [4 9]]}]]",
+            "lost-element",
+        ),
+        (
+            "1 send info [[:send :p 1]]; 2 poll ok [[:poll]] => [[:poll {:p [[4 1]]}]]",
+            "inconsistent-offsets lost-element",
+        ),
         ("1 send ok [[:send :p 7]] => [[:send :p [5 7]]]", "unknown"),
     ];
     assert_all(Consistency::ReadCommitted, THREE_SENDS, &cases);
@@ -171,6 +179,20 @@ fn a_transaction_whose_end_is_unanswered_may_have_aborted_but_not_in_part() {
 }
 
 #[test]
+fn a_read_shows_a_torn_transaction_by_its_offsets_or_the_order_of_its_steps() {
+    let txn = "1 txn info [[:send :p 1] [:send :p 2]]";
+    let told = format!("{txn} => [[:send :p [0 1]] [:send :p [1 2]]]");
+    let read = |got| {
+        format!(
+            "2 send ok [[:send :p 3]] => [[:send :p [2 3]]]; 9 read ok [:p nil] => [:p [{got} [2 3]]]"
+        )
+    };
+    let (first, second, torn) = (read("[0 1]"), read("[1 2]"), "torn-transaction");
+    assert_all(Consistency::ReadCommitted, txn, &[(&first, "unknown"), (&second, torn)]);
+    assert_all(Consistency::ReadCommitted, &told, &[(&first, torn), (&read(""), "valid")]);
+}
+
+#[test]
 fn polls_alone_show_a_torn_transaction_if_it_was_told_its_offsets() {
     let start = "0 send ok [[:send :r 7]] => [[:send :r [0 7]]]";
     let script = |told, next, seen| {
@@ -182,7 +204,7 @@ fn polls_alone_show_a_torn_transaction_if_it_was_told_its_offsets() {
     };
     let cases = [
         (&*script("[1 2]", 2, "[0 1]"), "torn-transaction"),
-        (&*script("[1 2]", 1, "[0 1]"), "inconsistent-offsets"),
+        (&*script("[1 2]", 1, "[0 1]"), "inconsistent-offsets torn-transaction"),
         (&*script("[1 2]", 1, ""), "valid"),
         (&*script("2", 2, "[0 1]"), "unknown"),
     ];
@@ -287,7 +309,8 @@ fn the_verifier_refuses_claims_about_a_correct_history() {
         let record = Record { partition, value: deposed_history::ValueRef::Int(value) };
         Sighting { call: call(3), record, offset }
     });
-    let beyond = super::claim::Beyond::ByOffset(third);
+    let lost =
+        |beyond| Claim::Lost { writer: call(1), reader: None, record: second.record, beyond };
     let committed = |index| Committed { writer: call(index), reader: None };
     for claim in [
         Claim::Unwritten(first),
@@ -296,7 +319,10 @@ fn the_verifier_refuses_claims_about_a_correct_history() {
         Claim::Duplicated([first, Sighting { offset: 1, ..first }]),
         Claim::Conflicting([first, Sighting { offset: 0, ..second }]),
         Claim::Reordered { first: second, second: first, evidence: call(1), is_one_txn: false },
-        Claim::Lost { writer: call(1), record: second.record, beyond },
+        lost(Beyond::ByOffset(third)),
+        lost(Beyond::ByTime { later: third, evidence: call(1) }),
+        lost(Beyond::ByStep(third)),
+        lost(Beyond::InItsPlace(second)),
         Claim::PassedOver {
             acknowledged: Sighting { call: call(1), ..second },
             before: first,
@@ -304,7 +330,6 @@ fn the_verifier_refuses_claims_about_a_correct_history() {
             evidence: None,
         },
         Claim::LostOffset { commit: call(0), after: first },
-        Claim::Torn { writer: call(0), record: first.record, later: third, evidence: call(3) },
         Claim::Skipped { before: Some(first), after: third, missed: second },
         Claim::Skipped { before: None, after: second, missed: first },
         Claim::WentBack { before: second, after: first },

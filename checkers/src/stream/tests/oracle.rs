@@ -21,8 +21,9 @@ enum Operation {
         outcome: &'static str,
         records: Vec<Entry>,
     },
-    /// The next records of a partition, for the one consumer. It begins anywhere.
+    /// The next records of a partition, for one of two consumers. Each begins anywhere.
     Poll {
+        consumer: usize,
         partition: usize,
         records: Vec<Entry>,
     },
@@ -66,7 +67,7 @@ fn simulate(random: &mut Random) -> Case {
         if random.chance(50) {
             let records = logs[partition][polled[partition]..].to_vec();
             polled[partition] = logs[partition].len();
-            case.operations.push(Operation::Poll { partition, records });
+            case.operations.push(Operation::Poll { consumer: 0, partition, records });
             continue;
         }
         let targets = [partition, random.below(2) as usize];
@@ -117,10 +118,13 @@ fn script(case: &Case) -> String {
                 reply += &format!("[:send {} [{offset} {value}]]", case.partitions[value]);
             }
             let reply = if case.tells_offsets || *outcome == "ok" { &reply } else { &request };
-            format!("{} txn {outcome} [{request}] => [{reply}];", index + 1)
+            format!("{} txn {outcome} [{request}] => [{reply}];", index + 2)
         }
-        Operation::Poll { partition, records } => {
-            format!("0 poll ok [[:poll]] => [[:poll {{{partition} [{}]}}]];", entries(records))
+        Operation::Poll { consumer, partition, records } => {
+            format!(
+                "{consumer} poll ok [[:poll]] => [[:poll {{{partition} [{}]}}]];",
+                entries(records)
+            )
         }
         Operation::Read { partition, records } => {
             format!(
@@ -146,7 +150,7 @@ fn explains(case: &Case, offsets: &[Option<u64>]) -> bool {
     }
     let mut txns: Vec<&[Entry]> = Vec::new();
     let mut known_written = BTreeSet::<usize>::new();
-    let mut polled = [const { Vec::<Entry>::new() }; PARTITIONS];
+    let mut polled = [const { Vec::<Entry>::new() }; 2 * PARTITIONS];
     for operation in &case.operations {
         let delivered = match operation {
             Operation::Txn { outcome, records } => {
@@ -179,8 +183,8 @@ fn explains(case: &Case, offsets: &[Option<u64>]) -> bool {
                 txns.push(records);
                 continue;
             }
-            Operation::Poll { partition, records } => {
-                polled[*partition].extend(records);
+            Operation::Poll { consumer, partition, records } => {
+                polled[consumer * PARTITIONS + partition].extend(records);
                 records
             }
             Operation::Read { partition, records } if logs[*partition].starts_with(records) => {
@@ -197,7 +201,7 @@ fn explains(case: &Case, offsets: &[Option<u64>]) -> bool {
     let is_stretch = |(log, got): (&Vec<Entry>, &Vec<Entry>)| {
         got.is_empty() || log.windows(got.len()).any(|stretch| stretch == got)
     };
-    logs.iter().zip(&polled).all(is_stretch)
+    logs.iter().cycle().zip(&polled).all(is_stretch)
 }
 
 /// Tries every offset, and none, for each value that follows those in `offsets`.
@@ -230,11 +234,20 @@ fn verdicts_agree_with_the_oracle() {
         for _ in 0..alterations {
             alter(&mut case, &mut random);
         }
+        // Jepsen's histories have no reads.
+        let has_reads = random.chance(70);
+        for operation in case.operations.iter_mut().filter(|_| !has_reads) {
+            if let Operation::Read { partition, records } = operation.clone() {
+                *operation = Operation::Poll { consumer: 1, partition, records };
+            }
+        }
         let script = script(&case);
         let found = kinds(&Stream::default().check(&history(&script), &Budget::unlimited()));
         match &*found {
-            "valid" => assert!(has_log(&case, &mut Vec::new()), "{seed}: {script}"),
-            "unknown" => assert!(alterations > 0, "{seed}: {script}"),
+            "unknown" if alterations == 0 => panic!("{seed}: {script}"),
+            // The checker does not count whether there is room for the records whose offsets nobody was told.
+            "unknown" if !case.tells_offsets => {}
+            "valid" | "unknown" => assert!(has_log(&case, &mut Vec::new()), "{seed}: {script}"),
             _ => assert!(!has_log(&case, &mut Vec::new()), "{seed}: {found}: {script}"),
         }
         seen.extend(found.split(' ').map(str::to_owned));
