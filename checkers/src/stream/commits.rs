@@ -33,8 +33,15 @@ impl Commits {
 
     /// Returns the invocation of a commit because of which an offset has counted as consumed ever `since` an event.
     pub(super) fn surely_covering(&self, offset: i64, since: Position) -> Option<Position> {
-        let mut earlier = self.answered.range(..since).map(|(_, &(call, _))| call);
-        let commit = earlier.rfind(|call| call.outcome() == Outcome::Ok)?.invocation();
+        // The commit that began last overwrites the most, and need not be the one that was answered last.
+        let mut latest = None;
+        for (&answer, (call, _)) in self.answered.range(..since).rev() {
+            if Some(answer) < latest {
+                break;
+            }
+            latest = latest.max(call.acknowledgement().map(|_| call.invocation()));
+        }
+        let commit = latest?;
         let not_overwritten = self.answered.range(commit..).map(|(_, &(_, last))| last);
         not_overwritten.chain(self.lowest_unanswered).all(|last| last >= offset).then_some(commit)
     }

@@ -1,5 +1,6 @@
 //! One history for each rule, beside the nearest one that keeps it.
 
+mod commits;
 mod oracle;
 
 use deposed_history::{History, read_str};
@@ -214,6 +215,7 @@ fn polls_alone_show_a_torn_transaction_if_it_was_told_its_offsets() {
 #[test]
 fn a_committed_offset_survives_unless_a_lower_commit_may_have_landed_later() {
     let (high, low) = ("1 commit ok [[:commit :p [0 2]]]", "[[:commit :p [0 0]]]");
+    let long = "[[:commit :p [0 4]]]";
     for (commits, expected) in [
         (high.to_owned(), "lost-offset"),
         (format!("3 commit ok {low}; {high}"), "lost-offset"),
@@ -222,6 +224,7 @@ fn a_committed_offset_survives_unless_a_lower_commit_may_have_landed_later() {
         (format!("3 commit fail {low}; {high}"), "lost-offset"),
         (format!("3 commit info {low}; {high}"), "valid"),
         (format!("3 commit ( {low}; {high}; 3 commit ) {low}"), "valid"),
+        (format!("4 commit ( {long}; 3 commit ok {low}; {high}; 4 commit ) {long}"), "lost-offset"),
         (high.replace("ok", "info"), "valid"),
         // The successor may have had the partition since its last poll.
         (format!("2 poll ok [[:poll :s]] => [[:poll {{}} []]]; {high}"), "valid"),
