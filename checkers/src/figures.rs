@@ -30,6 +30,9 @@ pub struct Figures {
     /// without it, in nanoseconds since the run began.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub loss_windows: BTreeSet<(u64, u64)>,
+    /// Whether the check stayed undecided about guarantees that a fault had waived. That leaves the verdict alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_probe_undecided: bool,
     /// Whether more writes may have been lost, because the loss of an overwritten one leaves no trace.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_miss_losses: bool,

@@ -62,7 +62,7 @@ pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};
 pub use registry::{MODELS, ModelError, ModelOptions, NamedModel, checker, model_guarantees};
 pub use stream::{Stream, late_commits};
-pub use transactions::{ListAppend, LongFork, READ_RANGE, RwRegister};
+pub use transactions::{ListAppend, LongFork, READ_RANGE, REMOVE_ROW, RwRegister};
 
 use deposed_history::History;
 

@@ -1,7 +1,8 @@
 //! The flag through which a signal handler stops a run early.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Instant;
 
 /// The degree to which a run has been interrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +23,7 @@ pub struct Interrupt(Arc<State>);
 struct State {
     level: AtomicU8,
     by: OnceLock<String>,
+    signalled_at: Mutex<Option<Instant>>,
     is_wound_up: AtomicBool,
 }
 
@@ -34,6 +36,7 @@ impl Interrupt {
     /// Escalates to [`InterruptLevel::Stop`], then to [`InterruptLevel::HealOnly`]. The first cause, such as
     /// `SIGINT`, is kept.
     pub fn raise(&self, by: &str) -> InterruptLevel {
+        self.note_signal(by);
         self.0.by.get_or_init(|| by.to_owned());
         self.0
             .level
@@ -43,8 +46,20 @@ impl Interrupt {
     }
 
     /// Ends the run as its time limit would. It still has its checkpoint, its final reads and a verdict.
-    pub fn wind_up(&self) {
+    pub fn wind_up(&self, by: &str) {
+        self.note_signal(by);
         self.0.is_wound_up.store(true, Ordering::Relaxed);
+    }
+
+    fn note_signal(&self, by: &str) {
+        if by.starts_with("SIG") {
+            *self.0.signalled_at.lock().expect("not poisoned") = Some(Instant::now());
+        }
+    }
+
+    /// The time of the latest signal. A run that needed another has outlived the earlier ones.
+    pub fn signalled_at(&self) -> Option<Instant> {
+        *self.0.signalled_at.lock().expect("not poisoned")
     }
 
     /// Whether [`Self::wind_up`] has been called.

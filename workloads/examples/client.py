@@ -1,4 +1,4 @@
-"""A reference client that implements harness/docs/client-protocol.md, except for `rollback-txn` and `ack`.
+"""A reference client that implements harness/docs/client-protocol.md, except for `rollback-txn`, `remove-txn` and `ack`.
 
 Its store is this process's memory, so run it with --concurrency 1. Replace the body of each case
 with requests to a real store.

@@ -41,6 +41,7 @@ pub(super) struct SweepResults {
     pub(super) undecided: Vec<(Position, String)>,
     /// The invocations of lost writes.
     pub(super) lost_writes: Vec<Position>,
+    pub(super) loss_windows: Vec<(u64, u64)>,
     /// The invocations of acknowledged writes that are known neither to survive nor to be lost.
     pub(super) unconfirmed_writes: Vec<Position>,
     pub(super) windows: Vec<DualLeaderWindow>,

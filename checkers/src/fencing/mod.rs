@@ -254,6 +254,7 @@ impl Fencing {
         figures.acknowledged_writes = findings.counts.get("acknowledged_writes").map_or(0, |n| *n);
         figures.counts = findings.counts.into_iter().map(|(name, n)| (name.into(), n)).collect();
         if figures.violations.keys().chain(figures.permitted.keys()).any(AnomalyKind::is_loss) {
+            figures.loss_windows.extend(findings.loss_windows);
             figures.lost_writes = findings.lost_writes;
             figures.lost_writes.sort_unstable();
         }

@@ -159,10 +159,36 @@ impl<'a> Sweep<'a> {
                 report(attempt, LossEvidence::ReadInLaterEpoch(read));
             }
         }
+        findings.loss_windows.extend(self.loss_windows(&lost));
         if !log_decides {
             self.note_unconfirmed(&lost, findings);
         }
         lost
+    }
+
+    /// Dates the lost writes of a log, by the [reads around them](crate::Figures::loss_windows). A read may be stale, so
+    /// it shows a loss only if it ends with a later write, or is the last.
+    fn loss_windows(&self, lost: &IndexVec<WriteId, bool>) -> Vec<(u64, u64)> {
+        let Resource { reads, writes, .. } = self.resource;
+        let lists =
+            Vec::from_iter(reads.iter().filter(|read| matches!(read.observed, Observed::All(_))));
+        let mut last_signs = self.per_write(0);
+        for read in &lists {
+            read.observed.listed().iter().for_each(|&write| last_signs[write] = read.span.begin_ns);
+        }
+        let window = |attempt: &&Attempt| {
+            let from = last_signs[attempt.write].max(attempt.span.begin_ns);
+            let later = &lists[lists.partition_point(|read| read.span.begin_ns <= from)..];
+            let is_later =
+                |write: WriteId| writes[write].first_attempt > Some(attempt.span.completion);
+            let miss = later.iter().find(|read| read.observed.last().is_some_and(is_later));
+            Some((from, miss.or(later.last())?.span.end_ns))
+        };
+        let mut windows = Vec::from_iter(
+            self.acknowledged.iter().filter(|attempt| lost[attempt.write]).filter_map(window),
+        );
+        windows.dedup_by_key(|&mut (_, to)| to);
+        windows
     }
 
     fn final_reads(&self) -> &'a [Read] {

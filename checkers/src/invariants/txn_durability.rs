@@ -7,13 +7,15 @@
 //! `[[:r :y 1] [:w :y 2]]` committed and every final read of `:y` returns 1, the write is lost; a
 //! final value of 5 shows nothing, because it may have overwritten the 2.
 
+use std::collections::BTreeSet;
+
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, Position, ValueRef};
+use deposed_history::{Call, History, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{LISTED_MAX, count_losses, verify};
 use crate::analysis::{counted, introduction};
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Figures, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Figures, REMOVE_ROW, Undecided};
 
 /// Checks committed `list-append` and `rw-register` transactions against the final reads.
 ///
@@ -52,6 +54,15 @@ impl Checker for TxnDurability {
                 seen.extend(elements.map(|element| (key, Some(element))));
             }
         }
+        // A row that may have been removed need not be there.
+        for call in load.iter().filter(|call| call.outcome() != Outcome::Fail) {
+            for (_, key, _) in
+                steps_at(history, call.invocation()).filter(|step| step.0 == REMOVE_ROW)
+            {
+                last_read.remove(&key);
+            }
+        }
+        let mut lost_appends = FxHashMap::default();
         let mut current: FxHashSet<_> = registers.keys().copied().collect();
         for call in load.iter().filter(|_| !registers.is_empty()) {
             if call.completion() < Some(start) {
@@ -83,7 +94,10 @@ impl Checker for TxnDurability {
             let lost = writes
                 .into_iter()
                 .find(|&(f, key, value)| !seen.contains(&(key, (f == "append").then_some(value))));
-            if let Some((_, key, value)) = lost {
+            if let Some((f, key, value)) = lost {
+                if f == "append" {
+                    lost_appends.entry(key).or_insert((value, call));
+                }
                 figures.lost_writes.push(call.invocation());
                 if anomalies.len() < LISTED_MAX {
                     anomalies.push(explain(
@@ -105,6 +119,7 @@ impl Checker for TxnDurability {
                 }
             }
         }
+        figures.loss_windows = loss_windows(history, &lost_appends);
         let checked = figures.acknowledged_writes;
         let lost = figures.lost_writes.len() as u64;
         figures.may_miss_losses = has_registers && lost > 0;
@@ -136,13 +151,48 @@ fn committed_steps<'h>(
     history: &'h History,
     call: &Call,
 ) -> Vec<(&'h str, ValueRef<'h>, ValueRef<'h>)> {
-    let completion = call.acknowledgement();
-    let steps = completion.and_then(|at| history.op(at).value().as_list());
-    let decode = |step: ValueRef<'h>| {
+    call.acknowledgement().into_iter().flat_map(|at| steps_at(history, at)).collect()
+}
+
+fn steps_at(
+    history: &History,
+    event: Position,
+) -> impl Iterator<Item = (&str, ValueRef<'_>, ValueRef<'_>)> {
+    let steps = history.op(event).value().as_list();
+    steps.into_iter().flat_map(|steps| steps.iter()).filter_map(|step| {
         let mut parts = step.as_list()?.iter();
         Some((parts.next()?.as_str()?, parts.next()?, parts.next()?))
-    };
-    steps.into_iter().flat_map(|steps| steps.iter()).filter_map(decode).collect()
+    })
+}
+
+/// Dates one lost append of each key, by the [reads around it](Figures::loss_windows). A read may be stale, so it
+/// shows the loss only if it has a later append, or is the last.
+fn loss_windows<'h>(
+    history: &'h History,
+    lost: &FxHashMap<ValueRef<'h>, (ValueRef<'h>, &Call)>,
+) -> BTreeSet<(u64, u64)> {
+    let time = |event| history.op(event).time();
+    let mut later_appends = FxHashSet::default();
+    let mut windows = FxHashMap::default();
+    for call in history.calls().iter().filter(|_| !lost.is_empty()) {
+        for (f, key, value) in committed_steps(history, call) {
+            let is_earlier =
+                |(_, write): &&(_, &Call)| write.completion() < Some(call.invocation());
+            let Some(&(element, write)) = lost.get(&key).filter(is_earlier) else { continue };
+            let (from, to, is_shown) =
+                windows.entry(key).or_insert((time(write.invocation()), 0, false));
+            let elements = || value.as_list().into_iter().flat_map(|list| list.iter());
+            if f == "append" {
+                later_appends.insert((key, value));
+            } else if elements().any(|found| found == element) {
+                (*from, *is_shown) = (time(call.invocation()), false);
+            } else if !*is_shown {
+                *to = time(call.last_event());
+                *is_shown = elements().any(|found| later_appends.contains(&(key, found)));
+            }
+        }
+    }
+    windows.into_values().map(|(from, to, _)| (from, to)).collect()
 }
 
 /// Returns `(key, old, new)` for each register value that a transaction read or wrote before it wrote

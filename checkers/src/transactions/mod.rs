@@ -7,7 +7,7 @@
 //! The first two decode the history (`txns`), build Adya's graph of ww, wr and rw dependencies and
 //! look for cycles (`dependencies`). If that does not decide the requested level (`decision`), they
 //! search for a valid order (`order`) or infer more edges (`visibility`, `sessions`). Reads by a
-//! predicate are first turned into reads of keys (`predicates`).
+//! predicate are first turned into reads of keys (`predicates`), and `removals` of rows into appends.
 //! Each anomaly has a certificate (`witness`), which
 //! independent code checks against the raw history (`verify`) before it is reported. Anomalies and
 //! levels have the same names as in Elle.
@@ -38,6 +38,7 @@ mod list_append;
 mod long_fork;
 mod order;
 mod predicates;
+mod removals;
 mod report;
 mod rw_register;
 mod sessions;
@@ -51,6 +52,7 @@ mod witness;
 pub use list_append::ListAppend;
 pub use long_fork::LongFork;
 pub use predicates::READ_RANGE;
+pub use removals::REMOVE_ROW;
 pub use rw_register::RwRegister;
 pub(crate) use rw_register::serial_order;
 pub use witness::explain::txn_text;

@@ -91,10 +91,7 @@ impl<'a> Finding<'a> {
     /// power losses and repairs count. That of a register ends at the first read that shows the loss, which any
     /// fault before it may have caused.
     pub fn nearby_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
-        let is_at_loss = |fault: &&Injection| {
-            self.loss_windows().any(|window| window.overlaps(Interval::of_fault(fault)))
-        };
-        let at_loss = Vec::from_iter(faults.iter().filter(is_at_loss));
+        let at_loss = self.faults_at_loss(faults);
         if !at_loss.is_empty() {
             return at_loss;
         }
@@ -125,6 +122,21 @@ impl<'a> Finding<'a> {
     fn loss_windows(&self) -> impl Iterator<Item = Interval> {
         let windows = self.analysis.figures.loss_windows.iter().filter(|_| self.is_loss());
         windows.map(|&(from, to)| Interval { from, to })
+    }
+
+    /// Returns the faults in the windows of a loss. A key that is rarely read has a wide window, which says nothing
+    /// more if it contains all faults of a narrow one.
+    pub fn faults_at_loss<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
+        let during = |window: Interval| {
+            BTreeSet::from_iter(
+                (0..faults.len()).filter(|&i| window.overlaps(Interval::of_fault(&faults[i]))),
+            )
+        };
+        let all =
+            BTreeSet::from_iter(self.loss_windows().map(during).filter(|own| !own.is_empty()));
+        let narrowest =
+            all.iter().filter(|&own| all.iter().all(|other| other == own || !other.is_subset(own)));
+        BTreeSet::from_iter(narrowest.flatten()).into_iter().map(|&i| &faults[i]).collect()
     }
 
     fn nearest_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
@@ -321,7 +333,7 @@ mod tests {
         assert_eq!(Vec::from_iter(nearby), ["partition", "power-off"]);
 
         let mut dated = analysis.clone();
-        dated.figures.loss_windows.insert((6 * SECOND, 9 * SECOND));
+        dated.figures.loss_windows = [(6 * SECOND, 9 * SECOND), (0, 99 * SECOND)].into();
         assert_eq!(Finding { analysis: &dated, ..loss }.nearby_faults(&faults), [&faults[1]]);
     }
 }

@@ -66,7 +66,12 @@ impl Metrics {
         // Two checkers of one workload see the same writes, and those of two workloads never do.
         let is_mixed = !run.plan.workload.parts.is_empty();
         // Zero losses are claimed only if the writes of every workload were read back and checked.
-        let decided = tracking.iter().filter(|analysis| analysis.undecided.is_empty()).count();
+        let decided = tracking
+            .iter()
+            .filter(|analysis| {
+                analysis.undecided.is_empty() && !analysis.figures.is_probe_undecided
+            })
+            .count();
         let needed = if is_mixed { tracking.len().max(1) } else { 1 };
         // The check of a register stops at its first violation, and any loss may lie behind that.
         let is_cut_short = findings

@@ -19,6 +19,9 @@ pub const RUN_SCHEMA: u32 = 1;
 pub struct RunRecord {
     /// The way in which the run ended.
     pub ending: Ending,
+    /// The time at which the controller last got a signal to stop, in nanoseconds since the start of the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signalled_ns: Option<u64>,
     /// The number of events in the history, which reveals a truncated copy.
     pub events: u64,
     /// The nodes that were not ready after all faults were healed, each with the last error.
@@ -83,6 +86,14 @@ impl RunRecord {
         }
         let longest = by_machine.into_values().fold(0.0, f64::max);
         (1.0 - longest / during.length().max(1) as f64).max(0.0)
+    }
+
+    /// Returns whether a signal that cut the run short may explain what happened at a time. Slurm and systemd send
+    /// it to the lab and the clients too, and may reach those a moment earlier.
+    pub(crate) fn follows_signal(&self, time_ns: u64) -> bool {
+        const LEAD_NS: u64 = crate::SECOND;
+        !self.ending.is_as_planned()
+            && self.signalled_ns.is_some_and(|signal| signal.saturating_sub(LEAD_NS) <= time_ns)
     }
 
     /// Returns whether the run failed or was stopped before a client invoked anything, as after a

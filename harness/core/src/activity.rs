@@ -1,5 +1,6 @@
 //! The progress of the clients, for steps that hold a fault until the store has taken writes.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
@@ -47,6 +48,7 @@ struct Shared {
     prolongations: Mutex<Vec<Weak<Instant>>>,
     /// Has one more owner for each pause of the clients.
     pauses: Arc<()>,
+    nodes_with_position: watch::Sender<BTreeSet<String>>,
 }
 
 /// A request to keep the clients working beyond the time limit. Dropping it withdraws it.
@@ -61,8 +63,15 @@ impl Activity {
     pub fn of_clients() -> Self {
         let writes = broadcast::Sender::new(BACKLOG);
         let reads = watch::Sender::default();
-        let (last_primary, prolongations, pauses) = Default::default();
-        Self(Some(Arc::new(Shared { writes, reads, last_primary, prolongations, pauses })))
+        let (last_primary, prolongations, pauses, nodes_with_position) = Default::default();
+        Self(Some(Arc::new(Shared {
+            writes,
+            reads,
+            last_primary,
+            prolongations,
+            pauses,
+            nodes_with_position,
+        })))
     }
 
     /// Keeps the clients working for as long as the result lives, but at most `until` then.
@@ -101,6 +110,27 @@ impl Activity {
             last.clone_from(&write.primary);
             // An error means that nobody is waiting.
             let _ = shared.writes.send(write);
+        }
+    }
+
+    pub(crate) fn position_given(&self, node: &str) {
+        if let Some(shared) = &self.0 {
+            shared.nodes_with_position.send_modify(|nodes| _ = nodes.insert(node.into()));
+        }
+    }
+
+    /// Returns the nodes that have given a position, whoever asked for it.
+    pub fn nodes_with_position(&self) -> BTreeSet<String> {
+        self.0
+            .as_ref()
+            .map(|shared| shared.nodes_with_position.borrow().clone())
+            .unwrap_or_default()
+    }
+
+    /// Forgets that some nodes have given a position.
+    pub fn forget_positions(&self, nodes: &[String]) {
+        if let Some(shared) = &self.0 {
+            shared.nodes_with_position.send_modify(|all| all.retain(|node| !nodes.contains(node)));
         }
     }
 

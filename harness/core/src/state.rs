@@ -69,6 +69,7 @@ pub async fn sample_states(
         samples.push(async move {
             let (position, digest) = probe.state(remote, detail).await?;
             let node = remote.node().name.to_string();
+            events.activity().position_given(&node);
             let state = ReplicaState { query: id, node, position, digest };
             record(state.to_op()).await.map(|()| state)
         });

@@ -693,6 +693,8 @@ impl Runner<'_> {
     async fn analyze(&mut self) -> Result<RunResult, Ending> {
         self.claim.confirm().await.map_err(infrastructure)?;
         self.record.has_met_predecessor = self.claim.has_met_predecessor();
+        self.record.signalled_ns =
+            self.interrupt.signalled_at().and_then(|at| self.follower.time_of(at));
         self.is_complete.store(true, Ordering::Relaxed);
         let run = CheckedRun { test: self.test.clone(), dir: self.dir.clone() };
         let checked = run.clone();

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
+use deposed_analysis::RunSummary;
 use deposed_analysis::validation::verdict_of_trial;
-use deposed_analysis::{Gap, RunSummary};
-use deposed_checkers::{Guarantee, Verdict};
+use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::Effect;
 use deposed_report::scorecard::{self, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard};
@@ -463,11 +463,7 @@ fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
 /// Summarizes a run directory that has results.
 fn read_outcome(dir: &RunDir, end: &End) -> Option<Outcome> {
     let results = dir.results().ok()?;
-    let mut run = RunSummary::of(&results);
-    if *end == End::CutOff && !run.complete {
-        let last_began_ms = run.experiments.last().map_or(0, |last| last.began_ns / 1_000_000);
-        run.unjudged.retain(|gap| !may_follow_from_signal(gap, last_began_ms));
-    }
+    let run = RunSummary::of(&results);
     // A failure of deposed's own does not take back what was odd before it.
     let was_odd = matches!(end, End::Failed { .. }) && !run.unjudged.is_empty();
     let counts = results.verdict == Verdict::Invalid
@@ -479,16 +475,4 @@ fn read_outcome(dir: &RunDir, end: &End) -> Option<Outcome> {
         end.clone()
     };
     Some(Outcome { end, run, ..Outcome::default() })
-}
-
-/// Slurm and systemd signal a worker's lab and its clients along with it. That explains the processes that die, the
-/// replies that break off and the reads that fail in the unfinished experiment, but nothing before it.
-fn may_follow_from_signal(gap: &Gap, last_began_ms: u64) -> bool {
-    match gap.guarantee {
-        Some(Guarantee::NoCrash | Guarantee::Integrity) => {
-            gap.duty.is_none() && gap.at_ms >= Some(last_began_ms)
-        }
-        Some(Guarantee::Durability) => gap.at_ms.is_none_or(|at_ms| at_ms >= last_began_ms),
-        _ => false,
-    }
 }

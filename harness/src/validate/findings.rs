@@ -80,6 +80,14 @@ fn are_alike(one: &Injected, other: &Injected) -> bool {
     one.family == other.family && (one.family != FaultFamily::Operation || one.fault == other.fault)
 }
 
+/// Returns what tells findings apart: the column of a cause with its heading or, for an admin operation, its name.
+fn need_of(cause: &Injected) -> (Column, &str) {
+    match cause.column() {
+        column @ Column::Family(FaultFamily::Operation) => (column, &cause.fault),
+        column => (column, column.title()),
+    }
+}
+
 fn recurrence_in(record: &Record, violation: &FindingRecord) -> Recurrence {
     Recurrence::of(&violation.signature, record.checked_run().expect("it has a violation"))
 }
@@ -135,10 +143,16 @@ impl FindingGroup<'_> {
         }
         let own = self.suspects();
         let others = other.suspects();
-        if self.reduced.is_some() || other.reduced.is_some() {
-            return own == others;
-        }
-        own == others || !own.is_disjoint(&others)
+        let is_reduced = self.reduced.is_some() || other.reduced.is_some();
+        let are_calm = own.is_empty() && others.is_empty();
+        are_calm
+            || self.has_suspect_among(&other.suspect_injections()) && (own == others || !is_reduced)
+    }
+
+    fn has_suspect_among(&self, injections: &[&Injected]) -> bool {
+        self.suspect_injections()
+            .iter()
+            .any(|own| injections.iter().any(|other| need_of(own) == need_of(other)))
     }
 
     /// Returns whether the other's symptom may follow from this one, in a trial in which this one can occur.
@@ -162,11 +176,11 @@ impl FindingGroup<'_> {
             return self.workload() == other.workload() || other.suspects().is_empty();
         }
         // One of them is enough, since an unfinished reduction seems to need more than it does.
-        if !suspects.is_disjoint(&other.columns()) {
+        if self.has_suspect_among(&other.causes) {
             return true;
         }
         // A harsher fault may stand in for one. A walk nearly always has some, so only those near the violation count.
-        let nearby = other.suspects();
+        let nearby = &other.suspects() - &suspects;
         self.symptom.is_like(other.symptom)
             && suspects.iter().any(|&need| self.symptom.is_met_by(need, &nearby))
     }
@@ -244,6 +258,14 @@ impl<'a> FindingGroup<'a> {
         columns_of(&self.causes)
     }
 
+    /// Those, and the families of the faults around its later occurrences.
+    pub(super) fn possible_columns(&self) -> BTreeSet<Column> {
+        let later = self
+            .later_occurrences()
+            .filter_map(|(record, violation)| Some(record.played()?.suspects(violation)));
+        later.flatten().map(Injected::column).chain(self.columns()).collect()
+    }
+
     pub(crate) fn key(&self) -> FindingKey {
         self.key
     }
@@ -252,7 +274,12 @@ impl<'a> FindingGroup<'a> {
     pub(super) fn signature(&self) -> Signature {
         let mut needs = None;
         if self.reduced.is_some() && !self.has_crash_message() {
-            needs = Some(self.columns().iter().map(|column| column.title().into()).collect());
+            needs = Some(
+                BTreeSet::from_iter(self.causes.iter().copied().map(need_of))
+                    .into_iter()
+                    .map(|(_, name)| name.into())
+                    .collect(),
+            );
         }
         Signature { needs, ..self.main.signature.clone().without_crash_point() }
     }
@@ -305,10 +332,14 @@ impl<'a> FindingGroup<'a> {
         let mut suspects =
             self.first.played().map(|played| played.suspects(self.main)).unwrap_or_default();
         for (record, violation) in others {
-            let causes = causes_in(record, violation);
-            let is_shared = |own: &&Injected| causes.iter().any(|other| are_alike(own, other));
-            if suspects.iter().any(is_shared) {
-                suspects.retain(is_shared);
+            // A long walk has had nearly every fault, so those around the violation say more.
+            let nearby =
+                record.played().map(|played| played.suspects(violation)).unwrap_or_default();
+            for causes in [causes_in(record, violation), nearby] {
+                let is_shared = |own: &&Injected| causes.iter().any(|other| are_alike(own, other));
+                if suspects.iter().any(is_shared) {
+                    suspects.retain(is_shared);
+                }
             }
         }
         suspects

@@ -49,7 +49,11 @@ impl Validation<'_> {
         let mut judgement = Judgement::new(&self.scope(), &trials, interrupted);
         for (group, finding) in groups.iter().zip(&findings) {
             if !finding.reduced {
-                judgement.guarantees.suspect(&finding.id(), &group.columns(), finding.first_trial);
+                judgement.guarantees.suspect(
+                    &finding.id(),
+                    &group.possible_columns(),
+                    finding.first_trial,
+                );
             }
         }
         let mut hosts = Vec::new();

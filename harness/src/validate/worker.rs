@@ -264,7 +264,7 @@ impl Worker<'_> {
         self.interrupt.unless(InterruptLevel::Stop, pending::<()>()).await;
         let by = self.interrupt.by().unwrap_or_default();
         if is_worth_finishing() {
-            trial.wind_up();
+            trial.wind_up(by);
         } else {
             trial.raise(by);
         }

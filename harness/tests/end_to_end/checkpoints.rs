@@ -4,7 +4,6 @@ use deposed_analysis::RunSummary;
 use serde_json::{Value, json};
 
 use crate::sandbox::{Finished, Sandbox};
-use crate::toy;
 
 /// A set in a synced journal. `DEFECT` runs whenever the process is continued after a pause.
 const SERVER: &str = r#"
@@ -194,18 +193,4 @@ fn a_store_that_serves_nothing_ends_its_validation_with_the_error() {
         .run("validate toy --jobs 1 --budget 20m")
         .exits(3)
         .prints(&["has served none of", "no such table"]);
-}
-
-#[test]
-fn a_replica_that_no_longer_gives_its_position_has_not_been_seen_to_recover() {
-    let sandbox = Sandbox::new();
-    let at_start = "rm -f /run/silent; trap 'touch /run/silent' CONT; ready; sleep 600 & while :; do wait || :; done";
-    let state = "[state]\nposition = 'test ! -e /run/silent && echo 1'";
-    toy::write_store(&sandbox, at_start, "");
-    sandbox.write("toy/system.toml", &(toy::SYSTEM.replace("DEFECT", at_start) + state));
-    let scenario = json!({ "steps": [{ "wait": "writes:30" }, { "inject": "pause:n2" }, { "wait": "200ms" }] });
-    sandbox
-        .run(&format!("run toy --lab-nodes 2 --scenario {scenario} --time 5m --recovery-time 3s"))
-        .exits(2)
-        .prints(&["n2 no longer gave its position"]);
 }

@@ -48,7 +48,10 @@ END
 fi
 exec postgres -D db -h '*' -k '' -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_key_file=../tls.pem
 '''"#;
-    doctor(description, &["ok    range-txn", "ok    rollback-txn", "ok    dequeue"]);
+    doctor(
+        description,
+        &["ok    range-txn", "ok    remove-txn", "ok    rollback-txn", "ok    dequeue"],
+    );
 }
 
 #[test]
@@ -75,7 +78,7 @@ echo "CREATE DATABASE IF NOT EXISTS shop;" >init.sql
 echo "GRANT ALL ON shop.* TO ann IDENTIFIED BY 'sesame' REQUIRE SSL;" >>init.sql
 exec mariadbd "$@" --socket="$PWD/socket" --init-file="$PWD/init.sql" --ssl-cert="$PWD/tls.pem" --ssl-key="$PWD/tls.pem"
 '''"#;
-    doctor(description, &["ok    range-txn", "ok    counter-read"]);
+    doctor(description, &["ok    range-txn", "ok    remove-txn", "ok    counter-read"]);
 }
 
 const REDIS: &str = r#"
@@ -163,7 +166,10 @@ mkdir -p db && (umask 077 && echo members >key)
 exec mongod --replSet one --dbpath db --bind_ip_all --nounixsocket --keyFile key --oplogSize 50 --tlsMode requireTLS \
     --tlsCertificateKeyFile tls.pem --tlsCAFile tls.pem --tlsAllowConnectionsWithoutCertificates
 '''"#;
-    doctor(description, &["ok    range-txn", "ok    replica-txn", "ok    bank-transfer"]);
+    doctor(
+        description,
+        &["ok    range-txn", "ok    remove-txn", "ok    replica-txn", "ok    bank-transfer"],
+    );
 }
 
 #[test]

@@ -34,7 +34,10 @@ fn postgres_allows_phantoms_at_repeatable_read_and_not_at_serializable() {
         "run postgres --workload predicates --consistency serializable --rate 1000 {}",
         until_writes(500)
     );
-    sandbox.run(&format!("{run} --set isolation=repeatable-read")).exits(1);
+    // Removals also allow cycles of items, which would be reported instead.
+    sandbox
+        .run(&format!("{run} --set isolation=repeatable-read --workload-option remove-percent=0"))
+        .exits(1);
     assert_eq!(sandbox.json("results.json")["findings"][0]["signature"]["anomaly"], "G2");
     sandbox.run(&run).exits(0);
 }

@@ -175,6 +175,22 @@ struct Packets {
 }
 
 impl Packets {
+    /// Fails if the links have carried only our own pings.
+    async fn ensure_store_packets(
+        &self,
+        cx: &FaultContext,
+        fault: &Degradation,
+        name: &str,
+    ) -> Result<()> {
+        let mut is_used = false;
+        for receiver in fault.receivers() {
+            let status = links::status(&self.agents, cx, &receiver, name).await?;
+            is_used |= status.links.values().any(|counts| counts.store_packets > 0);
+        }
+        ensure!(is_used, "the store sent no packet over these links");
+        Ok(())
+    }
+
     /// Fails unless the fault has affected packets on every link to a receiver.
     async fn observe(
         &self,
@@ -184,6 +200,7 @@ impl Packets {
         name: &str,
     ) -> Result<Observation> {
         let by_sender = links::status(&self.agents, cx, receiver, name).await?.links;
+        ensure!(!by_sender.is_empty(), "no packet has been counted");
         let mut summaries = Vec::new();
         for (sender, counts) in &by_sender {
             let packets = counts.packets;
@@ -273,6 +290,9 @@ impl Nemesis for Packets {
                 fault.links.iter().any(|(a, b)| connected(a, b) || connected(b, a)),
                 "the store has no connection over these links"
             );
+        } else {
+            let (this, fault) = (&*self, &fault);
+            eventually(TRAFFIC_WAIT, move || this.ensure_store_packets(cx, fault, name)).await?;
         }
         let receivers = fault.receivers();
         let this = &*self;

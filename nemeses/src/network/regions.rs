@@ -11,7 +11,10 @@ use super::links;
 use super::topology::Topology;
 use crate::Result;
 use crate::agents::Agents;
-use crate::evidence::{ensure, on_nodes};
+use crate::evidence::{ensure, eventually, on_nodes};
+
+/// The time that a node gets to count a packet.
+const COUNTS_WAIT: Duration = Duration::from_secs(3);
 
 /// The delays of one run.
 pub(crate) struct StandingDelays {
@@ -65,7 +68,13 @@ impl StandingDelays {
         Ok(())
     }
 
-    /// Fails if a ping from a node gets to another region too quickly. Hosts may refuse to answer pings.
+    /// Returns whether a node has all its entries, which it lacks from a loss of power until they are restored.
+    pub(crate) async fn are_installed(&self, cx: &FaultContext, node: &str) -> Result<bool> {
+        let active = cx.remote(node)?.ask(ListFaults).await?;
+        Ok((0..self.other_regions(node).count()).all(|number| active.contains(&entry_name(number))))
+    }
+
+    /// Fails if a ping from a node gets to another region too quickly, or is not seen to get there at all.
     async fn measure(&self, cx: &FaultContext, node: &str) -> Result<()> {
         for (peers, round_trip) in self.other_regions(node) {
             let addresses = peers.iter().map(|peer| Ok(cx.remote(peer)?.node().addr));
@@ -77,13 +86,30 @@ impl StandingDelays {
                 within: round_trip + Duration::from_secs(1),
             };
             for (peer, times) in peers.iter().zip(cx.remote(node)?.ask(ping).await?) {
-                let least = times.into_iter().min().unwrap_or(round_trip);
+                let Some(least) = times.into_iter().min() else {
+                    eventually(COUNTS_WAIT, || self.ensure_delayed(cx, node, peer)).await?;
+                    continue;
+                };
                 ensure!(
                     least >= round_trip.mul_f64(0.9),
                     "a ping to {peer} took {least:.1?}, although their regions are {round_trip:?} apart"
                 );
             }
         }
+        Ok(())
+    }
+
+    /// Fails unless a host that answers no pings has delayed some packet of a sender, by its own count.
+    async fn ensure_delayed(&self, cx: &FaultContext, sender: &str, host: &str) -> Result<()> {
+        let mut delayed = 0;
+        for number in 0..self.other_regions(host).count() {
+            let status = links::status(&self.agents, cx, host, &entry_name(number)).await?;
+            delayed += status.links.get(sender).map_or(0, |counts| counts.passed);
+        }
+        ensure!(
+            delayed > 0,
+            "{host} neither answered a ping nor delayed a packet: allow ICMP between the nodes"
+        );
         Ok(())
     }
 

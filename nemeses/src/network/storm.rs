@@ -199,7 +199,10 @@ impl Storms {
                     figures[node] = json!(own);
                 }
                 // A node that the store has fenced has lost its part, and the others go on.
-                Err(error) => errors.push(at_node(node, error)),
+                Err(error) if is_off(cx, node).await.unwrap_or(false) => {
+                    errors.push(at_node(node, error))
+                }
+                Err(error) => return Err(at_node(node, error)),
             }
         }
         if errors.len() == nodes.len() {
@@ -220,6 +223,10 @@ impl Storms {
         summary.extend(errors.iter().map(|error| format!("; {error}")));
         Ok(Evidence { effect: Effect::Proven, summary, figures })
     }
+}
+
+async fn is_off(cx: &FaultContext, node: &str) -> Result<bool> {
+    Ok(crate::machine::control(&**cx.remote(node)?)?.look().await?.is_off)
 }
 
 /// The counts of a storm's restarts, and of its packets on the links that the store uses.

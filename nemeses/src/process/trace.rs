@@ -285,7 +285,10 @@ impl NodeFault for List {
     async fn verify(&self, node: &TargetNode, _: &mut Undone) -> Result<Observation> {
         node.observe().await?;
         ensure_traced(node).await?;
-        Ok(observed("listing crash points", json!({})))
+        Ok(observed(
+            "listing crash points",
+            json!({ deposed_history::Injection::UNNOTICED_FIGURE: true }),
+        ))
     }
 
     async fn heal(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {

@@ -20,13 +20,23 @@ pub(crate) struct Coordinator {
     pub(super) timing: Timing,
     pub(super) locks: TargetLocks,
     standing_delays: OnceLock<StandingDelays>,
+    /// The first loss of those that a reboot has since covered up.
+    lapse: OnceLock<String>,
     next_id: AtomicU64,
 }
 
 impl Coordinator {
     pub(crate) fn new(cx: FaultContext, shared: SharedState, timing: Timing) -> Self {
         let locks = TargetLocks::default();
-        Self { cx, shared, timing, locks, standing_delays: OnceLock::new(), next_id: 1.into() }
+        Self {
+            cx,
+            shared,
+            timing,
+            locks,
+            standing_delays: OnceLock::new(),
+            lapse: OnceLock::new(),
+            next_id: 1.into(),
+        }
     }
 
     /// Delays the links between the plan's regions for the rest of the run, if it has any.
@@ -46,9 +56,21 @@ impl Coordinator {
         }
     }
 
+    /// Notes whether a node that is about to lose power has already lost its standing delays.
+    pub(super) async fn note_lapse(&self, node: &str) {
+        if let Some(delays) = self.standing_delays.get()
+            && let Err(error) = delays.verify(&self.cx, node).await
+            && delays.are_installed(&self.cx, node).await.unwrap_or(false)
+        {
+            self.lapse.get_or_init(|| {
+                format!("the delays between the regions lapsed on {node}: {error}")
+            });
+        }
+    }
+
     /// Returns a message for each node that has lost its standing delays.
     pub(super) async fn lost_standing_delays(&self) -> Vec<String> {
-        let mut messages = Vec::new();
+        let mut messages = Vec::from_iter(self.lapse.get().cloned());
         let Some(delays) = self.standing_delays.get() else { return messages };
         for node in self.cx.node_names() {
             if let Err(error) = delays.verify(&self.cx, &node).await {

@@ -23,6 +23,9 @@ use crate::evidence::on_nodes;
 use crate::membership::has_failed_to_join;
 
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The time for a question to a node. One that does not answer at once must not hold up the experiment.
+const ANSWER_WAIT: Duration = Duration::from_millis(500);
+
 /// The number of attempts to heal after the run has ended.
 const FINAL_HEAL_ATTEMPTS: u32 = 4;
 /// The time without other faults in which a removed node has to join, besides a failover.
@@ -70,6 +73,13 @@ impl<'a> Driver<'a> {
         let disturbances = self.disturbances(choice);
         let event = FaultEvent { disturbances, ..self.event(id, &choice.nodes, parameters) };
         self.sample_positions(&choice.nodes).await;
+        for node in &choice.nodes {
+            if self.fault.footprint().powers_off()
+                && !self.run.locks.is_stopped_by_another(self.index, node)
+            {
+                let _ = tokio::time::timeout(ANSWER_WAIT, self.run.note_lapse(node)).await;
+            }
+        }
         self.record(&event, FaultAction::Inject, None).await;
         (event, name)
     }
@@ -214,8 +224,7 @@ impl<'a> Driver<'a> {
             let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
             let remotes: Vec<_> = up.filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
             let sampling = sample_states(probe, remotes, StateDetail::Position, &self.events);
-            // A node that does not answer at once must not hold up the experiment.
-            let _ = tokio::time::timeout(Duration::from_millis(500), sampling).await;
+            let _ = tokio::time::timeout(ANSWER_WAIT, sampling).await;
         }
     }
 

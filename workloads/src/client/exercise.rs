@@ -159,6 +159,7 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
             Some(("k0", _)) => has("write"),
             Some(("object-0", _)) => has("write-text"),
             None if ["replica-txn", "range-txn"].contains(&&*op.name) => has("list-txn"),
+            None if &*op.name == "remove-txn" => has("list-txn") && has("range-txn"),
             Some(("log-0", _)) => has("append"),
             Some(("example-0", _)) => has("stream-send"),
             Some(("lock-0", _)) => has("acquire"),

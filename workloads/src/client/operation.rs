@@ -54,7 +54,7 @@ pub enum ClientOperation<'a> {
     /// `replica-txn`: a `list-txn` that only reads, on the client's own node even if that is a replica.
     ReplicaTxn(Vec<MicroOp>),
     /// `range-txn`: a `list-txn` that may also read ranges. The result of such a read is
-    /// `[[key, elements], ...]`, in the order of the keys.
+    /// `[[key, elements], ...]`, in the order of the keys. As a `remove-txn`, it may also remove lists.
     RangeTxn(Vec<MicroOp>),
     /// `rollback-txn`: a `list-txn` that is rolled back after its last step, and then fails with
     /// [`ROLLED_BACK`](deposed_core::ROLLED_BACK).
@@ -144,6 +144,8 @@ pub struct MicroOp {
     pub write: Option<i64>,
     /// For a read of all lists from `key` on, the last key of the range.
     pub through: Option<i64>,
+    /// Whether it removes the list instead, which must have just the element `write`.
+    pub removes: bool,
 }
 
 impl<'a> ClientOperation<'a> {
@@ -166,7 +168,7 @@ impl<'a> ClientOperation<'a> {
         Some(match name {
             "list-txn" => Self::ListTxn(steps()?),
             "replica-txn" => Self::ReplicaTxn(steps()?),
-            "range-txn" => Self::RangeTxn(steps()?),
+            "range-txn" | "remove-txn" => Self::RangeTxn(steps()?),
             "rollback-txn" => Self::RollbackTxn(steps()?),
             "register-txn" => Self::RegisterTxn(steps()?),
             "bank-transfer" => {
@@ -227,8 +229,10 @@ impl<'a> ClientOperation<'a> {
 
     /// Builds the value that [`deposed_core::Client::invoke`] returns from an operation's result.
     pub fn complete(op: &Invocation, result: Value) -> Value {
-        if let ("list-txn" | "replica-txn" | "range-txn" | "register-txn", Some(steps)) =
-            (&*op.name, op.value.as_list())
+        if let (
+            "list-txn" | "replica-txn" | "range-txn" | "remove-txn" | "register-txn",
+            Some(steps),
+        ) = (&*op.name, op.value.as_list())
         {
             let mut reads = result.as_list().unwrap_or_default().iter();
             let fill = |step: &Value| match step.as_list() {
@@ -250,12 +254,13 @@ impl<'a> ClientOperation<'a> {
 
 impl MicroOp {
     fn decode(step: &Value) -> Option<Self> {
-        let [_, key, value] = step.as_list()? else { return None };
+        let [f, key, value] = step.as_list()? else { return None };
+        let removes = f.as_str() == Some(deposed_checkers::REMOVE_ROW);
         Some(match key.as_list() {
             Some([first, last]) => {
-                Self { key: first.as_int()?, write: None, through: Some(last.as_int()?) }
+                Self { key: first.as_int()?, write: None, through: Some(last.as_int()?), removes }
             }
-            _ => Self { key: key.as_int()?, write: value.as_int(), through: None },
+            _ => Self { key: key.as_int()?, write: value.as_int(), through: None, removes },
         })
     }
 }

@@ -60,7 +60,9 @@ pub(super) static SHAPES: &[Shape] = &[
     shape("rollback-txn", r#"[["append",3,7]]"#, "", Value::eq),
     shape("range-txn", r#"[["append",2,6],["rp",[1,3],null]]"#,
         r#"[["append",2,6],["rp",[1,3],[[1,[5]],[2,[6]]]]]"#,
-        |steps, result| transaction(steps, result, |read| list_or_nil(read) || list_of(read, row))),
+        range_transaction),
+    shape("remove-txn", r#"[["remove",2,6],["rp",[1,3],null]]"#, r#"[["remove",2,6],["rp",[1,3],[[1,[5]]]]]"#,
+        range_transaction),
     shape("register-txn", r#"[["r",2,null],["w",2,5],["r",2,null]]"#,
         r#"[["r",2,null],["w",2,5],["r",2,5]]"#,
         |steps, result| transaction(steps, result, int_or_nil)),
@@ -219,6 +221,10 @@ fn stream_steps(steps: &Value, result: &Value) -> bool {
 fn balances(argument: &Value, result: &Value) -> bool {
     let count = result.as_list().map(|balances| balances.len() as i64);
     list_of(result, int) && count == argument.get("accounts").and_then(Value::as_int)
+}
+
+fn range_transaction(steps: &Value, result: &Value) -> bool {
+    transaction(steps, result, |read| list_or_nil(read) || list_of(read, row))
 }
 
 fn list_transaction(steps: &Value, result: &Value) -> bool {

@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use deposed_checkers::{Consistency, Guarantee, ListAppend, READ_RANGE, RwRegister, TxnDurability};
+use deposed_checkers::{
+    Consistency, Guarantee, ListAppend, READ_RANGE, REMOVE_ROW, RwRegister, TxnDurability,
+};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -37,6 +39,12 @@ const RANGES: WorkloadOption = option("ranges", 2, 1, "Ranges of keys in use at 
 /// A second write to a row allows cycles of items, which are reported in place of those through a predicate.
 const WRITES_PER_ROW: WorkloadOption =
     option("writes-per-key", 1, 1, "Writes after which a key is retired");
+const REMOVALS: WorkloadOption = WorkloadOption {
+    name: "remove-percent",
+    about: "Share of the transactions on ranges whose rows are removed",
+    default: 40,
+    range: (0, 100),
+};
 const READS: WorkloadOption = read_percent(50);
 
 pub(super) const LIST_APPEND: Definition = Definition {
@@ -66,7 +74,7 @@ pub(super) const RW_REGISTER: Definition = Definition {
 pub(super) const PREDICATES: Definition = Definition {
     name: "predicates",
     about: "transactions that insert rows and read ranges must meet no phantom that the level forbids",
-    options: &[RANGES, WRITES_PER_ROW, LENGTH, READS],
+    options: &[RANGES, WRITES_PER_ROW, LENGTH, READS, REMOVALS],
     requires: &["list-txn", RANGE_TXN],
     generators: |options| {
         let keys = Sequence::starting_at(options.first_number);
@@ -96,6 +104,8 @@ const OWN_READ_SHARE: f64 = 0.25;
 
 /// The name of a `list-txn` that may read ranges.
 const RANGE_TXN: &str = "range-txn";
+/// The name of a `range-txn` that may remove rows.
+const REMOVE_TXN: &str = "remove-txn";
 /// The name of a `list-txn` that the client rolls back.
 const ROLLBACK_TXN: &str = "rollback-txn";
 /// The share of the transactions that are rolled back, if the client can do that.
@@ -231,6 +241,11 @@ impl PoolKey {
     fn fresh(keys: &Sequence) -> Self {
         Self { key: keys.next(), writes: 0, refused: 0 }
     }
+
+    fn next_append(&mut self) -> Value {
+        self.writes += 1;
+        step(LISTS.write, self.key, self.writes)
+    }
 }
 
 impl Generator for Transactions {
@@ -281,6 +296,46 @@ struct RangeTransactions {
     read_percent: usize,
     keys: Sequence,
     ranges: Vec<Vec<PoolKey>>,
+    remove_percent: usize,
+    shrinking: ShrinkingRange,
+}
+
+/// A range that one transaction fills, and from which others then remove all rows but the first.
+#[derive(Default)]
+struct ShrinkingRange {
+    rows: Vec<PoolKey>,
+    /// The thread that is filling it.
+    filler: Option<Thread>,
+    /// The keys that nobody has tried to remove.
+    left: Vec<i64>,
+}
+
+impl ShrinkingRange {
+    fn fill(&mut self, keys: &Sequence, thread: Thread) -> Vec<Value> {
+        if self.rows.first().is_none_or(|first| first.writes > first.refused) {
+            self.rows = fresh_range(keys);
+        }
+        self.filler = Some(thread);
+        self.rows.iter_mut().map(PoolKey::next_append).collect()
+    }
+
+    fn next_step(&mut self, read_percent: usize, rng: &mut ChaCha8Rng) -> Value {
+        if self.left.is_empty() || rng.random_range(0..100) < read_percent {
+            return read_range(&self.rows);
+        }
+        let key = self.left.swap_remove(rng.random_range(..self.left.len()));
+        step(REMOVE_ROW, key, self.rows[0].writes)
+    }
+
+    fn update(&mut self, thread: Thread, event: &Op) {
+        if event.kind != OpType::Invoke && self.filler.take_if(|filler| *filler == thread).is_some()
+        {
+            count_refusals(self.rows.iter_mut(), event);
+            if event.kind == OpType::Ok {
+                self.left = self.rows[1..].iter().map(|row| row.key).collect();
+            }
+        }
+    }
 }
 
 impl RangeTransactions {
@@ -290,6 +345,12 @@ impl RangeTransactions {
             length: options.get(LENGTH),
             read_percent: options.get(READS),
             ranges: (0..options.get(RANGES)).map(|_| fresh_range(&keys)).collect(),
+            remove_percent: if options.supports.contains(REMOVE_TXN) {
+                options.get(REMOVALS)
+            } else {
+                0
+            },
+            shrinking: ShrinkingRange::default(),
             keys,
         }
     }
@@ -302,17 +363,15 @@ impl RangeTransactions {
         }
         let range = &mut self.ranges[slot];
         if rng.random_range(0..100) < self.read_percent {
-            return step(
-                READ_RANGE,
-                Value::pair(range[0].key, range[RANGE_WIDTH - 1].key),
-                Value::Nil,
-            );
+            return read_range(range);
         }
         let mut open = Vec::from_iter(range.iter_mut().filter(|row| has_room(row)));
-        let row = open.swap_remove(rng.random_range(..open.len()));
-        row.writes += 1;
-        step(LISTS.write, row.key, row.writes)
+        open.swap_remove(rng.random_range(..open.len())).next_append()
     }
+}
+
+fn read_range(rows: &[PoolKey]) -> Value {
+    step(READ_RANGE, Value::pair(rows[0].key, rows[RANGE_WIDTH - 1].key), Value::Nil)
 }
 
 fn fresh_range(keys: &Sequence) -> Vec<PoolKey> {
@@ -322,11 +381,19 @@ fn fresh_range(keys: &Sequence) -> Vec<PoolKey> {
 impl Generator for RangeTransactions {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
         let thread = cx.free[rng.random_range(..cx.free.len())];
-        let steps = (0..rng.random_range(1..=self.length)).map(|_| self.next_step(rng)).collect();
-        Next::Op { op: Invocation::new(RANGE_TXN, Value::List(steps)).recorded_as("txn"), thread }
+        let places = 0..rng.random_range(1..=self.length);
+        let (name, steps) = if rng.random_range(0..100) >= self.remove_percent {
+            (RANGE_TXN, places.map(|_| self.next_step(rng)).collect())
+        } else if self.shrinking.left.is_empty() && self.shrinking.filler.is_none() {
+            (RANGE_TXN, self.shrinking.fill(&self.keys, thread))
+        } else {
+            (REMOVE_TXN, places.map(|_| self.shrinking.next_step(self.read_percent, rng)).collect())
+        };
+        Next::Op { op: Invocation::new(name, Value::List(steps)).recorded_as("txn"), thread }
     }
 
-    fn update(&mut self, _cx: &Context<'_>, _thread: Thread, event: &Op) {
+    fn update(&mut self, _cx: &Context<'_>, thread: Thread, event: &Op) {
+        self.shrinking.update(thread, event);
         count_refusals(self.ranges.iter_mut().flatten(), event);
     }
 }
@@ -356,6 +423,17 @@ fn track_appends(expected: &mut Expected, event: &Op) {
     for (key, value, writes) in steps(event) {
         let committed = writes && event.kind == OpType::Ok;
         expected_of(expected, key).extend(committed.then(|| value.clone()));
+    }
+    // Whether a row is there shows nothing once it may have been removed.
+    for step in event.value.as_list().unwrap_or_default() {
+        if let Some([f, key, element]) = step.as_list()
+            && f.as_str() == Some(REMOVE_ROW)
+        {
+            expected.shift_remove(key);
+            if event.kind == OpType::Fail {
+                expected_of(expected, key).insert(element.clone());
+            }
+        }
     }
 }
 

@@ -234,6 +234,17 @@ impl Injection {
         selected.map(|(node, _)| node.as_str()).collect()
     }
 
+    /// The figure by which the evidence of a node says that the store may not have noticed the fault.
+    pub const UNNOTICED_FIGURE: &'static str = "may_be_unnoticed";
+
+    /// Returns whether the fault was carried out and yet tests nothing, such as one that only watches.
+    pub fn may_be_unnoticed(&self) -> bool {
+        let figure =
+            |node: &String| self.evidence.as_ref()?.figures.get(node)?.get(Self::UNNOTICED_FIGURE);
+        let has_only_listed = !self.crash_points().is_empty() && self.hits().is_empty();
+        has_only_listed || self.nodes.iter().any(|node| figure(node).is_some())
+    }
+
     /// Returns the nodes that the fault was aimed at: all its nodes but the far side of a partition.
     pub fn hit_nodes(&self) -> Vec<&str> {
         self.nodes_where(|disturbance| disturbance.links != Links::FarSide)

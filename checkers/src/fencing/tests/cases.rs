@@ -500,6 +500,8 @@ fn final_reads_show_lost_writes_without_epochs() {
 
     let missing = || recovered().read(2, (7, 8), list(&["a"]), None);
     let figures = bad(missing(), &["lost-acked-write"]).figures;
+    let &(last_sign, first_miss) = figures.loss_windows.first().unwrap();
+    assert_eq!(last_sign * 8, first_miss * 4);
     assert_eq!((figures.acknowledged_writes, figures.lost_writes), (2, vec![Position::new(2)]));
     let waived = missing().check(Guarantees { durability: false, ..Guarantees::default() });
     assert_eq!(waived.verdict, Verdict::Valid);

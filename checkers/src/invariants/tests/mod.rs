@@ -95,6 +95,28 @@ fn a_loss_is_dated_by_the_reads_around_it() {
 }
 
 #[test]
+fn a_lost_append_is_dated_by_a_read_that_cannot_be_stale() {
+    let txn = |f: &str, value| {
+        let steps = Value::List(vec![Value::List(vec![f.into(), 0.into(), value])]);
+        call(0, "txn", OK, steps.clone(), steps)
+    };
+    let read = |elements| txn("r", ints(elements));
+    let events = [
+        txn("append", 1.into()),
+        read(&[1]),
+        read(&[]),
+        txn("append", 2.into()),
+        read(&[2]),
+        read(&[2]),
+    ];
+    let mut ops = Vec::from_iter(history(&events.concat()).ops().map(|op| op.to_op()));
+    ops.insert(10, Op { time: 95, ..LogEvent::FinalPhase.to_op() });
+    let analysis = crate::TxnDurability
+        .check(&History::from_ops(Header::default(), &ops), &Budget::unlimited());
+    assert_eq!(analysis.figures.loss_windows, [(20, 90)].into());
+}
+
+#[test]
 fn a_slow_read_does_not_vouch_for_what_the_last_one_misses() {
     let [asked, answered] = call(1, "read", OK, Value::Nil, ints(&[1]));
     let mut events = call(0, "add", OK, 1.into(), 1.into()).to_vec();

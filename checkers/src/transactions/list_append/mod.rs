@@ -18,6 +18,7 @@ use super::dependencies::events::Events;
 use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
 use super::predicates::{self, AbsentRows};
+use super::removals::{Reads, Removals, TOMBSTONE};
 use super::report::{Report, check_with_prefixes};
 use super::verify::Workload;
 use super::visibility::Visibility;
@@ -28,7 +29,8 @@ use crate::prefix::Checked;
 use crate::{Analysis, Budget, Checker, Exhausted, Undecided, Verdict};
 
 /// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations,
-/// and of [predicate reads](crate::READ_RANGE). Each element must be appended to a key at most once.
+/// of [predicate reads](crate::READ_RANGE) and of [removals](crate::REMOVE_ROW).
+/// Each element must be appended to a key at most once.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ListAppend {
     /// The level that the history must satisfy.
@@ -42,12 +44,18 @@ impl Checker for ListAppend {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         check_with_prefixes(history, self.consistency, |history| {
-            if !predicates::are_read(history) {
+            let removals = Removals::of(history);
+            if removals.is_none() && !predicates::are_read(history) {
                 return self.check_key_reads(history, history, AbsentRows::Ignored, budget);
             }
-            let check = |absent_rows| {
-                let rewritten = predicates::as_key_reads(history, absent_rows);
-                self.check_key_reads(history, &rewritten, absent_rows, budget)
+            if let Some(key) = removals.as_ref().and_then(Removals::ambiguous_row) {
+                return self.undecided(history, format!(
+                    "row {key} is removed, so it must be inserted once, along with a row that stays, and be read only in ranges that begin with that row"
+                ));
+            }
+            let check = |absent_rows| match &removals {
+                Some(removals) => self.check_removals(removals, absent_rows, budget),
+                None => self.check_ranges(history, absent_rows, budget),
             };
             let of_items = check(AbsentRows::Ignored);
             let is_settled = of_items.analysis.verdict == Verdict::Invalid
@@ -67,6 +75,49 @@ impl Checker for ListAppend {
 }
 
 impl ListAppend {
+    fn check_removals(
+        &self,
+        removals: &Removals<'_>,
+        absent_rows: AbsentRows,
+        budget: &Budget,
+    ) -> Checked {
+        let reads = if absent_rows == AbsentRows::Read { Reads::SeeAll } else { Reads::SeeOwn };
+        let mut checked = self.check_ranges(&removals.as_appends(reads), absent_rows, budget);
+        // A read that may see a part of a transaction can have the anchor and lack a row that is still there.
+        let is_guess = reads == Reads::SeeAll && !self.consistency.implies(Consistency::ReadAtomic);
+        if is_guess && checked.analysis.verdict == Verdict::Invalid {
+            let certain = &removals.as_appends(Reads::Dropped);
+            checked = self.check_ranges(certain, absent_rows, budget);
+            if checked.analysis.verdict == Verdict::Valid {
+                let reason = "the level is broken, unless some reads lack a removed row because it had yet to arrive";
+                return self.undecided(certain, reason.into());
+            }
+        }
+        for anomaly in &mut checked.analysis.anomalies {
+            anomaly.sentences.push(format!(
+                "Any `remove` is shown as a read and an append of \"{TOMBSTONE}\". A row with that element was not returned."
+            ));
+        }
+        checked
+    }
+
+    fn check_ranges(&self, history: &History, absent_rows: AbsentRows, budget: &Budget) -> Checked {
+        self.check_key_reads(
+            history,
+            &predicates::as_key_reads(history, absent_rows),
+            absent_rows,
+            budget,
+        )
+    }
+
+    fn undecided(&self, history: &History, reason: String) -> Checked {
+        let open = vec![Undecided::whole(history, reason.clone())];
+        Checked {
+            analysis: Analysis::from_findings(self.name(), reason, Vec::new(), open),
+            unknown: None,
+        }
+    }
+
     /// Searches `rewritten`, which has no predicate reads, and verifies what it finds against `recorded`.
     fn check_key_reads(
         &self,

@@ -21,6 +21,10 @@ enum Statement {
         key: i64,
         element: i64,
     },
+    /// The removal of a row, which must have just the element 1.
+    Remove {
+        key: i64,
+    },
     /// A read of the rows from `first` to `last`, and what it found.
     Select {
         first: i64,
@@ -47,6 +51,7 @@ fn run(txn: &[Statement], table: &mut Table, compared: Compared) -> bool {
     for statement in txn {
         match statement {
             Statement::Append { key, element } => table.entry(*key).or_default().push(*element),
+            Statement::Remove { key } => fits &= table.remove(key) == Some(vec![1]),
             Statement::Select { first, last, rows } => {
                 let mut found = select(table, *first, *last);
                 found.retain(|key, _| compared == Compared::All || rows.contains_key(key));
@@ -76,7 +81,9 @@ fn has_snapshots(txns: &[Vec<Statement>]) -> bool {
             let latest = versions[versions.len() - 1].clone();
             let has_no_conflict = |snapshot: &Table| {
                 txns[txn].iter().all(|statement| match statement {
-                    Statement::Append { key, .. } => snapshot.get(key) == latest.get(key),
+                    Statement::Append { key, .. } | Statement::Remove { key } => {
+                        snapshot.get(key) == latest.get(key)
+                    }
                     Statement::Select { .. } => true,
                 })
             };
@@ -123,6 +130,29 @@ fn random_txns(random: &mut Random) -> Vec<Vec<Statement>> {
     txns
 }
 
+/// Draws a transaction that fills a range, and others that read it and remove all but its first row.
+fn random_removals(random: &mut Random) -> Vec<Vec<Statement>> {
+    let mut left = vec![1, 2, 3];
+    let mut txns = vec![Vec::from_iter((0..=3).map(|key| Statement::Append { key, element: 1 }))];
+    for _ in 0..2 + random.below(3) {
+        let mut txn = Vec::new();
+        for _ in 0..1 + random.below(2) {
+            if let Some(key) = left.pop_if(|_| random.chance(45)) {
+                txn.push(Statement::Remove { key });
+                continue;
+            }
+            let mut rows = Table::new();
+            for seen in txns.iter().chain([&txn]).filter(|_| random.chance(75)) {
+                run(seen, &mut rows, Compared::All);
+            }
+            rows.retain(|_, _| random.chance(95));
+            txn.push(Statement::Select { first: 0, last: 3, rows });
+        }
+        txns.push(txn);
+    }
+    txns
+}
+
 /// Returns a history in which all transactions are concurrent.
 fn history(txns: &[Vec<Statement>]) -> History {
     let mut ops = Vec::new();
@@ -130,6 +160,7 @@ fn history(txns: &[Vec<Statement>]) -> History {
         for (process, txn) in (0..).zip(txns) {
             let mops = txn.iter().map(|statement| match statement {
                 Statement::Append { key, element } => json!(["append", key, element]),
+                Statement::Remove { key } => json!(["remove", key, 1]),
                 Statement::Select { first, last, rows } => {
                     json!(["rp", [first, last], (kind == OpType::Ok).then(|| Vec::from_iter(rows))])
                 }
@@ -147,11 +178,30 @@ fn history(txns: &[Vec<Statement>]) -> History {
 
 #[test]
 fn predicate_reads_match_the_oracle() {
+    compare_with_oracle(random_txns);
+}
+
+#[test]
+fn removals_match_the_oracle() {
+    compare_with_oracle(random_removals);
+}
+
+#[test]
+fn a_removed_row_without_an_anchor_is_not_judged() {
+    let nothing = Statement::Select { first: 0, last: 1, rows: Table::new() };
+    let txns = [Statement::Append { key: 1, element: 1 }, Statement::Remove { key: 1 }, nothing];
+    assert_eq!(
+        check(true, &history(&txns.map(|only| vec![only])), "serializable").verdict,
+        Verdict::Unknown
+    );
+}
+
+fn compare_with_oracle(draw: fn(&mut Random) -> Vec<Vec<Statement>>) {
     let mut random = Random::new(31);
     let mut only_phantoms = 0;
     let checked = fuzz() / 2;
     for _ in 0..checked {
-        let txns = random_txns(&mut random);
+        let txns = draw(&mut random);
         let history = history(&txns);
         let serializable = is_serializable(&txns, Compared::All);
         let repeatable = is_serializable(&txns, Compared::Returned);

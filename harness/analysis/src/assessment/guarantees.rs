@@ -85,7 +85,9 @@ fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) 
         held_in = challenges;
     }
     let from_ms = probe.map(|probe| probe.begin.time / 1_000_000);
-    GuaranteeStatus::Waived { anomalies: waived, from_ms, challenges: held_in }
+    let is_undecided = probe.is_some()
+        && checks_of(assessment, guarantee).iter().any(|check| check.figures.is_probe_undecided);
+    GuaranteeStatus::Waived { anomalies: waived, from_ms, is_undecided, challenges: held_in }
 }
 
 /// Decides whether a guarantee without anomalies has held, or was not tested.
@@ -124,17 +126,7 @@ fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
     if assessment.run.checks.is_empty() {
         return Some(Gap::new("no checker ran"));
     }
-    let mut checks: Vec<&Analysis> =
-        assessment.analyses().filter(|check| check.guarantee == Some(guarantee)).collect();
-    if checks.is_empty() {
-        // In a mix, a check says nothing about the guarantees of the other workloads.
-        let workloads = &assessment.run.plan.workload;
-        checks.extend(assessment.analyses().filter(|check| {
-            check.guarantee.is_none()
-                && workloads.guarantees_of(check.workload.as_deref()).contains(&guarantee)
-        }));
-    }
-    for check in checks {
+    for check in checks_of(assessment, guarantee) {
         if let Some(part) = check.undecided.first() {
             return Some(Gap::new(format!("not decided by {}: {}", check.checker, part.reason)));
         }
@@ -144,6 +136,21 @@ fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
     }
     None
 }
+
+fn checks_of<'a>(assessment: &'a Assessment<'_>, guarantee: Guarantee) -> Vec<&'a Analysis> {
+    let mut checks =
+        Vec::from_iter(assessment.analyses().filter(|check| check.guarantee == Some(guarantee)));
+    if checks.is_empty() {
+        // In a mix, a check says nothing about the guarantees of the other workloads.
+        let workloads = &assessment.run.plan.workload;
+        checks.extend(assessment.analyses().filter(|check| {
+            check.guarantee.is_none()
+                && workloads.guarantees_of(check.workload.as_deref()).contains(&guarantee)
+        }));
+    }
+    checks
+}
+
 #[cfg(test)]
 mod tests {
     use deposed_checkers::{Anomaly, Undecided};
@@ -224,8 +231,9 @@ mod tests {
         for (end, expected) in [
             ("", "not tested"),
             ("position:n1 position:n2", "not tested"),
-            ("digest:n1 digest:n2", "held"),
-            ("digest:n1 digest:n2 position:n3", "not tested"),
+            ("digest:n1 digest:n2", "not tested"),
+            ("first-digest:n1 digest:n1 digest:n2", "held"),
+            ("first-digest:n1 digest:n1 digest:n2 position:n3", "not tested"),
             ("digest:n1 ok-write:n1 digest:n1 digest:n2", "not tested"),
             ("own-read:n1", "not tested"),
             ("own-read:n1 own-read:n2", "held"),

@@ -54,6 +54,9 @@ pub enum GuaranteeStatus {
         /// The start of its probe, in milliseconds. `None` if it was never judged.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from_ms: Option<u64>,
+        /// Whether a check of that probe stayed undecided, so that anomalies may be missing.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_undecided: bool,
         /// The ids of the injections under which it held before that, by fault.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         challenges: BTreeMap<String, Vec<u64>>,

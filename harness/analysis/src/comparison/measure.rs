@@ -80,7 +80,9 @@ fn is_broken(guarantee: Guarantee, run: &RunSummary) -> Option<bool> {
         {
             run.is_conclusive(Some(guarantee)).then_some(false)
         }
-        Some(GuaranteeStatus::NotTested { .. }) => None,
+        Some(
+            GuaranteeStatus::NotTested { .. } | GuaranteeStatus::Waived { is_undecided: true, .. },
+        ) => None,
         // A guarantee that a workload does not promise has a result only if its anomalies occur.
         _ => run.is_conclusive(Some(guarantee)).then_some(false),
     }

@@ -6,7 +6,7 @@ use deposed_history::Injection;
 use crate::excuses::{Excuses, Symptom, failed_on, time};
 
 /// The time after a restart in which a process that served nothing counts as still starting.
-const STARTING_NS: i64 = 10_000_000_000;
+pub(super) const STARTING_NS: i64 = 10_000_000_000;
 
 /// Returns whether a fault ended the process, or kept it from starting.
 pub(super) fn is_doing_of_fault(death: &Death, excuses: &Excuses) -> bool {
@@ -54,7 +54,8 @@ pub(super) fn is_failed_start_in_storm(
     let previous = all.iter().filter(is_earlier).max_by_key(|other| other.at.to_ns);
     previous.filter(|&previous| storm_of(previous) == storm_of(death)).is_some_and(|previous| {
         let lived = Span { from_ns: previous.at.to_ns, to_ns: death.at.from_ns };
-        lived.to_ns - lived.from_ns <= STARTING_NS || !served(lived)
+        // A storm starts all services at once, whatever they depend on.
+        death.dependent && lived.to_ns - lived.from_ns <= STARTING_NS || !served(lived)
     })
 }
 

@@ -23,7 +23,7 @@ use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{Duty, ExperimentRecord};
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
-use deposed_history::{Build, History, Injection, Outcome};
+use deposed_history::{Build, History, Injection, Outcome, Server};
 use regex::RegexSet;
 use serde::{Deserialize, Serialize};
 
@@ -223,13 +223,12 @@ impl Judge<'_> {
 
     /// Keeps a death that a fault excuses, unless a crash report already stands for it.
     fn excused_death(&mut self, Death { node, service, status, at, seen_ns, .. }: &Death) {
-        let Some(status) = *status else { return };
         let during = Span { from_ns: at.from_ns.saturating_sub(LAST_WORDS_NS), to_ns: *seen_ns };
         let mut scans = self.scans.iter().filter(|scan| scan.log.node == *node);
         if !scans.any(|scan| scan.reports.iter().any(|report| report.written.overlaps(during))) {
-            let event = format!("{service} on {node} ended with {status}");
-            let status = Some(status);
-            let time_ns = Some(at.to_ns);
+            let how = status.map(|status| format!(" with {status}")).unwrap_or_default();
+            let event = format!("{service} on {node} ended{how}");
+            let (status, time_ns) = (*status, Some(at.to_ns));
             self.add_excused(Crash { event, status, time_ns, ..Crash::on(node) });
         }
     }
@@ -454,9 +453,16 @@ impl Crash {
 }
 
 fn served(history: &History, node: &str, during: Span) -> bool {
-    let succeeded = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
-    succeeded.map(|call| history.op(call.invocation())).any(|op| {
-        op.node() == Some(node) && (during.from_ns..=during.to_ns).contains(&(op.time() as i64))
+    // A reply that names another server may have bypassed the node, or have been passed on by it.
+    let is_long = during.to_ns.saturating_sub(during.from_ns) > deaths::STARTING_NS;
+    let mut succeeded = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+    succeeded.any(|call| {
+        let [request, reply] =
+            [call.invocation(), call.last_event()].map(|event| history.op(event));
+        let server = Server::of(reply).map(|server| server.node).or(request.node());
+        (server == Some(node) || is_long && request.node() == Some(node))
+            && during.from_ns <= request.time() as i64
+            && reply.time() as i64 <= during.to_ns
     })
 }
 

@@ -300,7 +300,7 @@ fn a_store_is_not_blamed_for_awaiting_an_operator_whom_the_end_of_the_run_kept_a
 fn a_storm_excuses_only_the_exits_of_a_store_that_it_has_restarted_and_shows_those() {
     let script = &format!("storm:n1 {} heal:n1", "ok:n1 ".repeat(10));
     Case { script, deaths: &[(5.0, 1)], ..Case::default() }.gives("unexpected-exit");
-    Case { script, deaths: &[(3.0, 137), (20.0, 1)], ..Case::default() }.gives("unexpected-exit");
+    Case { script, deaths: &[(3.0, 137), (10.0, 1)], ..Case::default() }.gives("unexpected-exit");
     let starting = Case { script, deaths: &[(3.0, 137), (4.0, 1)], ..Case::default() };
     starting.gives("");
     assert_eq!(starting.search().excused_examples[0].event, "db on n1 ended with exit code 1");

@@ -29,7 +29,7 @@
 //! | and the run was cut off while a `[recover]` was due | `FailedStart`, `FailedJoin` | all | the end |
 //! | may leave something behind | `Stall` | all | healed |
 //! | was followed by a failed restart | `Unhealthy` | own | the next restart |
-//! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end |
+//! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end of its experiment |
 //!
 //! The lease checker also runs on histories without a plan, so the rule on when a lease cannot expire
 //! is in [`deposed_history::leaderless`].
@@ -149,7 +149,7 @@ impl Rules<'_> {
         }
         use Processes::{Restarted, TakenDown, Unknown};
         if matches!(disturbance.processes, Unknown | Restarted | TakenDown) {
-            until.push((Unhealthy, THE_END));
+            until.push((Unhealthy, self.end_of_experiment(fault)));
         }
         until
     }

@@ -3,13 +3,12 @@
 //! The executor has already waited for the recovery time, with every fault healed. So a shortfall is a
 //! violation the first time, unless a fault, the store's `[recover]` or a starved machine explains it.
 
-use deposed_checkers::Guarantee;
 use deposed_core::plan::Plan;
 use deposed_core::scenario::{
     Attempt, Duty, ExperimentRecord, Place, ReadBackOccasion, ReadBackRecord, Repair, Shortfall,
     last_checkpoint,
 };
-use deposed_core::{DAMAGED, Death, Waivers, WrongTime, excessive_clock_offset, wrong_times};
+use deposed_core::{DAMAGED, Death, WrongTime, excessive_clock_offset, wrong_times};
 use deposed_history::{Effect, History, Injection, Position, injections};
 
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
@@ -43,9 +42,11 @@ struct FailedAttempt<'a> {
     /// As [`Checkpoint::follows`].
     experiment: Option<usize>,
     attempt: &'a Attempt,
+    /// Whether no later attempt at its checkpoint is judged.
+    is_last: bool,
     /// Whether its declared procedure was due, and the store served once that had been carried out.
     has_needed_operator: bool,
-    /// Whether that procedure failed or timed out, so that nobody knows whether it would have helped.
+    /// Whether that procedure failed, timed out or was cut off, so that nobody knows whether it would have helped.
     has_procedure_failed: bool,
 }
 
@@ -93,7 +94,12 @@ impl<'a> Checkpoints<'a> {
             own.sort_by_key(|result| {
                 let doubt = result.failure().and_then(|failure| failure.doubt);
                 let was_only_late = result.failure().is_some_and(|failure| failure.has_ended);
-                (doubt.is_some(), !result.is_problem(), was_only_late)
+                // Idle consumers may yet be excused, which must hide nothing else.
+                let is_delivery = matches!(
+                    result.subject,
+                    Subject::Checkpoint { duty: Duty::Deliver { .. }, .. }
+                );
+                (doubt.is_some(), !result.is_problem(), is_delivery, was_only_late)
             });
             results.extend(own.into_iter().next());
         }
@@ -107,29 +113,38 @@ impl<'a> Checkpoints<'a> {
     }
 
     fn judge(&self, checkpoint: &Checkpoint, causes: &Causes) -> Vec<RecoveryResult> {
-        let ends = || checkpoint.attempts.iter().map(|attempt| attempt.ended_ns);
-        let repairs = ends().min().unwrap_or(0)..=ends().max().unwrap_or(0);
-        let is_procedure_due =
-            || may_need_operator(self.plan, self.history, &causes.faults, *repairs.start());
-        let has_procedure_failed = causes.faults.iter().any(|fault| {
-            Repair::is_procedure(fault)
-                && repairs.contains(&fault.begin.time)
-                && fault.effect() != Effect::Proven
-                && is_procedure_due()
-        });
-        let mut results = Vec::new();
         // The attempts after a restart only tell whether the run can go on.
         let is_judged = |attempt: &&Attempt| attempt.after != Some(Repair::Restart);
         let judged =
             &checkpoint.attempts[..checkpoint.attempts.iter().take_while(is_judged).count()];
+        let ends = || judged.iter().map(|attempt| attempt.ended_ns);
+        let repairs = ends().min().unwrap_or(0)..=ends().max().unwrap_or(0);
+        let is_procedure_due =
+            || may_need_operator(self.plan, self.history, &causes.faults, *repairs.start());
+        let is_open = |attempt: &Attempt| {
+            attempt.after == Some(Repair::Operator)
+                && !attempt.has_served
+                && !attempt.needs_repair()
+        };
+        let is_unproven = |fault: &Injection| {
+            Repair::is_procedure(fault)
+                && repairs.contains(&fault.begin.time)
+                && fault.effect() != Effect::Proven
+        };
+        let has_procedure_failed = (causes.faults.iter().any(is_unproven)
+            || judged.iter().any(is_open))
+            && is_procedure_due();
+        let mut results = Vec::new();
         for (position, attempt) in judged.iter().enumerate() {
-            let has_helped =
-                |later: &Attempt| later.after == Some(Repair::Operator) && !later.needs_repair();
+            let has_helped = |later: &Attempt| {
+                later.after == Some(Repair::Operator) && later.has_left_store_serving()
+            };
             let has_needed_operator =
                 judged[position + 1..].iter().any(has_helped) && is_procedure_due();
             let failed = FailedAttempt {
                 experiment: checkpoint.follows,
                 attempt,
+                is_last: position + 1 == judged.len(),
                 has_needed_operator,
                 has_procedure_failed,
             };
@@ -173,16 +188,25 @@ impl<'a> Checkpoints<'a> {
         let before = before.filter(|_| matches!(shortfall.duty, Duty::ReadBack { .. }));
         let mut known =
             before.into_iter().chain([failed.attempt]).flat_map(|attempt| &attempt.shortfalls);
-        let has_death = known.any(is_down) || self.record.deaths.iter().any(is_during);
+        let deaths = || self.record.deaths.iter().filter(|death| is_during(death));
+        // The death of one node does not settle why another has stayed stuck.
+        let is_settled_by = |death: &Death| {
+            !failed.is_last
+                || shortfall.has_ended
+                || shortfall.duty.node().is_none_or(|node| node == death.node)
+        };
+        let has_death = known.any(is_down) || deaths().any(is_settled_by);
         let processor_ns = shortfall.lasted_ns as f64 * self.record.processor_share(during);
         if has_death {
             Some(Doubt::Died)
-        } else if self.is_explained_by_fault(shortfall, failed, causes) {
-            Some(Doubt::Fault)
+        } else if let Some(doubt) = self.doubt_by_fault(shortfall, failed, causes) {
+            Some(doubt)
         } else if failed.has_needed_operator
             && !matches!(shortfall.duty, Duty::Grant { .. } | Duty::Agree)
         {
             Some(Doubt::Operator)
+        } else if deaths().next().is_some() {
+            Some(Doubt::Aftereffect)
         } else if shortfall.duty.is_partial() || !shortfall.has_worked {
             Some(Doubt::Partial)
         } else if failed.has_procedure_failed || shortfall.error.starts_with("no client") {
@@ -204,35 +228,32 @@ impl<'a> Checkpoints<'a> {
     }
 
     /// A node that may refuse service can hold up the others, for example as their leader. Once the store has
-    /// passed a checkpoint in spite of that node, it explains only its own shortfalls.
-    fn is_explained_by_fault(
+    /// passed a checkpoint in spite of that node, it concerns only its own shortfalls, and lasting damage leaves
+    /// those in doubt.
+    fn doubt_by_fault(
         &self,
         shortfall: &Shortfall,
         failed: &FailedAttempt<'_>,
         causes: &Causes,
-    ) -> bool {
+    ) -> Option<Doubt> {
         let excuses = &causes.excuses;
         let during = time_of(failed.attempt);
         let is_recent = |fault: &Injection| is_in(fault, failed.experiment);
         let is_excused = |node: &str| excuses.explain(Symptom::Outage, node, during);
         let nodes = &self.plan.cluster.nodes;
         let excused = nodes.iter().filter(|node| is_excused(&node.name)).count();
-        // After a loss, consumers wait at offsets that their partitions no longer reach.
-        if matches!(shortfall.duty, Duty::Deliver { .. })
-            && Waivers::new(&self.plan.system.guarantees, self.history)
-                .at(during.from)
-                .contains(Guarantee::Durability)
-        {
-            return true;
-        }
         // A wrong clock explains an outage only for as long as it lasts itself.
         let lasted_until = (during.from + shortfall.lasted_ns).min(during.to);
-        excuses
+        let has_wrong_clock = excuses
             .cause(Symptom::WrongClock, None, Interval { from: lasted_until, ..during })
-            .is_some()
-            || excuses.causes(Symptom::Outage, None, during).any(is_recent)
-            || shortfall.duty.node().is_some_and(is_excused)
-            || 2 * excused >= nodes.len()
+            .is_some();
+        if has_wrong_clock || excuses.causes(Symptom::Outage, None, during).any(is_recent) {
+            return Some(Doubt::Fault);
+        }
+        let is_concerned =
+            shortfall.duty.node().is_some_and(is_excused) || 2 * excused >= nodes.len();
+        let is_late = excuses.cause(Symptom::LateCrash, None, during).is_some();
+        is_concerned.then_some(if is_late { Doubt::Aftereffect } else { Doubt::Fault })
     }
 
     /// Returns the calls that failed or, if clients made none, the last healing before the attempt.

@@ -142,7 +142,7 @@ pub enum Doubt {
     SlowReads,
     /// The stall was the only one of its kind without another doubt.
     Once,
-    /// The stall began with a fault whose effect may outlast its healing, such as a jump of a clock.
+    /// It followed something whose effect may last, such as a jump of a clock, damage that was kept, or a peer's death.
     Aftereffect,
 }
 
@@ -157,15 +157,6 @@ impl Recovery {
         }
         results.extend(checkpoints.results());
         Self { results }
-    }
-
-    /// Returns whether the store failed a checkpoint of an experiment for a reason that is no defect.
-    pub(crate) fn was_excused_in(&self, experiment: usize) -> bool {
-        self.results.iter().any(|result| {
-            let doubt = result.failure().and_then(|failure| failure.doubt);
-            matches!(result.subject, Subject::Checkpoint { experiment: own, .. } if own == Some(experiment))
-                && matches!(doubt, Some(Doubt::Fault | Doubt::Operator))
-        })
     }
 
     /// Returns every stall of progress with its subject, whether or not it is a violation.

@@ -254,6 +254,16 @@ fn an_operator_excuses_an_outage_only_on_the_declared_occasions() {
 }
 
 #[test]
+fn an_operator_whose_effect_was_not_seen_leaves_a_doubt() {
+    let stuck = attempt(None, &[lasting(Duty::Read { node: None }, "refused")]);
+    let cut_off = Attempt { has_served: false, ..attempt(Some(Repair::Operator), &[]) };
+    let events = [stuck, cut_off].map(|attempt| ExperimentEvent::CheckedLast { attempt });
+    let history = ending_with("partition:n1 kill:n2 heal:n2", events);
+    let recovery = Recovery::new(&three_nodes(), &record(0.5), &history);
+    assert_eq!(recovery.results[0].failure().unwrap().doubt, Some(Doubt::Harness));
+}
+
+#[test]
 fn an_operator_who_helps_only_after_a_restart_excuses_nothing() {
     let stuck = &[lasting(Duty::Read { node: None }, "refused")];
     let failed =

@@ -122,12 +122,12 @@ pub(crate) fn history(script: &str) -> History {
                 let [invoke, ok] = client(OpType::Ok, "");
                 ops.extend([invoke, Op { server: server.to_value(), ..ok }]);
             }
-            "position" | "digest" => {
-                let digest = (word == "digest").then(|| "9f3a".into());
+            "position" | "digest" | "first-digest" => {
+                let digest = (word != "position").then(|| word.into());
                 let state = deposed_history::ReplicaState {
                     query: 0,
                     node: node.into(),
-                    position: 7,
+                    position: if word == "first-digest" { 0 } else { 7 },
                     digest,
                 };
                 ops.push(deposed_history::StateQuery { id: 0, linearizable: false }.to_op());

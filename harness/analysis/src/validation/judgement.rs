@@ -176,9 +176,9 @@ impl Judgement {
         }
         let mut columns = scope.columns.clone();
         let mut untested = scope.columns.clone();
+        record_violations(&mut table, trials);
         for trial in trials {
-            trial.record_bad_news(&mut table, scope);
-
+            trial.record_waived(&mut table, scope);
             if trial.is_evidence() {
                 for (column, injections) in trial.proven_by_column() {
                     trial.record_evidence(&mut table, scope, column, &injections);
@@ -261,6 +261,36 @@ impl Judgement {
     }
 }
 
+/// Records each violation under the faults before it, and under those that all sightings of its finding share.
+fn record_violations(table: &mut GuaranteeTable, trials: &[TrialResult<'_>]) {
+    let mut sightings = BTreeMap::<_, Vec<_>>::new();
+    for trial in trials {
+        for GuaranteeResult { guarantee, status } in &trial.run.guarantees {
+            let GuaranteeStatus::Violated { anomalies } = status else { continue };
+            for (found, id) in trial.among(anomalies).filter(|(found, _)| found.is_violation()) {
+                let causes = trial.columns_of(|injection| injection.precedes(found));
+                sightings.entry((*guarantee, id)).or_default().push(causes);
+            }
+        }
+    }
+    for ((guarantee, id), causes) in sightings {
+        let shared = causes.iter().cloned().reduce(|a, b| &a & &b).filter(|all| !all.is_empty());
+        for column in causes.iter().chain(&shared).map(column_of) {
+            table.record(guarantee, column, CellResult::Violated { findings: [id.clone()].into() });
+        }
+    }
+}
+
+/// Returns the column for bad news that the faults of some columns may have caused. Several families of
+/// faults do not show which of them is to blame; the reduction trials that leave some out do.
+fn column_of(causes: &BTreeSet<Column>) -> Column {
+    match causes.first() {
+        None => Column::NoFaults,
+        Some(&only) if causes.len() == 1 => only,
+        Some(_) => Column::Mixes,
+    }
+}
+
 /// A cell says what was missing only once a trial has had both its faults and a workload for its guarantee.
 fn unfilled((guarantee, family, cell): (Guarantee, &str, &CellResult)) -> Option<UnfilledCell> {
     let CellResult::NotChallenged { why: Some(why) } = cell else { return None };
@@ -280,40 +310,24 @@ impl TrialResult<'_> {
         self.run.gaps.iter().all(is_local) && !self.is_unreplicated && !self.counts_for_nothing()
     }
 
-    /// Records the guarantees that the trial broke.
-    fn record_bad_news(&self, table: &mut GuaranteeTable, scope: &Scope) {
+    /// Records the anomalies that would have broken a guarantee if it had been promised.
+    fn record_waived(&self, table: &mut GuaranteeTable, scope: &Scope) {
         for GuaranteeResult { guarantee, status } in &self.run.guarantees {
-            let (GuaranteeStatus::Violated { anomalies }
-            | GuaranteeStatus::Waived { anomalies, .. }) = status
-            else {
-                continue;
-            };
-            let is_violated = matches!(status, GuaranteeStatus::Violated { .. });
-            if anomalies.is_empty() {
-                continue;
-            }
-            let mut own = Vec::from_iter(self.among(anomalies));
-            own.retain(|(found, _)| found.is_violation() || !is_violated);
-            let is_probe = matches!(status, GuaranteeStatus::Waived { from_ms: Some(_), .. });
+            let GuaranteeStatus::Waived { anomalies, from_ms, .. } = status else { continue };
+            let own = Vec::from_iter(self.among(anomalies));
+            let is_probe = from_ms.is_some();
             let is_cause = |injection: &Injected| {
                 (own.is_empty() || own.iter().any(|(found, _)| injection.precedes(found)))
                     && (!is_probe || scope.waives(*guarantee, injection.column()))
             };
-            let column = self.column_of(is_cause);
+            let column = column_of(&self.columns_of(is_cause));
             // What a clock beyond its bounds brings about says nothing about clocks within them.
-            if is_probe && column == Column::NoFaults {
-                continue;
-            }
-            if !is_violated && self.has_alternatives && !scope.waives(*guarantee, column) {
-                continue;
-            }
-            let outcome = if is_violated {
-                CellResult::Violated { findings: own.iter().map(|(_, id)| (*id).clone()).collect() }
-            } else {
+            let is_beyond_bounds = is_probe && column == Column::NoFaults;
+            let is_by_alternative = self.has_alternatives && !scope.waives(*guarantee, column);
+            if !(anomalies.is_empty() || is_beyond_bounds || is_by_alternative) {
                 let count: u64 = own.iter().map(|(found, _)| found.count).sum();
-                CellResult::Waived { anomalies: count.max(1) }
-            };
-            table.record(*guarantee, column, outcome);
+                table.record(*guarantee, column, CellResult::Waived { anomalies: count.max(1) });
+            }
         }
     }
 
@@ -324,7 +338,7 @@ impl TrialResult<'_> {
             |injection: &Injected| experiment.is_none_or(|own| injection.place.experiment == own);
         let causes = self.run.applied().filter(|injection| is_cause(injection));
         let mut columns = BTreeSet::from_iter(causes.flat_map(Injected::columns));
-        columns.insert(self.column_of(is_cause));
+        columns.insert(column_of(&self.columns_of(is_cause)));
         let rows = self.run.guarantees.iter().map(|result| result.guarantee);
         for row in open.gap.guarantee.map_or(Vec::from_iter(rows), |only| vec![only]) {
             for &column in &columns {
@@ -409,16 +423,8 @@ impl TrialResult<'_> {
         columns
     }
 
-    /// Returns the column for bad news that some of the injections may have caused. Several families of
-    /// faults do not show which of them is to blame; the reduction trials that leave some out do.
-    fn column_of(&self, is_cause: impl Fn(&Injected) -> bool) -> Column {
-        let causes = self.run.applied().filter(|injection| is_cause(injection));
-        let mut columns = BTreeSet::from_iter(causes.map(Injected::column));
-        match (columns.pop_first(), columns.is_empty()) {
-            (None, _) => Column::NoFaults,
-            (Some(only), true) => only,
-            (Some(_), false) => Column::Mixes,
-        }
+    fn columns_of(&self, is_cause: impl Fn(&Injected) -> bool) -> BTreeSet<Column> {
+        self.run.applied().filter(|injection| is_cause(injection)).map(Injected::column).collect()
     }
 
     fn among(&self, kinds: &[AnomalyKind]) -> impl Iterator<Item = (&FindingRecord, &String)> {

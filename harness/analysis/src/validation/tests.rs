@@ -47,7 +47,12 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         }
         News::WaivedAndBroken => (
             Verdict::Valid,
-            GuaranteeStatus::Waived { anomalies, from_ms: None, challenges: Default::default() },
+            GuaranteeStatus::Waived {
+                anomalies,
+                from_ms: None,
+                is_undecided: false,
+                challenges: Default::default(),
+            },
         ),
         News::Unknown(_) => {
             (Verdict::Unknown, GuaranteeStatus::not_tested(Gap::new("unknown"), true))
@@ -125,6 +130,15 @@ fn complete() -> Vec<Trial> {
 
 fn label(judgement: &Judgement, guarantee: Guarantee, family: &str) -> &'static str {
     judgement.guarantees.cell(guarantee, family).map_or("no cell", CellResult::label)
+}
+
+#[test]
+fn a_finding_stands_under_the_fault_that_its_sightings_share() {
+    let seen = [Crash, FaultFamily::Pause]
+        .map(|other| trial(Durability, News::Violated, &[Partition, other]));
+    let table = judge(&[complete(), seen.into()].concat()).guarantees;
+    assert!(matches!(table.cell(Durability, Partition.title()), Some(CellResult::Violated { .. })));
+    assert!(matches!(table.cell(Durability, Crash.title()), Some(CellResult::Held { .. })));
 }
 
 #[test]

@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::ExperimentPart;
 
 /// Something that a healed store has to do.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(tag = "to", rename_all = "kebab-case")]
 pub enum Duty {
     /// Every service of a node runs.
@@ -42,7 +45,7 @@ pub enum Duty {
     },
     /// No write fails for a second, in a store in which none failed without a fault.
     WriteSteadily,
-    /// The group of a stream's consumers gets a record, as it did before.
+    /// Consumers get a new record from each partition, and watchers a new event through each node, as they did before.
     Deliver {
         /// Its workload, if the run has several.
         workload: Option<String>,
@@ -128,9 +131,14 @@ impl fmt::Display for Duty {
             }
             Self::Perform { function, .. } => write!(f, "every {function} failed"),
             Self::Deliver { workload: Some(workload) } => {
-                write!(f, "the consumers of the {workload} workload got no record")
+                write!(
+                    f,
+                    "the consumers of the {workload} workload got nothing new from some partition or node"
+                )
             }
-            Self::Deliver { .. } => write!(f, "the consumers got no record"),
+            Self::Deliver { .. } => {
+                write!(f, "the consumers got nothing new from some partition or node")
+            }
             Self::WriteSteadily => write!(f, "some writes kept failing"),
             Self::Grant { lock } => write!(f, "the expired lock {lock} was not granted again"),
             Self::GivePosition { node } => write!(f, "{node} no longer gave its position"),
@@ -241,6 +249,9 @@ pub struct Attempt {
     pub ended_ns: u64,
     /// The duties that were not met in time.
     pub shortfalls: Vec<Shortfall>,
+    /// The duties that no request put to the test.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unasked: Vec<Duty>,
     /// Whether the store answered clients, which it cannot once they have stopped. For a read-back, whether that
     /// came to its end.
     pub has_served: bool,

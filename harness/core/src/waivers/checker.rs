@@ -75,6 +75,8 @@ impl Checker for WithWaivers<'_> {
             waived.contains(*guarantee) || *guarantee == Guarantee::Integrity
         };
         if subject.iter().any(is_probed) && subject.iter().all(is_settled) {
+            analysis.figures.is_probe_undecided =
+                !analysis.undecided.iter().all(Undecided::is_vacuous);
             analysis.undecided.retain(Undecided::is_vacuous);
         }
         for (probe, part) in probes.iter().zip(parts).rev() {

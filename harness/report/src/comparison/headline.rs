@@ -206,7 +206,9 @@ impl ComparisonReport {
                 };
             by_result.entry((most, limit)).or_default().push(protection.name.clone());
         }
-        let mut clauses = Vec::new();
+        let tells_of_violation =
+            by_result.keys().any(|(reliance, _)| *reliance < Reliance::TooFewRuns);
+        let mut clauses = Vec::from_iter(self.first_violation().filter(|_| !tells_of_violation));
         for ((reliance, limit), names) in by_result {
             let verb = if names.len() == 1 { "is" } else { "are" };
             clauses.push(format!(

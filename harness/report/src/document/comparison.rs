@@ -102,7 +102,7 @@ fn protections(report: &ComparisonReport) -> Block {
         Block::table(head, rows),
         Block::Note(
             "Load-bearing: the guarantee breaks only without the protection. Not enough: it breaks with it too. \
-             Covered: it holds without it, thanks to the other protection, which this one need not be able to replace. Not needed: it held without it under \
+             Covered: it holds without it, thanks to the other protection, which this one need not be able to replace. Not seen to matter: it held without it under \
              this fault, which says nothing about others."
                 .into(),
         ),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Caveat, Doubt, FailedInjections};
+use deposed_analysis::{Caveat, FailedInjections};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::Repair;
 use deposed_history::Injection;
@@ -53,7 +53,7 @@ impl Report<'_> {
             ));
         }
         for result in &self.recovery.results {
-            if result.failure().is_some_and(|failure| failure.doubt == Some(Doubt::Fault)) {
+            if self.is_excused(result) {
                 sentences.push(format!("After a fault that excuses it, {result}."));
             }
         }

@@ -495,7 +495,7 @@ pub(crate) fn property(checker: &str, tested: &[Guarantee]) -> &'static str {
             "Each key behaves like a single copy. Relations between keys are not checked."
         }
         "list-append" | "rw-register" => {
-            "Transactions satisfy the declared consistency level. Predicate reads are not checked."
+            "Transactions satisfy the declared consistency level. Only the workload predicates reads by a predicate."
         }
         "bank" => "Every read sees the same total. Errors that preserve it go unnoticed.",
         "long-fork" => "All readers see writes in the same order.",

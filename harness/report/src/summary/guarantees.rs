@@ -55,12 +55,15 @@ impl Report<'_> {
                 }
             }
             GuaranteeStatus::NotChallenged { reason, .. } => reason.clone(),
-            GuaranteeStatus::Waived { anomalies, from_ms: Some(_), challenges } => {
+            GuaranteeStatus::Waived { anomalies, from_ms: Some(_), challenges, is_undecided } => {
                 let mut basis =
                     format!("not judged{}", self.probe_start(*guarantee).unwrap_or_default());
                 if let before @ 1.. = challenges.values().map(Vec::len).sum::<usize>() {
                     basis +=
                         &format!("; held in {} before that", counted(before as u64, "challenge"));
+                }
+                if *is_undecided {
+                    basis += "; what came after could not be checked in full";
                 }
                 if !anomalies.is_empty() {
                     basis += &format!("; {}", extent(anomalies));

@@ -60,7 +60,13 @@ impl Report<'_> {
         let failover = match finding {
             Some(finding) if finding.is_loss() && !self.timeline.lost.is_empty() => {
                 let with_losses = failovers.iter().filter(|failover| !failover.lost.is_empty());
-                with_losses.max_by_key(|failover| failover.lost.len())
+                let at_loss = finding.faults_at_loss(&self.faults);
+                let is_at_loss = |position: usize| {
+                    at_loss.is_empty() || at_loss.contains(&&self.faults[position])
+                };
+                with_losses
+                    .filter(|failover| failover.fault.is_none_or(is_at_loss))
+                    .max_by_key(|failover| failover.lost.len())
             }
             Some(finding) => finding.times.first().and_then(|&time| self.failover_around(time)),
             None => failovers.iter().max_by_key(|failover| failover.outage.map(Interval::length)),

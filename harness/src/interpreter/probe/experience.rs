@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use deposed_core::recovery::{BASELINE_WRITES_MIN, is_conflict};
 use deposed_core::{Answer, Function, Invocation};
+use deposed_history::Value;
 
 use super::read_back::keys_of;
-use super::{Call, Seat, WorkloadName};
+use super::{Call, Seat, WorkloadName, is_watch};
 
 /// The turns that a node must take with others to be no standby. A failover gives it one.
 const TURNS_MIN: u64 = 3;
@@ -82,8 +83,8 @@ pub(super) struct Experience {
     last_server: BTreeMap<Access, Arc<str>>,
     /// The workloads that have had a write acknowledged, at any time, each with the keys of those writes.
     pub(super) writers: BTreeMap<WorkloadName, BTreeSet<String>>,
-    /// The workloads whose consumers have got a record, at any time.
-    pub(super) consumers: BTreeSet<WorkloadName>,
+    /// The workloads whose consumers or watchers have got something, each with the highest value from each source.
+    pub(super) consumers: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
     /// The latest reads that succeeded, and those as of the last strike.
     pub(super) latest_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
     pub(super) old_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
@@ -113,8 +114,15 @@ impl Experience {
             let function = (workload.clone(), call.request.f.to_string());
             self.by_function.entry(function).or_default().count(is_served, !self.was_disturbed);
         }
-        if call.has_delivered() {
-            self.consumers.insert(workload.clone());
+        for (source, value) in call.deliveries() {
+            let sources = self.consumers.entry(workload.clone()).or_default();
+            sources.entry(source.clone()).or_default();
+            // All watchers get the same events, so one that any of them has seen is not new.
+            for (_, highest) in
+                sources.iter_mut().filter(|(other, _)| **other == source || is_watch(call.request))
+            {
+                *highest = value.max(*highest);
+            }
         }
         let Some(access) = access else { return };
         if answer == Answer::Progress && access == Access::Write {
@@ -124,6 +132,8 @@ impl Experience {
             reads.retain(|read| read.value != call.request.value);
             reads.push_front(call.request.clone());
             reads.truncate(READS_KEPT);
+            // A workload that had not read before the strike owes reads all the same.
+            self.old_reads.entry(workload.clone()).or_insert_with(|| reads.clone());
         }
         if !is_typical {
             return;

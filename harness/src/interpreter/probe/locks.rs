@@ -127,6 +127,8 @@ pub(super) struct LockProbe {
     releases: Vec<(Thread, Invocation)>,
     /// The refusals of locks that were granted too late.
     late: Vec<(Value, Streak)>,
+    /// The locks that were given up before it was known whether they would be granted.
+    pub(super) unasked: Vec<Duty>,
     began_at: u64,
 }
 
@@ -173,22 +175,26 @@ impl LockProbe {
         }
         open.sort_by_key(|wanted| wanted.grant.renewed_at);
         open.truncate(LOCKS_MAX);
-        Self { open, releases: Vec::new(), late: Vec::new(), began_at: now }
+        Self { open, releases: Vec::new(), late: Vec::new(), unasked: Vec::new(), began_at: now }
     }
 
     /// Forgets the locks that anyone has been granted, has renewed or has released since the probe began.
     pub(super) fn drop_settled(&mut self, grants: &Grants, now: u64) {
-        let is_settled = |wanted: &mut Wanted| {
+        let has_changed = |wanted: &Wanted| {
             let current = grants.by_key.get(&wanted.key);
+            current.is_none_or(|grant| grant.renewed_at != wanted.grant.renewed_at)
+        };
+        let is_settled = |wanted: &mut Wanted| {
             let lacks_thread =
                 now > wanted.not_before + THREAD_WAIT_NS && wanted.refusals.attempts == 0;
-            let has_changed =
-                current.is_none_or(|grant| grant.renewed_at != wanted.grant.renewed_at);
-            wanted.thread.is_none() && (has_changed || lacks_thread || wanted.is_dropped)
+            wanted.thread.is_none() && (has_changed(wanted) || lacks_thread || wanted.is_dropped)
         };
-        self.late.extend(
-            self.open.extract_if(.., is_settled).map(|wanted| (wanted.key, wanted.refusals)),
-        );
+        for wanted in self.open.extract_if(.., is_settled) {
+            if !has_changed(&wanted) {
+                self.unasked.push(duty_to_grant(&wanted.key));
+            }
+            self.late.push((wanted.key, wanted.refusals));
+        }
     }
 
     /// Returns whether some lock that is being refused has been owed for less than twice the recovery time.
@@ -287,11 +293,14 @@ impl LockProbe {
         }
         let (key, refusals, has_ended) =
             all.into_iter().max_by_key(|(_, refusals, _)| refusals.lasted_ns())?;
-        let lock = key.as_str().map_or_else(|| key.to_string(), String::from);
         refusals
-            .shortfall(Duty::Grant { lock }, has_ended, recovery_ns)
+            .shortfall(duty_to_grant(&key), has_ended, recovery_ns)
             .filter(|shortfall| shortfall.lasted_ns >= recovery_ns)
     }
+}
+
+fn duty_to_grant(key: &Value) -> Duty {
+    Duty::Grant { lock: key.as_str().map_or_else(|| key.to_string(), String::from) }
 }
 
 fn release(key: &Value, token: &Value) -> Invocation {

@@ -21,7 +21,8 @@ use std::time::Duration;
 
 use deposed_core::generator::nanos;
 use deposed_core::{
-    ChaCha8Rng, Context, Generator, Invocation, LoadOrder, ProbeReport, ServiceProbe, Thread,
+    ChaCha8Rng, Context, Function, Generator, Invocation, LoadOrder, ProbeReport, ServiceProbe,
+    Thread,
 };
 use deposed_history::{Op, OpType, Value};
 
@@ -100,14 +101,31 @@ impl Call<'_> {
             || self.completion.kind == OpType::Fail && took >= REFUSAL_MAX_NS
     }
 
-    /// Returns whether it has polled a record from a stream.
-    fn has_delivered(&self) -> bool {
-        let is_filled =
-            |(_, records): &(Value, Value)| records.as_list().is_some_and(|all| !all.is_empty());
-        polls(&self.completion.value).any(
-            |polled| matches!(polled, Value::Map(partitions) if partitions.iter().any(is_filled)),
-        )
+    /// Returns each source from which it has got something, with the highest value. Values grow as they are written.
+    /// The source of a record is its partition, and that of a change event the watcher's node.
+    fn deliveries(&self) -> Vec<(Value, i64)> {
+        let highest = |pairs: &Value| {
+            pairs.as_list()?.iter().filter_map(|pair| pair.as_list()?.get(1)?.as_int()).max()
+        };
+        let reply = &self.completion.value;
+        if is_watch(self.request) {
+            let events = reply.as_list().and_then(|pair| pair.get(1)?.get("events"));
+            return Vec::from_iter(
+                events.and_then(highest).map(|value| ((&*self.seat.node).into(), value)),
+            );
+        }
+        let partitions = polls(reply).flat_map(|polled| match polled {
+            Value::Map(partitions) => &partitions[..],
+            _ => &[],
+        });
+        partitions
+            .filter_map(|(partition, records)| Some((partition.clone(), highest(records)?)))
+            .collect()
     }
+}
+
+fn is_watch(request: &Invocation) -> bool {
+    Function::named(&request.f) == Some(Function::Watch)
 }
 
 /// Returns the argument or the result of each poll among the steps of an operation on a stream.
@@ -289,16 +307,19 @@ impl Prober {
             Probe::Service { reads, writes, locks, .. } => {
                 let has_evidence =
                     (reads.has_evidence() || writes.has_evidence()) && !writes.has_given_up();
+                let unasked = writes.unasked().chain(&locks.unasked).cloned().collect();
                 let mut shortfalls = writes.shortfalls(self.recovery_ns);
                 shortfalls.extend(reads.shortfalls(self.recovery_ns));
                 shortfalls.extend(locks.conclude(&mut self.grants, self.recovery_ns));
-                ProbeReport { shortfalls, has_evidence }
+                ProbeReport { shortfalls, unasked, has_evidence }
             }
             Probe::Agreement(reads) => ProbeReport {
+                unasked: Vec::new(),
                 has_evidence: reads.is_done() && reads.has_evidence(),
                 shortfalls: Vec::from_iter(reads.divergence(self.convergence_ns)),
             },
             Probe::ReadBack(read_back) => ProbeReport {
+                unasked: Vec::new(),
                 has_evidence: read_back.has_evidence(),
                 shortfalls: read_back.shortfalls(&self.experience, self.recovery_ns),
             },

@@ -29,7 +29,7 @@ impl Streak {
         self.witness.truncate(1);
         self.witness.push(call.index);
         let otherwise =
-            if call.completion.kind == OpType::Ok { "an empty reply" } else { "no reply" };
+            if call.completion.kind == OpType::Ok { "a reply that lacked it" } else { "no reply" };
         self.error = call.completion.error.as_str().unwrap_or(otherwise).to_owned();
         self.has_timeouts |= call.has_timed_out();
     }

@@ -171,7 +171,7 @@ fn a_healthy_store_passes_within_moments_and_is_read_before_it_is_written() {
     let began = clients.now;
     assert_eq!(
         clients.probe(SERVICE, healthy),
-        ProbeReport { shortfalls: Vec::new(), has_evidence: true }
+        ProbeReport { has_evidence: true, ..ProbeReport::default() }
     );
     assert!(clients.now - began < 2_000_000_000);
     assert_eq!(clients.invoked[..3], ["read"; 3]);
@@ -192,18 +192,47 @@ fn each_kind_of_operation_that_was_served_is_owed_again() {
 }
 
 #[test]
+fn a_kind_of_operation_that_nobody_asks_for_is_reported_as_such() {
+    let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
+    clients.meet_fault(healthy);
+    clients.functions = &["read", "write"];
+    let poll = Duty::Perform { function: "poll".into(), workload: None };
+    assert_eq!(clients.probe(SERVICE, healthy).unasked, [poll]);
+}
+
+#[test]
 fn a_group_that_gets_nothing_any_more_has_not_recovered() {
-    let delivering = |count: usize| {
+    let delivering = |records: serde_json::Value| {
         move |node, request: &Invocation| match &*request.f {
-            "poll" => Ok(json!([["poll", { "events-0": vec![[0, 1]; count] }, []]]).into()),
+            "poll" => Ok(json!([["poll", records, []]]).into()),
             _ => healthy(node, request),
         }
     };
-    for (count, expected) in [(1, None), (0, Some(Duty::Deliver { workload: None }))] {
+    let stuck = || Some(Duty::Deliver { workload: None });
+    for (later, expected) in [
+        (json!({ "events-0": [[1, 3]], "events-1": [[1, 4]] }), None),
+        (json!({ "events-0": [[1, 3]], "events-1": [[0, 2]] }), stuck()),
+        (json!({}), stuck()),
+    ] {
         let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
-        clients.meet_fault(delivering(1));
-        let shortfall = clients.probe(SERVICE, delivering(count)).shortfalls.pop();
+        clients.meet_fault(delivering(json!({ "events-0": [[0, 1]], "events-1": [[0, 2]] })));
+        let shortfall = clients.probe(SERVICE, delivering(later)).shortfalls.pop();
         assert_eq!(shortfall.map(|shortfall| shortfall.duty), expected);
+    }
+}
+
+#[test]
+fn a_node_whose_watchers_get_nothing_new_has_not_recovered() {
+    let delivering = |values: [i64; 3]| {
+        move |node: usize, request: &Invocation| match &*request.f {
+            "watch" => Ok(json!(["k", { "events": [[1, values[node - 1]]] }]).into()),
+            _ => healthy(node, request),
+        }
+    };
+    for (later, failures) in [([3, 3, 3], 0), ([3, 2, 3], 1)] {
+        let mut clients = Clients { functions: &["read", "write", "watch"], ..Clients::new() };
+        clients.meet_fault(delivering([2, 1, 2]));
+        assert_eq!(clients.probe(SERVICE, delivering(later)).shortfalls.len(), failures);
     }
 }
 
@@ -231,7 +260,7 @@ fn a_probe_goes_on_after_its_usual_time_and_is_no_evidence_if_it_is_cut_short() 
     clients.order.is_probe_due = true;
     (0..2).for_each(|_| assert_eq!(clients.tick(&healthy), None));
     let report = clients.prober.follow(&clients.order, clients.now + nanos(RunSpec::PROBE_LIMIT));
-    assert_eq!(report, Some(ProbeReport { shortfalls: Vec::new(), has_evidence: false }));
+    assert!(report.is_some_and(|report| report.shortfalls.is_empty() && !report.has_evidence));
 }
 
 #[test]
@@ -300,7 +329,7 @@ fn nodes_have_diverged_only_if_their_different_answers_last() {
 fn a_read_back_goes_on_for_as_long_as_it_makes_progress() {
     let mut clients = Clients::new();
     let report = clients.probe(ServiceProbe::ReadBack, healthy);
-    assert_eq!(report, ProbeReport { shortfalls: Vec::new(), has_evidence: true });
+    assert_eq!(report, ProbeReport { has_evidence: true, ..ProbeReport::default() });
     assert_eq!(clients.invoked[..100], ["read"; 100]);
 }
 

@@ -11,16 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_core::recovery::{STEADY_WRITES_NS, is_conflict};
 use deposed_core::scenario::{Duty, Shortfall};
 use deposed_core::{Answer, Invocation};
+use deposed_history::Value;
 
 use super::experience::{Access, Experience};
 use super::streak::{FAILURES_MIN, Streak};
-use super::{Call, Seat, WorkloadName, polls};
+use super::{Call, Seat, WorkloadName, is_watch, polls};
 
 /// The time without a failure after which a duty is dropped that no write has met. The workload may have only
-/// writes that the store rightly declines, such as requests for a lock that is held, or none at all.
-const UNASKED_NS: u64 = 2_000_000_000;
-/// The same if the last write has failed.
-const UNASKED_AFTER_FAILURE_NS: u64 = 5_000_000_000;
+/// writes that the store rightly declines, such as requests for a lock that is held.
+const DECLINED_NS: u64 = 2_000_000_000;
+/// The same if it has made none, or if the last has failed.
+const UNANSWERED_NS: u64 = 5_000_000_000;
 
 const ANY_WRITE: Duty = Duty::Write { node: None, workload: None };
 
@@ -31,6 +32,8 @@ pub(super) struct WriteProbe {
     /// The workloads that have had a write acknowledged before, and those among them whose writes every node takes.
     writers: BTreeSet<WorkloadName>,
     through_all_nodes: BTreeSet<WorkloadName>,
+    /// The sources of each workload that have yet to deliver a value above this one.
+    undelivered: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
     /// The start of the latest write that was acknowledged.
     acknowledged_from: u64,
     has_answer: bool,
@@ -38,6 +41,7 @@ pub(super) struct WriteProbe {
 
 #[derive(Default)]
 struct Progress {
+    was_asked: bool,
     is_met: bool,
     is_failing: bool,
     failures: Streak,
@@ -64,7 +68,9 @@ impl WriteProbe {
                 duties.push(Duty::Perform { function: function.clone(), workload });
             }
         }
-        for workload in workloads.intersection(&experience.consumers) {
+        for workload in
+            workloads.iter().filter(|workload| experience.consumers.contains_key(workload))
+        {
             duties.push(Duty::Deliver { workload: workload.as_deref().map(String::from) });
         }
         Self {
@@ -72,6 +78,7 @@ impl WriteProbe {
             duties: duties.into_iter().map(|duty| (duty, Progress::default())).collect(),
             writers: experience.writers.keys().cloned().collect(),
             through_all_nodes,
+            undelivered: experience.consumers.clone(),
             acknowledged_from: 0,
             has_answer: false,
         }
@@ -92,14 +99,23 @@ impl WriteProbe {
                 self.duties.entry(of_workload(call.seat)).or_default();
             }
         }
+        let undelivered = self.undelivered.entry(call.seat.workload.clone()).or_default();
+        for (source, value) in call.deliveries() {
+            undelivered.retain(|other, known| *other != source || value <= *known);
+        }
         let is_owed_by_node = self.through_all_nodes.contains(&call.seat.workload);
+        // It may have become a standby.
+        if is_watch(call.request) && answer == Answer::Unserved && !is_owed_by_node {
+            undelivered.remove(&Value::from(&*call.seat.node));
+        }
         for (duty, progress) in self
             .duties
             .iter_mut()
             .filter(|(duty, progress)| !progress.is_met && concerns(duty, call.seat, call.request))
         {
+            progress.was_asked = true;
             match answer {
-                _ if matches!(duty, Duty::Deliver { .. }) && !call.has_delivered() => {
+                _ if matches!(duty, Duty::Deliver { .. }) && !undelivered.is_empty() => {
                     progress.failures.add(call)
                 }
                 Answer::Unserved if duty.node().is_some() && !is_owed_by_node => {}
@@ -136,15 +152,22 @@ impl WriteProbe {
             let served_until = self.acknowledged_from.min(pending_since.unwrap_or(u64::MAX));
             let is_steady = *duty == Duty::WriteSteadily
                 && served_until >= since.saturating_add(STEADY_WRITES_NS);
-            let patience = if progress.is_failing { UNASKED_AFTER_FAILURE_NS } else { UNASKED_NS };
+            let is_answered = progress.was_asked && !progress.is_failing;
+            let patience = if is_answered { DECLINED_NS } else { UNANSWERED_NS };
             // Consumers rest for a while now and then, but they come back.
-            let is_unasked = !matches!(duty, Duty::Deliver { .. })
+            let is_dropped = !matches!(duty, Duty::Deliver { .. })
                 && pending_since.is_none()
                 && now >= since.saturating_add(patience);
             progress.is_met =
-                is_steady || is_unasked && !(progress.is_failing && *duty == ANY_WRITE);
+                is_steady || is_dropped && !(progress.is_failing && *duty == ANY_WRITE);
         }
         self.duties.values().all(|progress| progress.is_met)
+    }
+
+    /// Returns the duties for which the workload made no request. One that has never written owes no write.
+    pub(super) fn unasked(&self) -> impl Iterator<Item = &Duty> {
+        let unasked = self.duties.iter().filter(|(_, progress)| !progress.was_asked);
+        unasked.map(|(duty, _)| duty).filter(|duty| **duty != ANY_WRITE || !self.writers.is_empty())
     }
 
     pub(super) fn count_met(&self) -> usize {
@@ -209,7 +232,7 @@ fn concerns(duty: &Duty, seat: &Seat, request: &Invocation) -> bool {
                 && workload.as_deref() == seat.workload.as_deref()
         }
         Duty::Deliver { workload } => {
-            polls(&request.value).next().is_some()
+            (is_watch(request) || polls(&request.value).next().is_some())
                 && workload.as_deref() == seat.workload.as_deref()
         }
         _ if access != Some(Access::Write) => false,

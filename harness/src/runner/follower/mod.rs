@@ -159,6 +159,12 @@ impl Follower {
         }
     }
 
+    /// Converts an instant to nanoseconds since the start of the run, once that has a clock.
+    pub(super) fn time_of(&self, instant: std::time::Instant) -> Option<u64> {
+        let since_epoch = self.epoch.elapsed().saturating_sub(instant.elapsed());
+        Some((since_epoch.as_nanos() as i64 - self.start_ns?).max(0) as u64)
+    }
+
     /// Takes the clock of the run, in whose time everything is reported.
     pub(super) fn set_clock(&mut self, clock: Clock) {
         self.start_ns = Some(self.epoch.elapsed().as_nanos() as i64 - clock.now() as i64);

@@ -100,6 +100,35 @@ pub(super) fn default_faults(targets: &[&Target]) -> Result<Vec<FaultSpec>, Fail
     Ok(faults)
 }
 
+/// Returns the faults that challenge a protection in which the designs differ, each with any that must come first.
+/// Those that some design does not allow are left out.
+pub(super) fn telling_faults<'t>(
+    targets: &'t [&Target],
+    workload: &str,
+) -> Vec<(&'t FaultSpec, Option<&'t FaultSpec>)> {
+    let is_allowed = |spec: &FaultSpec| {
+        targets.iter().all(|target| {
+            target.store.clusters[0].faults.iter().any(|fault| fault.name == spec.kind)
+        })
+    };
+    let mut found = Vec::new();
+    for protection in switched_protections(targets) {
+        let after = protection.after.as_ref();
+        if protection.workloads.first().is_none_or(|own| own == workload)
+            && after.is_none_or(is_allowed)
+        {
+            found.extend(
+                protection
+                    .faults
+                    .iter()
+                    .filter(|fault| is_allowed(fault))
+                    .map(|fault| (fault, after)),
+            );
+        }
+    }
+    found
+}
+
 /// Lets some designs play an experiment, which is added unless the layout has it. Returns its position.
 pub(super) fn add(
     layout: &mut Layout,

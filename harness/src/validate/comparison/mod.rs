@@ -78,6 +78,11 @@ impl ComparisonPlan {
         };
         let all = Vec::from_iter(0..candidates.len());
         for workload in &workloads {
+            if selection.faults.is_empty() {
+                for (fault, after) in experiments::telling_faults(&targets, workload) {
+                    experiments::add(&mut layout, workload, Some(fault), after, &all);
+                }
+            }
             for fault in faults.iter().map(Some).chain([None]) {
                 experiments::add(&mut layout, workload, fault, None, &all);
             }

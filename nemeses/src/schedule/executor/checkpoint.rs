@@ -7,7 +7,7 @@
 //!
 //! Every run ends with one more checkpoint, and with the final reads. Data that cannot be read is treated alike.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_core::plan::Plan;
@@ -81,32 +81,37 @@ pub(super) struct Checker<'a> {
     have_diverged: bool,
     /// Whether a fault has struck after which durability is not promised.
     is_probing: bool,
-    /// The replicas that have given a position, and so have to give one again.
-    have_position: BTreeSet<String>,
     /// The latest attempt to see the store recovered, and its end.
     latest: Option<(Attempt, Instant)>,
 }
 
 impl<'a> Checker<'a> {
     pub(super) const fn new(executor: &'a Executor, events: EventSender, stop: Stop) -> Self {
-        Self {
-            executor,
-            events,
-            stop,
-            have_diverged: false,
-            is_probing: false,
-            have_position: BTreeSet::new(),
-            latest: None,
+        Self { executor, events, stop, have_diverged: false, is_probing: false, latest: None }
+    }
+
+    /// Samples the replicas before any fault. A later digest is evidence only if it differs from this one.
+    pub(super) async fn sample_first_states(&self) {
+        let Some(probe) = self.executor.run.cx.system.state_probe() else { return };
+        // Some stores can tell their state only at rest.
+        let _paused = self.events.activity().pause();
+        let answers = self.positions().await;
+        // The digests of two replicas would pass for a comparison.
+        for remote in
+            answers.iter().filter_map(|state| self.executor.run.cx.cluster.remote(&state.node))
+        {
+            if !sample_states(probe, vec![&**remote], StateDetail::Digest, &self.events)
+                .await
+                .is_empty()
+            {
+                break;
+            }
         }
     }
 
-    /// Asks every replica for its position, and remembers who has answered.
-    pub(super) async fn sample_positions(&mut self) -> Vec<ReplicaState> {
+    async fn positions(&self) -> Vec<ReplicaState> {
         let Some(probe) = self.executor.run.cx.system.state_probe() else { return Vec::new() };
-        let states =
-            sample_states(probe, self.members(), StateDetail::Position, &self.events).await;
-        self.have_position.extend(states.iter().map(|state| state.node.clone()));
-        states
+        sample_states(probe, self.members(), StateDetail::Position, &self.events).await
     }
 
     /// Makes a checkpoint, and repairs the store as far as necessary. With `needs_tracer`, that includes
@@ -170,10 +175,6 @@ impl<'a> Checker<'a> {
     /// Notes that a fault with this effect has struck.
     pub(super) fn note_strike(&mut self, effect: Disturbance) {
         self.is_probing |= self.executor.demands.forecast.ends_durability(effect);
-        // A spare may take over the replica of a member that leaves.
-        if effect.is_removed {
-            self.have_position.clear();
-        }
     }
 
     /// Waits until no operation is in flight. Returns false if the clients have stopped for good.
@@ -290,7 +291,7 @@ impl<'a> Checker<'a> {
         let report = load
             .probe(ServiceProbe::ReadBack, Some(self.nodes_up()), demands.convergence_time)
             .await;
-        let ProbeReport { shortfalls, has_evidence } = report.unwrap_or_default();
+        let ProbeReport { shortfalls, has_evidence, .. } = report.unwrap_or_default();
         (attempt.shortfalls, attempt.has_served) = (shortfalls, has_evidence);
     }
 
@@ -315,16 +316,19 @@ impl<'a> Checker<'a> {
         let is_judged = attempt.after != Some(Repair::Restart);
         let limit = demands.recovery_time * if is_judged { 2 } else { 1 };
         let lock_grace = run.cx.system.info().longest_timer.unwrap_or_default();
-        let Some(ProbeReport { shortfalls, has_evidence }) =
+        let Some(ProbeReport { shortfalls, unasked, has_evidence }) =
             load.probe(ServiceProbe::Service { lock_grace }, None, limit + lock_grace).await
         else {
             return;
         };
-        attempt.shortfalls = shortfalls;
+        (attempt.shortfalls, attempt.unasked) = (shortfalls, unasked);
         if !is_decided(attempt) {
             let waits =
                 run.cx.cluster.remotes().iter().map(|remote| self.unreadiness(&**remote, limit));
             attempt.shortfalls.extend(join_all(waits).await.into_iter().flatten());
+        }
+        if !is_decided(attempt) {
+            attempt.shortfalls.extend(self.silent_replicas().await);
         }
         if is_decided(attempt) {
             return attempt.shortfalls.extend(self.nodes_down().await);
@@ -409,10 +413,7 @@ impl<'a> Checker<'a> {
     /// Waits under load until the replicas have caught up, and then compares them while writes pause.
     async fn compare_replicas(&mut self, attempt: &mut Attempt) {
         let Executor { run, load, demands, .. } = self.executor;
-        attempt.shortfalls.extend(self.silent_replicas().await);
-        if !is_decided(attempt) {
-            attempt.shortfalls.extend(self.laggards().await);
-        }
+        attempt.shortfalls.extend(self.laggards().await);
         if is_decided(attempt) {
             return;
         }
@@ -434,14 +435,15 @@ impl<'a> Checker<'a> {
     }
 
     /// Waits until every replica that has given a position does so again. Returns those that do not.
-    async fn silent_replicas(&mut self) -> Vec<Shortfall> {
+    async fn silent_replicas(&self) -> Vec<Shortfall> {
         let start = Instant::now();
-        let mut silent = self.have_position.clone();
+        let mut silent = self.events.activity().nodes_with_position();
+        silent.retain(|node| self.members().iter().any(|member| *member.node().name == **node));
         let mut attempts = 0;
         let mut paused_writes = None;
         let mut pause = POLL_INTERVAL;
         loop {
-            for state in self.sample_positions().await {
+            for state in self.positions().await {
                 silent.remove(&state.node);
             }
             attempts += 1;
@@ -468,15 +470,13 @@ impl<'a> Checker<'a> {
     /// one position for the recovery time while the others went on. One that moves is awaited.
     async fn laggards(&self) -> Vec<Shortfall> {
         let Executor { run, demands, .. } = self.executor;
-        let Some(probe) = run.cx.system.state_probe() else { return Vec::new() };
         let start = Instant::now();
         let mut progressed_at = start;
         let mut target = None;
         let mut behind = BTreeMap::<String, Standstill>::new();
         let mut pause = POLL_INTERVAL;
         loop {
-            let states =
-                sample_states(probe, self.members(), StateDetail::Position, &self.events).await;
+            let states = self.positions().await;
             let highest = states.iter().map(|state| state.position).max();
             target = target.or(highest);
             let mut earlier = std::mem::take(&mut behind);

@@ -308,6 +308,11 @@ impl AnnouncedInjection<'_> {
         let evidence = match applied {
             Err(error @ FaultError::NoTarget(_)) => not_applied(&error),
             applied => {
+                // A command that is broken fails just like one that is interrupted.
+                let mut figures = serde_json::json!({});
+                for node in choice.nodes.iter().filter(|_| applied.is_err()) {
+                    figures[node][deposed_history::Injection::UNNOTICED_FIGURE] = true.into();
+                }
                 let verifying = async {
                     match applied {
                         Ok(()) => {
@@ -324,10 +329,11 @@ impl AnnouncedInjection<'_> {
                 // that could be verified.
                 tokio::select! {
                     biased;
-                    () = stopped => Evidence::new(
-                        Effect::Proven,
-                        "started; the store was stopped before the result could be checked",
-                    ),
+                    () = stopped => Evidence {
+                        effect: Effect::Proven,
+                        summary: "started; the store was stopped before the result could be checked".into(),
+                        figures,
+                    },
                     evidence = verifying => evidence,
                 }
             }

@@ -184,8 +184,8 @@ impl<'a> Course<'a> {
                 .record_plan()
                 .await;
         }
+        self.checker.sample_first_states().await;
         if !self.executor.scenario.experiments.is_empty() {
-            self.checker.sample_positions().await;
             self.sequencer.begin().await;
         }
     }
@@ -326,7 +326,12 @@ impl<'a> Course<'a> {
         self.recorded.extend(begun.map(|handle| handle.spec.clone()));
         results.into_iter().collect::<Result<()>>()?;
         for handle in handles.iter().filter(|handle| handle.may_have_struck()) {
-            self.checker.note_strike(pool.effect(&handle.spec));
+            let effect = pool.effect(&handle.spec);
+            self.checker.note_strike(effect);
+            // A spare may take over the replica of a member that leaves.
+            if effect.is_removed {
+                self.events.activity().forget_positions(&handle.progress.borrow().nodes);
+            }
         }
         Ok(handles.iter().any(Handle::may_have_struck))
     }

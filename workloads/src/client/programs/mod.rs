@@ -43,7 +43,7 @@ pub(crate) static PROGRAMS: &[BundledProgram] = &[
         supports: &[
             "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add", "set-read",
             "counter-add", "counter-read", "enqueue", "dequeue", "ack", "list-txn", "range-txn", "rollback-txn",
-            "replica-txn", "register-txn", "bank-transfer", "bank-read",
+            "remove-txn", "replica-txn", "register-txn", "bank-transfer", "bank-read",
         ],
         settings: &[
             "database", "user", "password", "auth_database", "ca_file", "write_concern", "journal",

@@ -196,7 +196,7 @@ class Operation:
         if name == "replica-txn":
             return self.snapshot(value)
         db = database(servers.primary())
-        if name in ("list-txn", "range-txn", "rollback-txn", "register-txn", "bank-transfer", "bank-read"):
+        if name.endswith("-txn") or name.startswith("bank-"):
             return self.transact(db, name, value)
         if name in ("set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "ack"):
             return self.on_collection(db, name, value)
@@ -274,6 +274,16 @@ def stored(collection, key, **options):
     return (collection.find_one({"_id": key}, **options) or {}).get("v")
 
 
+def remove_list(lists, txn, key, element):
+    """Takes a list out of every range. Half of them are deleted, and the others get another indexed value."""
+    if stored(lists, key, session=txn) != [element]:
+        raise Fail("precondition")
+    if key % 2 == 0:
+        lists.delete_one({"_id": key}, session=txn)
+    else:
+        lists.update_one({"_id": key}, {"$set": {"sk": -1}}, session=txn)
+
+
 def run_steps(db, txn, name, value):
     def put(collection, key, change):
         collection.update_one({"_id": key}, {**change, "$setOnInsert": {"sk": key}}, upsert=True, session=txn)
@@ -294,6 +304,8 @@ def run_steps(db, txn, name, value):
             put(db.registers, key, {"$set": {"v": argument}})
         elif function == "append":
             put(list_collection(db, key), key, {"$push": {"v": argument}})
+        elif function == "remove":
+            remove_list(list_collection(db, key), txn, key, argument)
         elif function == "rp":
             match = {"sk": {"$gte": key[0], "$lte": key[1]}}
             found = [list_collection(db, part).find(match, session=txn) for part in range(LIST_COLLECTIONS)]

@@ -26,7 +26,7 @@ use crate::client::operation::{ClientOperation, MicroOp};
 pub(super) const OPERATIONS: &[&str] = &[
     "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add", "set-read",
     "counter-add", "counter-read", "enqueue", "dequeue", "ack", "list-txn", "range-txn", "rollback-txn",
-    "replica-txn", "register-txn", "bank-transfer", "bank-read",
+    "remove-txn", "replica-txn", "register-txn", "bank-transfer", "bank-read",
 ];
 
 const LIST_TABLES: i64 = 3;
@@ -256,9 +256,11 @@ impl Statements<'_> {
 
     async fn list_steps(&mut self, steps: Vec<MicroOp>) -> Result<Value, ClientError> {
         let mut reads = Vec::new();
-        for MicroOp { key, write, through } in steps {
+        for MicroOp { key, write, through, removes } in steps {
             let table = self.tables.of_list(key);
-            if let Some(element) = write {
+            if let Some(element) = write.filter(|_| removes) {
+                self.remove_list(key, element).await?;
+            } else if let Some(element) = write {
                 let values = format!("{key}, {key}, '{element}'");
                 let new = self.appended(&table, &element.to_string());
                 self.upsert_row(&table, "id, sk, v", &values, &new).await?;
@@ -279,6 +281,22 @@ impl Statements<'_> {
             }
         }
         Ok(Value::List(reads))
+    }
+
+    /// Takes a row out of every range. Half of the rows are deleted, and the others get another indexed value.
+    async fn remove_list(&mut self, key: i64, element: i64) -> Result<(), ClientError> {
+        let table = self.tables.of_list(key);
+        if self.run(&format!("SELECT v FROM {table} WHERE id = {key}")).await?
+            != [[element.to_string()]]
+        {
+            return Err(ClientError::Precondition);
+        }
+        let change = if key % 2 == 0 {
+            format!("DELETE FROM {table}")
+        } else {
+            format!("UPDATE {table} SET sk = -1")
+        };
+        self.change(&format!("{change} WHERE id = {key}")).await
     }
 
     /// Reads lists in one statement, which sees one snapshot at every isolation level. Readers disagree

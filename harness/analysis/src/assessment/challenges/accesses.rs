@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_checkers::READ_RANGE;
+use deposed_checkers::{READ_RANGE, REMOVE_ROW};
 use deposed_core::{Answer, Function};
 use deposed_history::{Call, History, Outcome, Position, Server, ValueRef};
 
@@ -105,7 +105,8 @@ pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
                             }
                         }
                         Some("append" | "send") => add(step.get(1), Role::Adds),
-                        Some("poll" | "commit") => {}
+                        // No final read looks for a row that was removed.
+                        Some("poll" | "commit" | REMOVE_ROW) => {}
                         _ => add(step.get(1), Role::Replaces),
                     }
                 }

@@ -11,6 +11,7 @@ use deposed_history::{Disturbance, Effect, Injection};
 
 use super::window::{FaultWindow, State, require};
 use crate::assessment::NOT_PROMISED;
+use crate::recovery::{Doubt, RecoveryResult, Subject};
 use crate::{Assessment, Interval};
 
 /// Returns the time from which reads depend on what a fault has left on the disks of its nodes.
@@ -90,9 +91,14 @@ fn why_not_passed(
     record: &ExperimentRecord,
     checkpoint: &Checkpoint,
 ) -> &'static str {
+    let is_no_defect = |result: &RecoveryResult| {
+        let doubt = result.failure().and_then(|failure| failure.doubt);
+        matches!(result.subject, Subject::Checkpoint { experiment, .. } if experiment == Some(record.experiment))
+            && (assessment.is_excused(result) || doubt == Some(Doubt::Operator))
+    };
     if checkpoint.attempts[0].shortfalls.is_empty() {
         "the checkpoint after it was not completed"
-    } else if assessment.recovery.was_excused_in(record.experiment) {
+    } else if assessment.recovery.results.iter().any(is_no_defect) {
         NOT_PROMISED
     } else {
         "the store did not pass the checkpoint after it"

@@ -1,9 +1,11 @@
 //! The challenges of the guarantees that every run has: that the store keeps running, serves while
 //! it can, and ends up with equal replicas.
 
-use deposed_core::{Death, Function};
+use std::collections::BTreeSet;
+
+use deposed_core::{Death, excessive_clock_offset};
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, Disturbance, History, StateSample, state_samples};
+use deposed_history::{Disturbance, state_samples};
 
 use super::accesses::Accesses;
 use super::checkpoint::recovery_from;
@@ -31,7 +33,10 @@ pub(super) fn no_crash(
                 && !fault.disturbance_on(&death.node).is_removed
                 && causes.any(|cause| cause.id == fault.id)
         };
+        let declared = &assessment.run.plan.system.guarantees;
         let may_give_up = fault.has(Disturbance::excuses_crashes)
+            // A crash that only a log shows has no death to go by.
+            || assessment.run.crashes.excused > 0 && excessive_clock_offset(fault, &assessment.faults, declared).is_some()
             || assessment.run.record.deaths.iter().any(is_excused);
         require(!may_give_up, NOT_PROMISED)?;
     }
@@ -52,7 +57,11 @@ pub(super) fn recovery(
     window: &FaultWindow<'_>,
 ) -> Challenged {
     if let Some(fault) = window.fault {
-        return recovery_from(assessment, fault).map(drop);
+        let is_whole = recovery_from(assessment, fault)?.unasked.is_empty();
+        return require(
+            is_whole,
+            "the checkpoint after it did not ask for all that the store had served before",
+        );
     }
     let history = accesses.history;
     let start = final_phase(history).ok_or("the run did not reach its final phase")?;
@@ -85,7 +94,9 @@ pub(super) fn progress(
     let absent = fault.absent_nodes().len();
     let is_outage = window.state != State::Serving && absent > 0 && 2 * absent < nodes;
     require(is_outage, "it did not take a minority entirely out of the cluster")?;
-    let mut writes = accesses.acknowledged_in(window.during);
+    // A node that is being restarted may take part before it is known to be ready.
+    let to = fault.heal.map_or(window.during.to, |heal| heal.time);
+    let mut writes = accesses.acknowledged_in(Interval { to, ..window.during });
     let is_served =
         writes.any(|write| write.time.from >= window.during.from && !window.hits(write.server));
     require(is_served, "the other nodes served no write while it lasted")
@@ -97,9 +108,11 @@ pub(super) fn progress(
 pub(super) fn uncompared_replicas(assessment: &Assessment<'_>) -> Option<Gap> {
     let history = assessment.run.history;
     let samples = state_samples(history).unwrap_or_default();
-    if has_constant_digest(history, &samples) {
-        let gap = Gap::new("the digest stayed the same while writes were acknowledged");
-        return Some(gap.advice("make the `digest` under [state] cover the workload's data"));
+    let digests =
+        BTreeSet::from_iter(samples.iter().filter_map(|sample| sample.state.digest.as_ref()));
+    if digests.len() == 1 {
+        let gap = Gap::new("the digest was never seen to change");
+        return Some(gap.advice("run more faults, and make sure that the `digest` under [state] covers the workload's data"));
     }
     let mut compared = compared_reads(history);
     compared.extend(compared_digests(&samples));
@@ -123,19 +136,4 @@ pub(super) fn uncompared_replicas(assessment: &Assessment<'_>) -> Option<Gap> {
     } else {
         Gap::new(format!("{nodes} did not serve a final read of every key"))
     })
-}
-
-/// Returns whether all digests are equal, although a write lies between the first and the last.
-fn has_constant_digest(history: &History, samples: &[StateSample]) -> bool {
-    let digests = Vec::from_iter(samples.iter().filter(|sample| sample.state.digest.is_some()));
-    let [first, .., last] = digests[..] else { return false };
-    let is_write_between = |call: &Call| {
-        let request = history.op(call.invocation()).value();
-        first.answered < call.invocation()
-            && call.acknowledgement().is_some_and(|reply| reply < last.asked)
-            && Function::of(history, call)
-                .is_some_and(|function| function.writes(&request.to_value()))
-    };
-    digests.iter().all(|sample| sample.state.digest == first.state.digest)
-        && history.calls().iter().any(is_write_between)
 }

@@ -57,9 +57,7 @@ impl<'a> Scene<'a> {
         let proven = assessment.faults.iter().filter(|fault| fault.effect() == Effect::Proven);
         // What the store does to itself is a part of its answer to a fault, and so is a repair.
         let proven = proven.filter(|fault| fault.caused_by().is_none());
-        // One that lists crash points and strikes at none has only watched.
-        let proven =
-            proven.filter(|fault| fault.crash_points().is_empty() || !fault.hits().is_empty());
+        let proven = proven.filter(|fault| !fault.may_be_unnoticed());
         let accesses = accesses::decode(assessment.run.history);
         let windows = Vec::from_iter(proven.map(|fault| FaultWindow::new(assessment, fault)));
         let failed_instruments = FailedInstruments::of(assessment, &accesses, &windows);

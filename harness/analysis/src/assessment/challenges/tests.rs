@@ -79,6 +79,7 @@ fn history(script: &str) -> History {
                     shortfalls: nodes.iter().map(refuses).collect(),
                     has_served: true,
                     has_converged: outcome.is_empty(),
+                    unasked: Vec::new(),
                 };
                 vec![
                     ExperimentEvent::Checked {
@@ -107,12 +108,12 @@ fn history(script: &str) -> History {
             }
             "compare" => {
                 let query = ops.len() as u64;
-                let position = 7;
+                let position = query;
                 let digest = |node: &String| ReplicaState {
                     query,
                     node: node.clone(),
                     position,
-                    digest: Some("a".into()),
+                    digest: Some(position.to_string()),
                 };
                 let question = StateQuery { id: query, linearizable: false }.to_op();
                 [question]
@@ -291,9 +292,12 @@ fn convergence_needs_a_comparison_at_the_checkpoint() {
     assert_challenges(
         Convergence,
         &[
-            ("partition:3 write:1 heal: compare:123 check:", "partition"),
-            ("partition:3 write:1 heal: compare:123 check:?", "not seen to agree"),
-            ("partition:3 write:1 heal: crash:3 write:1 heal: compare:123 check:", "crash"),
+            ("compare:1 partition:3 write:1 heal: compare:123 check:", "partition"),
+            ("compare:1 partition:3 write:1 heal: compare:123 check:?", "not seen to agree"),
+            (
+                "compare:1 partition:3 write:1 heal: crash:3 write:1 heal: compare:123 check:",
+                "crash",
+            ),
         ],
     );
 }

@@ -113,7 +113,10 @@ impl<'a> FaultWindow<'a> {
         let before = Interval { from: begin.saturating_sub(JUST_BEFORE), to: from };
         let failover_time = plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
 
-        let hit = fault.hit_nodes();
+        let mut hit = fault.hit_nodes();
+        // A trigger may have fired on only some of the nodes on which it was armed.
+        let fired = fault.hits();
+        hit.retain(|node| fired.is_empty() || fired.iter().any(|(on, _)| on == node));
         let clients = &plan.cluster.client_nodes;
         let hit_clients = clients.iter().filter(|node| hit.contains(&node.as_str())).count();
         let hit_majority =

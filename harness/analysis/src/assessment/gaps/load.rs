@@ -28,7 +28,8 @@ pub(super) fn unparsed_replies(
         let error = run.history.op(call.last_event()).error().as_str()?.strip_prefix(UNPARSED)?;
         let during = Interval::of_operation(run.history, call);
         let node = run.history.op(call.invocation()).node();
-        let is_judged = during.to < waivers.judged_until(Guarantee::Integrity);
+        let is_judged = during.to < waivers.judged_until(Guarantee::Integrity)
+            && !run.record.follows_signal(during.to);
         (is_judged && excuses.cause(Symptom::Kill, node, during).is_none())
             .then_some((during.from, error))
     };

@@ -58,7 +58,11 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
 /// Reports that the store died or stayed down for a reason that is not known.
 fn unexplained_deaths(assessment: &Assessment<'_>) -> Vec<Gap> {
     let gaps = assessment.run.crashes.gaps.iter().cloned();
+    let follows_signal = |at_ms: u64| assessment.run.record.follows_signal(at_ms * 1_000_000);
     let mark = |gap: Gap| match gap.cause {
+        GapCause::Store if gap.at_ms.is_some_and(follows_signal) => {
+            gap.caused_by(GapCause::Harness)
+        }
         GapCause::Store => gap.caused_by(GapCause::Suspicious),
         _ => gap,
     };
@@ -141,6 +145,9 @@ impl Assessment<'_> {
             Some(Guarantee::Recovery) if self.recovery.stayed_down() => Impact::Availability,
             Some(Guarantee::Progress) => Impact::Availability,
             Some(Guarantee::Recovery | Guarantee::NoCrash) => Impact::Operations,
+            Some(Guarantee::Delivery | Guarantee::ChangeEvents) if gap.duty.is_some() => {
+                Impact::Availability
+            }
             _ => Impact::Safety,
         };
         Gap { impact, ..gap }
@@ -165,6 +172,20 @@ mod tests {
             let crashes = &Crashes::default();
             let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!(assessment.unjudged().len(), doubts, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_signal_explains_only_the_deaths_and_the_broken_replies_that_follow_it() {
+        let (plan, history) = (&plan(), &history("ok:n1 unparsed:n1 refuse:n2"));
+        let death = Gap::new("n1 was killed").of(Guarantee::NoCrash).at(2 * crate::SECOND);
+        let crashes = &Crashes { gaps: vec![death], ..Crashes::default() };
+        for (second, doubts) in [(Some(1), 0), (Some(60), 2), (None, 2)] {
+            let ending = crate::Ending::Interrupted { by: "SIGTERM".into() };
+            let signalled_ns = second.map(|second| second * crate::SECOND);
+            let record = &RunRecord { ending, signalled_ns, ..RunRecord::default() };
+            let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
+            assert_eq!(assessment.unjudged().len(), doubts, "{second:?}");
         }
     }
 

@@ -4,7 +4,7 @@
 
 use deposed_checkers::Guarantee;
 use deposed_core::scenario::{
-    Attempt, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
+    Attempt, Duty, ReadBackOccasion, ReadBackRecord, Shortfall, last_checkpoint,
 };
 
 use super::{Gap, lacked_processor};
@@ -27,19 +27,59 @@ impl Assessment<'_> {
 
     /// Returns whether a gap is a duty that the store had already failed when the run was cut off.
     pub(super) fn precedes_cut_off(&self, gap: &Gap) -> bool {
-        self.run.record.ending.is_cut_off()
-            && self
-                .recovery
-                .failures()
-                .any(|(result, duty, _)| gap.duty.as_deref() == Some(duty) && result.is_problem())
+        let record = self.run.record;
+        self.recovery.failures().any(|(result, duty, failure)| {
+            // A signal that reaches the lab too makes the run fail.
+            let precedes_signal =
+                record.signalled_ns.is_some() && !record.follows_signal(failure.ended_ns);
+            (record.ending.is_cut_off() || precedes_signal)
+                && gap.duty.as_deref() == Some(duty)
+                && result.is_problem()
+        })
+    }
+
+    /// Returns whether a fault excuses a failed duty. After a loss that is waived, consumers wait at offsets that
+    /// their partitions no longer reach.
+    pub fn is_excused(&self, result: &RecoveryResult) -> bool {
+        let Some(failure) = result.failure() else { return false };
+        let mut starts = self.experiments.iter().map(|experiment| experiment.began_ns);
+        let during = starts.rfind(|&start| start < failure.ended_ns).unwrap_or(0)..failure.ended_ns;
+        let follows_loss = |workload: &Option<String>| {
+            self.findings.iter().any(|finding| {
+                finding.is_loss()
+                    && matches!(finding.status, Status::Waived(_))
+                    && finding.workload == workload.as_deref()
+                    && finding.times.iter().any(|time| during.contains(time))
+            })
+        };
+        match &result.subject {
+            Subject::Checkpoint { duty: Duty::Deliver { workload }, .. }
+                if follows_loss(workload) =>
+            {
+                true
+            }
+            _ => failure.doubt == Some(Doubt::Fault),
+        }
     }
 }
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let problems = assessment.recovery.failures().filter(|(result, ..)| result.is_problem());
+    let problems = assessment
+        .recovery
+        .failures()
+        .filter(|(result, ..)| result.is_problem() && !assessment.is_excused(result));
     let mut gaps = Vec::from_iter(problems.map(|(result, duty, failure)| {
         unexplained(assessment.run.record, result, failure).failing(duty.clone())
     }));
+    // What arrives only after a repair does not show that the store delivers everything.
+    for gap in gaps.clone() {
+        let Some(Duty::Deliver { workload }) = gap.duty.as_deref() else { continue };
+        let tested = assessment.run.plan.workload.guarantees_of(workload.as_deref());
+        let at_stake = [Guarantee::Delivery, Guarantee::ChangeEvents]
+            .into_iter()
+            .filter(|own| tested.contains(own));
+        gaps.extend(at_stake.map(|guarantee| gap.clone().of(guarantee)));
+    }
     if gaps.iter().all(|gap| gap.cause == GapCause::Starved) {
         gaps.extend(out_of_service(assessment));
     }
@@ -99,7 +139,9 @@ fn out_of_service(assessment: &Assessment<'_>) -> Option<Gap> {
 
 /// Reports acknowledged data that the last of the final reads did not get.
 fn unread_data(assessment: &Assessment<'_>) -> Option<Gap> {
-    let last = ReadBackRecord::all(assessment.run.history).pop()?;
+    let mut read_backs = ReadBackRecord::all(assessment.run.history).into_iter();
+    let last = read_backs
+        .rfind(|read_back| !assessment.run.record.follows_signal(read_back.ended.time))?;
     let unread = unread_in(&last.attempt).filter(|_| last.occasion == ReadBackOccasion::Final)?;
     let gap = Gap::new(format!("data may be lost, since {} at the end", unread.duty))
         .quoting(&unread.error);

@@ -76,6 +76,7 @@ impl Streams {
             for (name, Partition { consumed, .. }) in &self.partitions {
                 polled.insert(name.clone(), json!(self.committed(name, consumed + skipped)));
             }
+            polled.retain(|_, _| !request.has(Defect::PollsNothing));
             *step = json!(["poll", polled, Vec::from_iter(self.partitions.keys())]);
         }
         for step in steps.iter_mut().filter(|step| step[0] == "send") {

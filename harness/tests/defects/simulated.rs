@@ -11,12 +11,12 @@ use deposed_core::{Generator, Node, Waivers, Workload, WorkloadOptions};
 use deposed_history::disturbance::Links;
 use deposed_history::fencing::LogEvent;
 use deposed_history::{
-    Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Server, Value,
+    Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Value,
 };
 use serde_json::json;
 
 use super::simulator::{Reply, Simulation, simulate};
-use super::store::{Defect, Request, Store};
+use super::store::{Defect, OPTIONAL_OPERATIONS, Request, Store};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const THREADS: usize = 9;
@@ -28,13 +28,13 @@ const LEADER_CUT_OFF: Range<u64> = 8..18;
 const PARTITIONS: [(&str, Range<u64>); 3] = [("n3", 3..5), ("n1", LEADER_CUT_OFF), ("n3", 21..23)];
 
 pub(super) struct SimulatedRun {
-    workload: Box<dyn Workload>,
+    pub(super) workload: Box<dyn Workload>,
     history: History,
 }
 
 impl SimulatedRun {
     pub(super) fn new(workload: Box<dyn Workload>, defect: Option<Defect>, seed: u64) -> Self {
-        let supports = ["delete", "fenced-write", "rollback-txn"].map(Into::into).into();
+        let supports = OPTIONAL_OPERATIONS.map(Into::into).into();
         let options = WorkloadOptions {
             concurrency: THREADS,
             nodes: NODES.len(),
@@ -103,7 +103,9 @@ impl Clients {
             let request = Request { name: &op.name, value: &json!(op.value), thread, now, defect };
             let result = self.store.serve(request);
             let error = result.as_ref().err().map(|&error| Value::from(error)).unwrap_or_default();
-            details[thread].push_back((error, server(request).to_value()));
+            let server =
+                request.server(NODES[thread % NODES.len()], now / SECOND >= LEADER_CUT_OFF.start);
+            details[thread].push_back((error, server.to_value()));
             let kind = if result.is_ok() { OpType::Ok } else { OpType::Fail };
             Reply {
                 after: Duration::from_millis(5),
@@ -122,17 +124,6 @@ impl Clients {
                 ..op
             });
         }
-    }
-}
-
-/// Returns the leader that serves a request. The second takes over as soon as the first is cut off.
-fn server(request: Request<'_>) -> Server<'static> {
-    let is_deposed_leader =
-        request.has(Defect::KeepsLeading) && request.thread.is_multiple_of(NODES.len());
-    if request.now / SECOND < LEADER_CUT_OFF.start || is_deposed_leader {
-        Server { node: "n1", epoch: Some(1), leader: true }
-    } else {
-        Server { node: "n2", epoch: Some(2), leader: true }
     }
 }
 

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use deposed_history::Server;
 use serde_json::{Value, json};
 
 use super::streams::Streams;
 use super::transactions::{Reads, Transactions};
 
+pub(super) const OPTIONAL_OPERATIONS: [&str; 4] =
+    ["delete", "fenced-write", "remove-txn", "rollback-txn"];
+
 const LOCK_LEASE_MS: u64 = 1000;
 const NS_PER_MS: u64 = 1_000_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
 pub(super) enum Defect {
     DropsWrites,
     ReadsOldCopy,
@@ -26,6 +30,47 @@ pub(super) enum Defect {
     AcceptsAnyToken,
     AcceptsAnyCommit,
     KeepsLeading,
+    Exits,
+    StaysUnready,
+    HidesPosition,
+    StaysBehind,
+    NeedsEveryNode,
+    ServesDamage,
+    Diverges,
+    RefusesReads,
+    RefusesWrites,
+    RefusesCas,
+    RefusesSomeWrites,
+    RefusesFirstKey,
+    PollsNothing,
+    KeepsLocks,
+}
+
+impl Defect {
+    /// Whether it shows on the node that was struck, until that is restarted.
+    pub(super) const fn is_of_one_node(self) -> bool {
+        use Defect::*;
+        matches!(
+            self,
+            Exits
+                | StaysUnready
+                | HidesPosition
+                | StaysBehind
+                | ServesDamage
+                | Diverges
+                | RefusesReads
+                | RefusesWrites
+                | RefusesSomeWrites
+        )
+    }
+
+    /// Whether it shows on all nodes for good.
+    pub(super) const fn is_lasting(self) -> bool {
+        matches!(
+            self,
+            Self::RefusesCas | Self::RefusesFirstKey | Self::PollsNothing | Self::KeepsLocks
+        )
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -42,6 +87,31 @@ pub(super) struct Request<'a> {
 impl Request<'_> {
     pub(super) fn has(self, defect: Defect) -> bool {
         self.defect == Some(defect)
+    }
+
+    /// Returns the leader that serves the request of a node's client.
+    pub(super) fn server(self, node: &str, has_failed_over: bool) -> Server<'static> {
+        if !has_failed_over || self.has(Defect::KeepsLeading) && node == "n1" {
+            Server { node: "n1", epoch: Some(1), leader: true }
+        } else {
+            Server { node: "n2", epoch: Some(2), leader: true }
+        }
+    }
+
+    fn is_refused(self) -> bool {
+        let is_read = self.name.ends_with("read");
+        match self.defect {
+            // It takes a moment to exit.
+            Some(Defect::Exits) => true,
+            Some(Defect::RefusesReads) => is_read,
+            Some(Defect::RefusesWrites) => !is_read,
+            Some(Defect::RefusesCas) => self.name == "cas",
+            Some(Defect::RefusesSomeWrites) => {
+                self.value.as_u64().is_some_and(|element| !element.is_multiple_of(4))
+            }
+            Some(Defect::RefusesFirstKey) => self.value[0][1] == 0,
+            _ => false,
+        }
     }
 }
 
@@ -61,12 +131,15 @@ pub(super) struct Store {
 impl Store {
     pub(super) fn serve(&mut self, request: Request<'_>) -> Answer {
         match request.name {
+            _ if request.is_refused() => Err("unavailable"),
             name if name.starts_with("stream-") => self.streams.serve(request),
             name if name.ends_with("-txn") => self.transactions.serve(request),
             "acquire" | "renew" | "release" | "fenced-write" => {
                 self.locks.entry(request.value[0].to_string()).or_default().serve(request)
             }
-            name if name.ends_with("read") && request.has(Defect::ReadsOldCopy) => {
+            name if name.ends_with("read")
+                && (request.has(Defect::ReadsOldCopy) || request.has(Defect::Diverges)) =>
+            {
                 self.old_copy.get_or_insert_with(|| self.objects.clone()).serve(request)
             }
             _ if request.has(Defect::DropsWrites) => self.objects.clone().serve(request),
@@ -121,7 +194,9 @@ impl Objects {
                     .insert(key.into(), now + argument["lease_ms"].as_u64().unwrap() * NS_PER_MS);
             }
             "append" => list.insert(place, argument["id"].clone()),
-            "set-add" if request.has(Defect::InventsElements) => {
+            "set-add"
+                if request.has(Defect::InventsElements) || request.has(Defect::ServesDamage) =>
+            {
                 list.extend([value.clone(), json!(now)])
             }
             "set-add" | "enqueue" => list.insert(place, value.clone()),
@@ -162,7 +237,9 @@ impl Lock {
         let is_held = now < self.held_until && !request.has(Defect::ForgetsLocks);
         let is_holder = is_held && token == self.token;
         match name {
-            "acquire" if is_held => return Err("locked"),
+            "acquire" if is_held || self.held_until > 0 && request.has(Defect::KeepsLocks) => {
+                return Err("locked");
+            }
             "acquire" => self.token += 1,
             "renew" if is_holder => {}
             "release" if is_holder => {

@@ -28,11 +28,13 @@ pub(super) enum Reads {
     Snapshot,
     /// A read-only transaction lacks one earlier transaction, and those that wrote on top of that.
     Forked,
+    /// A read of a range finds the rows that have been removed.
+    WithRemovedRows,
 }
 
 #[derive(Default)]
 pub(super) struct Transactions {
-    /// The writes to each key, each with the number of its transaction.
+    /// The writes to each key, each with the number of its transaction. A removal writes null.
     writes: BTreeMap<i64, Vec<(usize, Value)>>,
     /// The keys that each transaction wrote.
     log: Vec<Vec<i64>>,
@@ -63,8 +65,15 @@ impl Transactions {
             let mut hidden =
                 if has(Reads::Forked) { self.on_top_of(first) } else { (first..own).collect() };
             hidden.extend(has(Reads::WithoutOwnWrites).then_some(own));
-            let read = |key| self.read(key, &hidden);
+            let read = |key| match &self.read(key, &hidden)[..] {
+                [old @ .., Value::Null] if has(Reads::WithRemovedRows) => old.to_vec(),
+                [.., Value::Null] => Vec::new(),
+                all => all.to_vec(),
+            };
             match step[1].as_i64() {
+                Some(key) if step[0] == "remove" => {
+                    self.writes.entry(key).or_default().push((own, Value::Null))
+                }
                 Some(key) if !step[2].is_null() => {
                     self.writes.entry(key).or_default().push((own, step[2].clone()))
                 }
