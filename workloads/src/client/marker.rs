@@ -4,7 +4,7 @@ use deposed_core::{Invocation, OpSet};
 use deposed_history::Value;
 use serde_json::json;
 
-use super::operation::split_key;
+use super::operation::{VOLUME, split_key};
 
 /// A number that no workload uses as a key or as an element.
 const UNUSED: i64 = 900_000_000;
@@ -59,8 +59,18 @@ impl Marker {
                 json!(n),
             ),
             ("enqueue", json!(n), "dequeue", json!(null), json!(n)),
+            (
+                "fenced-write",
+                json!([VOLUME, { "token": null, "id": id, "value": n }]),
+                "read",
+                json!([VOLUME, null]),
+                json!(id),
+            ),
         ];
-        let mut choices = choices.into_iter();
+        // A client with locks writes to what they guard, and has no volume.
+        let mut choices = choices
+            .into_iter()
+            .filter(|(write, ..)| *write != "fenced-write" || !supports.contains("acquire"));
         let (write, argument, read, query, trace) = choices
             .find(|(write, _, read, ..)| supports.contains(*write) && supports.contains(*read))?;
         Some(Self {

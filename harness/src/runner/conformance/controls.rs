@@ -205,7 +205,13 @@ impl Controls<'_> {
 
     /// With every `data` emptied, the data must be gone.
     async fn data(&self) -> Outcome {
-        let marker = self.marker(3).filter(|_| !self.deployment().system.info().attached)?;
+        if self.deployment().system.info().attached {
+            return None;
+        }
+        let Some(marker) = self.marker(3) else {
+            let why = "the client has no write that can be looked for, so disk faults may miss the data: add `write` and `read`";
+            return Some(Err(why.into()));
+        };
         Some(self.emptying_loses(&marker).await)
     }
 
