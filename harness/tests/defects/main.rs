@@ -109,7 +109,8 @@ fn defect_of_duty(name: &str) -> (Defect, &'static str, Guarantee) {
         "grant" => (Defect::KeepsLocks, "lock", Recovery),
         "give-position" => (Defect::HidesPosition, "set", Recovery),
         "catch-up" => (Defect::StaysBehind, "set", Progress),
-        "agree" => (Defect::Diverges, "set", Convergence),
+        // It is owed once each node has served some reads, and a set is read too seldom for that.
+        "agree" => (Defect::Diverges, "counter", Convergence),
         "read-back" => (Defect::RefusesFirstKey, "list-append", Recovery),
         other => panic!("the duty `{other}` needs a defect"),
     }
