@@ -264,7 +264,7 @@ impl Nemeses {
         let info = system.info();
         if spec.names_primaries() && system.primaries().is_none() {
             return Err(format!(
-                "{} cannot report its leader; add [primaries] to its description",
+                "{} cannot report its leader; choose another target, or add [primaries] if it has one",
                 info.name
             )
             .into());

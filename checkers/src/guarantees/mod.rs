@@ -165,8 +165,13 @@ pub struct Guarantees {
     pub lease: Option<bool>,
     /// A read sees every write that was acknowledged before it began.
     pub linearizable_reads: bool,
+    /// That is all that reads outside transactions promise: while a write is unfinished, one read may see it
+    /// and a later one miss it (Lamport, "On interprocess communication", 1986). Off by default, and set by
+    /// `linearizable_reads=regular`.
+    #[serde(rename = "linearizable_reads.regular", skip_serializing_if = "std::ops::Not::not")]
+    pub regular_reads: bool,
     /// A read outside a transaction never returns a write that is rolled back later. Linearizable reads
-    /// imply this, so `false` counts only where those are waived.
+    /// imply this, so `false` counts only where those are waived or regular.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub committed_reads: bool,
     /// An acknowledged write survives. No store loses writes for no reason, so `false` is
@@ -281,6 +286,7 @@ impl Guarantees {
         fencing: false,
         lease: Some(false),
         linearizable_reads: false,
+        regular_reads: false,
         committed_reads: false,
         durability: false,
         writes_once: Some(false),
@@ -315,7 +321,8 @@ impl Guarantees {
     /// Guarantees take `true`, `false`, or the faults under which they are not promised, as in
     /// `except power-loss, crash`. The other names are `clock_error` (`100ms`), `clock_drift` (`0.01` or
     /// `1%`), `rests_on_clocks` (guarantees), `consistency` (a level) and `guard.RESOURCE` (a lock).
-    /// `lease=100` is short for `lease=true` with a clock error of 100 ms.
+    /// `lease=100` is short for `lease=true` with a clock error of 100 ms. `linearizable_reads` also takes
+    /// `regular`, which `except` may follow.
     ///
     /// # Errors
     /// If the name or the value is not valid. The message says what is expected.
@@ -337,6 +344,14 @@ impl Guarantees {
             setting.strip_prefix("except.").filter(|name| PROMISES.contains(name))
         {
             self.except.insert(promise.into(), families(value).ok_or_else(|| expected(FAMILIES))?);
+            return Ok(());
+        }
+        if let Some(rest) =
+            value.strip_prefix("regular").filter(|_| setting == "linearizable_reads")
+            && (rest.is_empty() || rest.starts_with(" except"))
+        {
+            self.set(name, if rest.is_empty() { "true" } else { rest })?;
+            self.regular_reads = true;
             return Ok(());
         }
         let is_promise = PROMISES.contains(&setting.as_str());
@@ -376,7 +391,12 @@ impl Guarantees {
             }
             "mutex" => self.mutex = flag?,
             "fencing" => self.fencing = flag?,
-            "linearizable_reads" => self.linearizable_reads = flag?,
+            "linearizable_reads" => {
+                self.linearizable_reads =
+                    flag.map_err(|_| expected("true, false, regular or `except` and some faults"))?;
+                self.regular_reads = false;
+            }
+            "linearizable_reads.regular" => self.regular_reads = flag?,
             "committed_reads" => self.committed_reads = flag?,
             "durability" => self.durability = flag?,
             "writes_once" => self.writes_once = Some(flag?),
@@ -451,6 +471,9 @@ impl Guarantees {
                 waived.insert(guarantee, guarantee.settings()[0]);
             }
         }
+        if self.regular_reads {
+            waived.lift(waived::ORDER_OF_READS, "linearizable_reads");
+        }
         if !self.committed_reads {
             waived.lift("committed_reads", "committed_reads");
         }
@@ -509,7 +532,8 @@ impl Guarantees {
     /// Returns whether the settings waive a guarantee altogether, even without a fault.
     pub fn waives(&self, guarantee: Guarantee) -> bool {
         match guarantee {
-            Guarantee::LinearizableReads | Guarantee::Linearizability => !self.linearizable_reads,
+            Guarantee::LinearizableReads => !self.linearizable_reads,
+            Guarantee::Linearizability => !self.linearizable_reads || self.regular_reads,
             Guarantee::WritesOnce => !self.checks_writes_once(),
             Guarantee::MutualExclusion => !self.mutex && !self.checks_leases(),
             Guarantee::Fencing | Guarantee::ZombieFencing => !self.fencing,
@@ -653,6 +677,19 @@ mod tests {
             |settings| Vec::from_iter(with(settings).unwrap().waived_always().guarantees());
         assert_eq!(waived("writes-once=false"), [Guarantee::WritesOnce]);
         assert_eq!(waived("lease=false clock-error=5ms"), [Guarantee::OneLeader]);
+    }
+
+    #[test]
+    fn regular_reads_waive_only_linearizability_and_round_trip() {
+        for value in ["regular", "regular except partition"] {
+            let mut settings: Guarantees =
+                from_value(json!({ "linearizable_reads": value })).unwrap();
+            assert!(settings.waived_always().guarantees().eq([Guarantee::Linearizability]));
+            assert_eq!(settings.exceptions().is_empty(), value == "regular");
+            assert_eq!(from_value::<Guarantees>(json!(settings)).unwrap(), settings);
+            settings.apply("linearizable_reads=true").unwrap();
+            assert_eq!(settings, Guarantees::default());
+        }
     }
 
     #[test]

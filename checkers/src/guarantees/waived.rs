@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Guarantee;
 
+/// What linearizable reads promise beyond regular ones: a read sees whatever an earlier read has seen.
+pub(super) const ORDER_OF_READS: &str = "order_of_reads";
+
 /// A set of guarantees that are not promised, each with the setting that says so.
 ///
 /// A guarantee is also waived if it needs one that is. With `durability = "except power-loss"`, a read after
@@ -79,11 +82,14 @@ impl Waived {
         self.lifted.extend(&other.lifted);
     }
 
-    /// Returns the setting that waives a guarantee, if one does. A key whose reads may be stale is not
-    /// linearizable, although its writes still have to be.
+    /// Returns the setting that waives a guarantee, if one does. A key whose reads may be stale, or are only
+    /// regular, is not linearizable, although its writes still have to be.
     pub fn reason(&self, guarantee: Guarantee) -> Option<&'static str> {
         let own = self.reasons.get(&guarantee);
         match guarantee {
+            Guarantee::Linearizability if self.has_regular_reads() => {
+                own.or(Some(&"linearizable_reads"))
+            }
             Guarantee::Linearizability => own.or(self.reasons.get(&Guarantee::LinearizableReads)),
             _ => own,
         }
@@ -105,15 +111,23 @@ impl Waived {
         self.lifted.contains(setting)
     }
 
+    /// Returns whether a read may miss an unfinished write that an earlier read has seen, even if it is not stale.
+    pub(crate) fn has_regular_reads(&self) -> bool {
+        self.has_lifted(ORDER_OF_READS)
+    }
+
+    fn has_weak_reads(&self) -> bool {
+        self.has_regular_reads() || self.contains(Guarantee::LinearizableReads)
+    }
+
     /// Returns whether a read may return an unacknowledged write that is rolled back later.
     pub fn permits_uncommitted_reads(&self) -> bool {
-        self.has_lifted("committed_reads") && self.contains(Guarantee::LinearizableReads)
+        self.has_lifted("committed_reads") && self.has_weak_reads()
     }
 
     /// Returns whether writes alone still have to be linearizable.
     pub(crate) fn spares_writes(&self) -> bool {
-        self.contains(Guarantee::LinearizableReads)
-            && !self.reasons.contains_key(&Guarantee::Linearizability)
+        self.has_weak_reads() && !self.reasons.contains_key(&Guarantee::Linearizability)
     }
 
     /// Returns the setting that waives all of a guarantee, so that no weaker check remains.

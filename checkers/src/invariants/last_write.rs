@@ -387,6 +387,35 @@ mod tests {
     }
 
     #[test]
+    fn regular_reads_of_a_register_agree_with_the_oracle() {
+        let waived =
+            crate::Guarantees { regular_reads: true, ..Default::default() }.waived_always();
+        let budget = &Budget::unlimited();
+        let mut only_regular = 0;
+        for seed in 0..rounds(2000) {
+            let mut random = Random::new(seed);
+            let mut below = |bound: u64| random.next() % bound;
+            let writes = [1, 2, 3].map(|value| {
+                let start = below(12);
+                let outcome = if below(5) == 0 { OpType::Info } else { OpType::Ok };
+                Timed { start, end: start + 1 + below(12), outcome, value: Some(value) }
+            });
+            let reads = [below(20), below(20), below(20), FINAL_PHASE + 1].map(|start| {
+                let value = writes.get(below(4) as usize).and_then(|write| write.value);
+                Timed { start, end: start + 1, outcome: OpType::Ok, value }
+            });
+            let history = history(&writes, &reads);
+            let is_regular = reads.iter().all(|read| oracle(&writes, None, read));
+            let analysis = crate::Registers.check_without(&waived, &history, budget);
+            assert_eq!(analysis.verdict != Verdict::Invalid, is_regular, "{seed}: {analysis:?}");
+            let is_linearizable =
+                crate::Registers.check(&history, budget).verdict == Verdict::Valid;
+            only_regular += usize::from(is_regular && !is_linearizable);
+        }
+        assert!(only_regular > 0);
+    }
+
+    #[test]
     fn a_key_that_flaps_is_neither_lost_nor_intact() {
         let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1) };
         let verdict = |values: &[Option<i64>]| {

@@ -15,6 +15,8 @@
 //! *duplicated* if one read has it twice, and *unexpected* if a read returns it before any add of it
 //! is invoked.
 //!
+//! If reads are only regular, an element is stale or lost only if a read misses it after its acknowledgement.
+//!
 //! The history is undecided if a known element is never read, if it has a final phase without a
 //! successful read, or if the last read misses an element that only a concurrent read has.
 
@@ -99,10 +101,7 @@ impl Checker for SetFull {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_prefix(history, PrefixViolation::Final, |history| {
-            let result = self.analyze(history, budget);
-            Checked::by_functions(self.name(), &["add", "read"], history, result)
-        })
+        self.check_without(&Waived::default(), history, budget)
     }
 
     /// An element that is rolled back has been lost like any other, although its add was not acknowledged.
@@ -113,7 +112,11 @@ impl Checker for SetFull {
         } else if waived.permits_uncommitted_reads() {
             waived.insert(Guarantee::Linearizability, "committed_reads");
         }
-        self.check(history, budget).waive(&waived)
+        let analysis = with_prefix(history, PrefixViolation::Final, |history| {
+            let result = self.analyze(history, waived.has_regular_reads(), budget);
+            Checked::by_functions(self.name(), &["add", "read"], history, result)
+        });
+        analysis.waive(&waived)
     }
 }
 
@@ -123,10 +126,10 @@ impl SetFull {
         Self { linearizable: guarantees.linearizable_reads }
     }
 
-    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
+    fn analyze(&self, history: &History, is_regular: bool, budget: &Budget) -> Analysis {
         let is_whole = !history.header().is_prefix;
         let (reads, malformed) = collect_reads(history);
-        let elements = collect_elements(history, &reads);
+        let elements = collect_elements(history, &reads, is_regular);
         let mut counts = Counts::default();
         let mut figures = Figures::default();
         let mut anomalies = Vec::new();
@@ -181,6 +184,9 @@ impl SetFull {
                 Fate::Gone(read) if is_final(read) => {
                     report(&mut counts.rolled_back, &|| explain(RolledBackRead, read));
                 }
+                Fate::Stale(_) | Fate::Gone(_) if is_regular && !is_acknowledged => {
+                    counts.stable += 1
+                }
                 Fate::Stale(read) | Fate::Gone(read) => {
                     let miss = reads[read].invocation;
                     if is_whole && read.index() + 1 == reads.len() {
@@ -232,8 +238,8 @@ impl SetFull {
             details: serde_json::json!(counts),
             ..Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(undecided))
         };
-        let mut analysis =
-            analysis.verified(history, budget, |anomaly| verify::set(history, anomaly));
+        let verify = if is_regular { verify::regular_set } else { verify::set };
+        let mut analysis = analysis.verified(history, budget, |anomaly| verify(history, anomaly));
         for (kind, count) in [
             (RolledBackRead, rolled_back),
             (StaleElement, stale),
@@ -342,7 +348,11 @@ fn collect_reads(history: &History) -> (Reads, Option<Success>) {
 }
 
 /// Returns every element that was added or seen, in the order of its first appearance.
-fn collect_elements<'h>(history: &'h History, reads: &Reads) -> ByValue<'h, Element> {
+fn collect_elements<'h>(
+    history: &'h History,
+    reads: &Reads,
+    is_regular: bool,
+) -> ByValue<'h, Element> {
     let is_add = is_f(history, "add");
     let mut elements: ByValue<'_, Element> = ByValue::default();
     for call in history.calls() {
@@ -367,7 +377,9 @@ fn collect_elements<'h>(history: &'h History, reads: &Reads) -> ByValue<'h, Elem
                 continue;
             }
             element.seen_by.push(id);
-            if element.first_add.is_some_and(|add| add < read.completion) {
+            let awaits_acknowledgement = is_regular && element.acknowledged_add.is_some();
+            if !awaits_acknowledgement && element.first_add.is_some_and(|add| add < read.completion)
+            {
                 element.learn_from(read);
             }
         }

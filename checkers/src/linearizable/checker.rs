@@ -162,6 +162,8 @@ impl Checker for Linearizable {
             }
             undecided = writes.undecided;
             waived.insert(crate::Guarantee::Linearizability, "linearizable_reads");
+            // The search also calls a read stale that is regular.
+            waived.insert(crate::Guarantee::LinearizableReads, "linearizable_reads");
         }
         let mut analysis = self.check(history, budget).waive(&waived);
         analysis.undecided.extend(undecided);

@@ -25,7 +25,7 @@ pub(super) fn check_writes(checker: &impl Checker, history: &History, budget: &B
         }
     }
     analysis.figures.violations.remove(&AnomalyKind::StaleRead);
-    analysis.summary += "; reads may be stale, and were left out";
+    analysis.summary += "; reads need not be linearizable, and were left out";
     analysis
 }
 

@@ -27,7 +27,7 @@ use super::trust;
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
 
-/// The workloads for a system that names none: the first that can run on it.
+/// The workloads for a system that names none: the first if it has `cas` and fresh reads, or else the second.
 const DEFAULT_WORKLOADS: [&str; 2] = ["register", "overwrite"];
 const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
 /// One more, except for an attached store, where it may stamp data that outlives the run.
@@ -228,7 +228,9 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     };
     if has_default_workload
         && plan.workload.name == DEFAULT_WORKLOADS[0]
-        && !(has_fresh_reads && can_run(&*registry.workload(DEFAULT_WORKLOADS[0])?))
+        && !(has_fresh_reads
+            && system.supports().contains("cas")
+            && can_run(&*registry.workload(DEFAULT_WORKLOADS[0])?))
     {
         plan.workload.name = DEFAULT_WORKLOADS[1].into();
     }
@@ -488,6 +490,10 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
         Err(error) => errors.push(error.to_string()),
     }
     plan.workload.tests_failover = workload.tests_failover();
+    if workload.tests_failover() && system.primaries().is_none() {
+        // A store without a leader has no failover to show.
+        plan.required.failovers.get_or_insert(0);
+    }
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
     errors.extend(queue_error(plan, system, workload));
     errors.extend(large_load_error(plan, system, workload));

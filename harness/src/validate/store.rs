@@ -207,7 +207,7 @@ impl Store {
     }
 
     /// Returns the variants of the baseline: each group of workloads, and the first once more with the
-    /// first alternative of every option.
+    /// first alternative of every option, with the second of those that have one, and so on.
     pub(super) fn variants(&self) -> Vec<Variant> {
         let setup = |workloads: Vec<String>| Variant {
             name: workloads[0].clone(),
@@ -216,10 +216,17 @@ impl Store {
             nodes: self.clusters[0].nodes,
         };
         let mut variants = Vec::from_iter(self.groups().into_iter().map(setup));
-        if let Some(main) = variants.first().filter(|_| !self.alternatives.is_empty()) {
-            let mut other = Variant { name: "alternatives".into(), ..main.clone() };
+        let Some(main) = variants.first().cloned() else { return variants };
+        for number in 0..self.alternatives.values().map(Vec::len).max().unwrap_or(0) {
+            let name = match number {
+                0 => "alternatives".into(),
+                _ => format!("alternatives-{}", number + 1),
+            };
+            let mut other = Variant { name, ..main.clone() };
             for (name, values) in &self.alternatives {
-                other.settings.extend(values.first().map(|value| (name.clone(), value.clone())));
+                other
+                    .settings
+                    .extend(values.get(number).map(|value| (name.clone(), value.clone())));
             }
             variants.push(other);
         }

@@ -776,6 +776,27 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
 }
 
 #[test]
+fn the_baseline_reads_in_each_way_that_a_description_offers() {
+    let variants = store_of("patroni").variants();
+    let ways = Vec::from_iter(
+        variants.iter().map(|variant| variant.settings.get("reads").map(String::as_str)),
+    );
+    assert_eq!(ways, [None, Some("own-node"), Some("replicas")]);
+}
+
+#[test]
+fn a_store_without_a_leader_or_cas_runs_its_workloads_and_owes_no_failover() {
+    let description = TOY.replace("primaries.run = \"true\"", "").replace("\"cas\", ", "");
+    let registry = Registry::builtin().with_system_toml("toy", &description);
+    let mut plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new("toy", 1) };
+    plan.workload.name = "register,failover-log".into();
+    let test = plan::validate(plan.clone(), &registry, Consent::default()).unwrap();
+    assert_eq!(test.plan.required.failovers, Some(0));
+    let left_out = Store::new(&test, &plan, Consent::default(), true).left_out;
+    assert!(left_out.iter().all(|omission| !omission.why.contains("[primaries]")), "{left_out:?}");
+}
+
+#[test]
 fn walks_use_both_the_default_and_the_alternative_of_an_option() {
     for_each_seed(|seed| {
         let records = healthy(seed);

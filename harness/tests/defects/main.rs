@@ -190,6 +190,29 @@ fn every_level_has_a_defect_that_is_convicted_and_keeps_the_next_weaker() {
 }
 
 #[test]
+fn every_level_of_reads_has_a_defect_that_is_convicted_and_keeps_the_next_weaker() {
+    let at = |level| declaring(&format!("linearizable_reads={level}"));
+    for (level, defect, kept, convicting) in [
+        ("true", Defect::SpreadsWritesSlowly, "regular", &["register", "set"][..]),
+        (
+            "regular",
+            Defect::ReadsOldCopy,
+            "false",
+            &["register", "set", "overwrite", "lease-reads"],
+        ),
+    ] {
+        let declared = &at(level);
+        for run in SEEDS.flat_map(|seed| runs(Guarantee::LinearizableReads, declared, defect, seed))
+        {
+            let name = run.workload.name();
+            let is_convicted = run.broken(declared).contains_key(&Guarantee::LinearizableReads);
+            assert!(is_convicted || !convicting.contains(&name), "{name} misses {defect:?}");
+            assert_eq!(run.broken(&at(kept)), [].into(), "{name} under {defect:?}");
+        }
+    }
+}
+
+#[test]
 fn an_index_that_keeps_removed_rows_is_convicted() {
     let declared = &declaring("consistency=snapshot-isolation");
     let mut runs =

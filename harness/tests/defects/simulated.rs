@@ -16,7 +16,7 @@ use deposed_history::{
 use serde_json::json;
 
 use super::simulator::{Reply, Simulation, simulate};
-use super::store::{Defect, OPTIONAL_OPERATIONS, Request, Store};
+use super::store::{Defect, OPTIONAL_OPERATIONS, Request, SPREAD_MS, Store};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const THREADS: usize = 9;
@@ -107,8 +107,9 @@ impl Clients {
                 request.server(NODES[thread % NODES.len()], now / SECOND >= LEADER_CUT_OFF.start);
             details[thread].push_back((error, server.to_value()));
             let kind = if result.is_ok() { OpType::Ok } else { OpType::Fail };
+            let spreads = request.has(Defect::SpreadsWritesSlowly) && !op.name.ends_with("read");
             Reply {
-                after: Duration::from_millis(5),
+                after: Duration::from_millis(if spreads { SPREAD_MS + 5 } else { 5 }),
                 kind,
                 value: result.map_or(op.value.clone(), Into::into),
             }

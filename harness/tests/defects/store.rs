@@ -8,9 +8,11 @@ use serde_json::{Value, json};
 use super::streams::Streams;
 use super::transactions::{Reads, Transactions};
 
-pub(super) const OPTIONAL_OPERATIONS: [&str; 4] =
-    ["delete", "fenced-write", "remove-txn", "rollback-txn"];
+pub(super) const OPTIONAL_OPERATIONS: [&str; 5] =
+    ["cas", "delete", "fenced-write", "remove-txn", "rollback-txn"];
 
+/// The time that a write takes to reach the last node under [`Defect::SpreadsWritesSlowly`].
+pub(super) const SPREAD_MS: u64 = 300;
 const LOCK_LEASE_MS: u64 = 1000;
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -18,6 +20,8 @@ const NS_PER_MS: u64 = 1_000_000;
 pub(super) enum Defect {
     DropsWrites,
     ReadsOldCopy,
+    /// Each node shows a write as soon as it has it, and the write is acknowledged once all do.
+    SpreadsWritesSlowly,
     IgnoresPreconditions,
     Isolation(Reads),
     RepeatsWrites,
@@ -123,6 +127,8 @@ pub(super) struct Store {
     objects: Objects,
     /// The objects as they were when the defect began to show.
     old_copy: Option<Objects>,
+    /// For each write that is spreading, the time at which it reaches the last node, and the objects before it.
+    spreading: Vec<(u64, Objects)>,
     locks: BTreeMap<String, Lock>,
     transactions: Transactions,
     streams: Streams,
@@ -141,6 +147,18 @@ impl Store {
                 && (request.has(Defect::ReadsOldCopy) || request.has(Defect::Diverges)) =>
             {
                 self.old_copy.get_or_insert_with(|| self.objects.clone()).serve(request)
+            }
+            name if request.has(Defect::SpreadsWritesSlowly) => {
+                self.spreading.retain(|(arrival, _)| request.now < *arrival);
+                if !name.ends_with("read") {
+                    self.spreading
+                        .push((request.now + SPREAD_MS * NS_PER_MS, self.objects.clone()));
+                } else if let Some((_, before)) =
+                    self.spreading.first_mut().filter(|_| request.thread % 3 == 2)
+                {
+                    return before.serve(request);
+                }
+                self.objects.serve(request)
             }
             _ if request.has(Defect::DropsWrites) => self.objects.clone().serve(request),
             "append" | "set-add" | "counter-add" if request.has(Defect::RepeatsWrites) => {

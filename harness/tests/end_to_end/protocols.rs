@@ -31,7 +31,7 @@ fn postgres_as_a_user_who_may_call_no_pg_function() {
 install.packages = ["postgresql"]
 [client]
 kind = "postgres"
-settings = { database = "postgres", user = "ann", password = "sesame", ca_file = "cert.pem", server_name = "db" }
+settings = { database = "postgres", user = "ann", password = "sesame", ca_file = "cert.pem", server_name = "db", reads = "own-node" }
 [service]
 user = "postgres"
 ports.client = 5432
@@ -109,6 +109,7 @@ fn redis_alone() {
 fn redis_cluster_with_and_without_the_drivers_retries() {
     let cluster = r#"kind = "redis-cluster"
 settings.retries = "{{ options.retries }}"
+settings.reads = "replicas"
 [options.retries]
 default = "false"
 alternatives = ["true"]

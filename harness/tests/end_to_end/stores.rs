@@ -51,6 +51,22 @@ fn patroni_keeps_its_commits_in_a_switchover() {
 }
 
 #[test]
+#[ignore = "it sets up four stores, and `.ci/soak` runs it"]
+fn a_replica_that_is_cut_off_serves_stale_single_reads() {
+    let steps = json!([{ "wait": "writes:20" }, { "inject": "partition:victim" }, { "wait": "writes:100" }]);
+    let flags = format!(
+        "--workload overwrite --guarantee linearizable_reads=regular --rate 60 --time 5m --scenario {}",
+        json!({ "steps": steps })
+    );
+    for system in ["patroni", "redis-sentinel", "valkey-cluster", "mongodb"] {
+        Sandbox::new()
+            .run(&format!("run {system} --set reads=replicas {flags}"))
+            .exits(1)
+            .prints(&["stale"]);
+    }
+}
+
+#[test]
 fn zookeeper_fences_a_suspended_lock_holder() {
     let sandbox = Sandbox::new();
     let run = "run zookeeper --lab-nodes 1 --workload lock -o suspend-one-in=2 --concurrency 12 \

@@ -4,6 +4,7 @@
 //! an [`Attempt`], which decides whether a failure is definite. [`DriverEndpoint::shared`] turns the
 //! driver into the [`Endpoint`] of a [`ClientKind`](deposed_core::ClientKind).
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use deposed_core::{
     Client, ClientError, Endpoint, EndpointConfig, Invocation, Probe, ProbeError, SettingError,
 };
 use deposed_history::{Server, Value};
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::operation::ClientOperation;
@@ -22,6 +24,30 @@ use super::operation::ClientOperation;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after a connection failure, so that a node that is down does not flood the history.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// The server to which an operation is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Destination {
+    /// The one that takes the client's writes.
+    Primary,
+    /// The client's own node, whatever its role.
+    OwnNode,
+    /// One that is no primary, the own node first. If there is none, the primary.
+    Replica,
+}
+
+impl Destination {
+    /// Parses the setting `reads`, which says where [single reads](ClientOperation::is_single_read) go.
+    ///
+    /// # Errors
+    /// If it has an unknown value.
+    pub fn of_reads(config: &EndpointConfig) -> Result<Self, SettingError> {
+        config.choice(
+            "reads",
+            &[("primary", Self::Primary), ("own-node", Self::OwnNode), ("replicas", Self::Replica)],
+        )
+    }
+}
 
 /// A factory of connections for the clients of one node.
 #[async_trait]
@@ -33,12 +59,16 @@ pub trait Driver: Probe {
     /// needed the connection fails definitely.
     async fn open(&self) -> Result<Box<dyn Connection>, DriverError>;
 
-    /// Opens the connection for `replica-txn`: one to this node, whatever its role. A driver whose
-    /// [`Self::open`] seeks the primary has to override this.
+    /// Says where an operation goes. A client keeps one connection for each destination.
+    fn destination(&self, _op: &ClientOperation<'_>) -> Destination {
+        Destination::Primary
+    }
+
+    /// Opens a connection to one of the driver's destinations.
     ///
     /// # Errors
     /// As for [`Self::open`].
-    async fn open_replica(&self) -> Result<Box<dyn Connection>, DriverError> {
+    async fn open_to(&self, _destination: Destination) -> Result<Box<dyn Connection>, DriverError> {
         self.open().await
     }
 }
@@ -166,6 +196,17 @@ pub fn decode(stored: impl AsRef<[u8]>) -> Value {
     text.parse::<i64>().map_or_else(|_| Value::from(&*text), Value::from)
 }
 
+/// Builds the result of an operation on a log from its one field, and names the server if that is known.
+pub(super) fn log_reply(
+    server: Option<Server<'_>>,
+    field: &str,
+    value: serde_json::Value,
+) -> Value {
+    let mut reply = server.map_or(json!({}), |server| json!(server.to_value()));
+    reply[field] = value;
+    reply.into()
+}
+
 /// An endpoint whose clients reconnect between operations, but never repeat a request.
 #[derive(Clone)]
 pub struct DriverEndpoint {
@@ -186,9 +227,8 @@ impl Endpoint for DriverEndpoint {
         let connection = Attempt::new(self.timeout).query(self.driver.open()).await?;
         Ok(Box::new(DriverClient {
             endpoint: self.clone(),
-            connection: Some(connection),
-            replica: None,
-            was_on_replica: false,
+            connections: [(Destination::Primary, Some(connection))].into(),
+            destination: Destination::Primary,
         }))
     }
 
@@ -199,11 +239,9 @@ impl Endpoint for DriverEndpoint {
 
 struct DriverClient {
     endpoint: DriverEndpoint,
-    connection: Option<Box<dyn Connection>>,
-    /// The connection from [`Driver::open_replica`].
-    replica: Option<Box<dyn Connection>>,
-    /// Whether the last operation used that one.
-    was_on_replica: bool,
+    connections: BTreeMap<Destination, Option<Box<dyn Connection>>>,
+    /// That of the last operation.
+    destination: Destination,
 }
 
 #[async_trait]
@@ -212,14 +250,14 @@ impl Client for DriverClient {
         let timeout = op.patience.unwrap_or(self.endpoint.timeout);
         let driver = &self.endpoint.driver;
         let mut attempt = Attempt::new(timeout);
-        let on_replica = matches!(ClientOperation::parse(op), Ok(ClientOperation::ReplicaTxn(_)));
-        self.was_on_replica = on_replica;
-        let slot = if on_replica { &mut self.replica } else { &mut self.connection };
+        let destination =
+            ClientOperation::parse(op).map_or(Destination::Primary, |op| driver.destination(&op));
+        self.destination = destination;
+        let slot = self.connections.entry(destination).or_default();
         let perform = async {
             let mut connection = match slot.take().filter(|open| open.is_usable()) {
                 Some(connection) => connection,
-                None if on_replica => attempt.query(driver.open_replica()).await?,
-                None => attempt.query(driver.open()).await?,
+                None => attempt.query(driver.open_to(destination)).await?,
             };
             let result = connection.perform(op, &mut attempt).await;
             *slot = (!attempt.broken).then_some(connection);
@@ -233,8 +271,7 @@ impl Client for DriverClient {
     }
 
     fn server(&self) -> Option<Server<'_>> {
-        let connection = if self.was_on_replica { &self.replica } else { &self.connection };
-        connection.as_ref()?.server()
+        self.connections.get(&self.destination)?.as_ref()?.server()
     }
 }
 

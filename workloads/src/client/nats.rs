@@ -68,7 +68,7 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
 
 impl From<RequestError> for DriverError {
     fn from(error: RequestError) -> Self {
-        Self::new(error.kind() == RequestErrorKind::NoResponders, error.kind())
+        Self::new(error.kind() == RequestErrorKind::NoResponders, error)
     }
 }
 

@@ -157,6 +157,18 @@ impl<'a> ClientOperation<'a> {
         Self::decode(&op.name, &op.value).ok_or_else(|| Self::unsupported(op))
     }
 
+    /// Whether it reads one object outside a transaction. The setting `reads` says where those go.
+    pub const fn is_single_read(&self) -> bool {
+        matches!(
+            self,
+            Self::Read { .. }
+                | Self::ReadText { .. }
+                | Self::ReadLog { .. }
+                | Self::SetRead
+                | Self::CounterRead
+        )
+    }
+
     /// The error for an operation that a client does not implement.
     pub fn unsupported(op: &Invocation) -> ClientError {
         ClientError::Protocol(format!("this client cannot perform {} {}", op.name, op.value))

@@ -1,4 +1,4 @@
-//! The `register` workload: read, write and compare-and-set on many independent keys.
+//! The `register` workload: read, write and, if the client has it, compare-and-set on many independent keys.
 //!
 //! Each group of writers works on one key and then moves to a fresh one, which keeps every key's
 //! history small enough to check. Each node also has a client that only reads. Without those, stale
@@ -36,7 +36,7 @@ pub(super) const REGISTER: Definition = Definition {
     name: "register",
     about: "reads, writes and compare-and-set must be linearizable",
     options: &[WRITERS, OPS_PER_KEY, READERS, VALUES],
-    requires: &["read", "write", "cas"],
+    requires: &["read", "write"],
     properties: &[Keyed, TwoClientsPerNode],
     generators,
     guarantees: |_| {
@@ -98,6 +98,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let group_size = writers.div_ceil(writers.div_ceil(options.get(WRITERS)));
     let values = options.get(VALUES) as i64;
     let ops_per_key = options.get(OPS_PER_KEY);
+    let has_cas = options.supports.contains("cas");
     let active = ActiveKeys::default();
     let traces = Traces::default();
     let writes = independent(group_size, numbered_keys("k"), {
@@ -108,7 +109,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
             let active = active.clone();
             let traces = traces.clone();
             traces.lock().expect("not poisoned").insert(key.clone(), Trace::default());
-            Writers { key, active, traces, values, written: 0, seen: None }
+            Writers { key, active, traces, has_cas, values, written: 0, seen: None }
                 .limit_unrefused(ops_per_key)
                 .boxed()
         }
@@ -132,6 +133,7 @@ struct Writers {
     key: Value,
     active: ActiveKeys,
     traces: Traces,
+    has_cas: bool,
     values: i64,
     written: i64,
     /// The register's last known value, which gives a compare-and-set a chance to succeed.
@@ -161,7 +163,9 @@ impl Generator for Writers {
         self.active.lock().expect("not poisoned").insert(cx.threads[0], self.key.clone());
         let op = match (rng.random_range(0..5), self.seen) {
             (0, _) => Invocation::new("read", Value::Nil),
-            (1 | 2, Some(seen)) => Invocation::new("cas", Value::pair(seen, self.new_value(rng))),
+            (1 | 2, Some(seen)) if self.has_cas => {
+                Invocation::new("cas", Value::pair(seen, self.new_value(rng)))
+            }
             _ => Invocation::new("write", self.new_value(rng).into()),
         };
         Next::Op { op, thread: cx.free[rng.random_range(..cx.free.len())] }

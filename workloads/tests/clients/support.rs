@@ -58,7 +58,8 @@ pub(crate) fn run_on_nodes(
     ops_max: usize,
     mut store: impl FnMut(&Invocation, Request) -> Result<Value, ClientError>,
 ) -> Vec<Op> {
-    let supports = ["delete", "read-text", "write-text", "fenced-write"].map(Into::into).into();
+    let supports =
+        ["cas", "delete", "read-text", "write-text", "fenced-write"].map(Into::into).into();
     let options =
         WorkloadOptions { concurrency: 6, nodes: 3, supports, ..WorkloadOptions::default() };
     let generators = workload(name).unwrap().generators(&options);

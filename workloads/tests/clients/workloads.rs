@@ -683,3 +683,18 @@ fn options_are_validated_and_documented() {
         assert!(workload.requires().iter().all(|name| section.contains(&format!("`{name}`"))));
     }
 }
+
+#[test]
+fn register_uses_cas_only_if_the_client_has_it() {
+    for supports in [&[][..], &["cas"]] {
+        let supports = supports.iter().map(|&name| name.into()).collect();
+        let options =
+            WorkloadOptions { concurrency: 6, nodes: 3, supports, ..WorkloadOptions::default() };
+        let mut main = workload("register").unwrap().generators(&options).main;
+        let ops =
+            simulate(&mut main, Simulation { threads: 6, seed: 1, ops_max: 500 }, |op, _, _| {
+                Reply { after: Duration::from_millis(1), kind: OpType::Ok, value: op.value.clone() }
+            });
+        assert_eq!(ops.iter().any(|op| &*op.f == "cas"), !options.supports.is_empty());
+    }
+}

@@ -404,3 +404,59 @@ fn every_checker_agrees_with_its_definition() {
         assert!(expected.iter().all(|verdict| said(verdict) > 50), "{number}: {verdicts:?}");
     }
 }
+
+/// Tries every set of adds that can have taken effect before each read, whatever the other reads have seen.
+fn are_reads_of_set_regular(history: &History) -> bool {
+    use deposed_history::Outcome;
+
+    let calls =
+        |f| history.calls().iter().filter(move |call| history.op(call.invocation()).f() == f);
+    let adds = Vec::from_iter(calls("add").filter(|add| add.outcome() != Outcome::Fail));
+    calls("read").filter(|read| read.outcome() == Outcome::Ok).all(|read| {
+        (0..1_u32 << adds.len()).any(|chosen| {
+            let mut elements = std::collections::BTreeSet::new();
+            for (at, add) in adds.iter().enumerate() {
+                if chosen >> at & 1 == 1 && add.invocation() < read.last_event() {
+                    elements.insert(history.op(add.invocation()).value().to_value());
+                } else if add.acknowledgement().is_some_and(|end| end < read.invocation()) {
+                    return false;
+                }
+            }
+            history.op(read.last_event()).value().to_value()
+                == Value::List(Vec::from_iter(elements))
+        })
+    })
+}
+
+#[test]
+fn regular_reads_of_a_set_agree_with_the_oracle() {
+    let settings =
+        crate::Guarantees { regular_reads: true, committed_reads: false, ..Default::default() };
+    let checker = SetFull::new(&settings);
+    let mut only_regular = 0;
+    for seed in 0..crate::random::rounds(5000) {
+        let events = interleaved(
+            &mut Random::new(seed),
+            12,
+            |random| match random.below(5) {
+                element @ 0..2 => ("add", Value::Int(element as i64)),
+                _ => ("read", Value::Nil),
+            },
+            |random, f, value| match f {
+                "read" => ints(&Vec::from_iter((0..2).filter(|_| random.below(2) == 0))),
+                _ => value.clone(),
+            },
+        );
+        let history = history(&events);
+        let is_regular = are_reads_of_set_regular(&history);
+        let said = checker.check_without(&settings.waived_always(), &history, &Budget::unlimited());
+        agreed((said.verdict != Verdict::Invalid) == is_regular, &said, &events).unwrap();
+        if is_regular {
+            for name in ["stale-element", "lost-element"] {
+                assert!(!accepts_any_witness(&history, name, verify::regular_set), "{events:?}");
+            }
+            only_regular += usize::from(check(&checker, &events).verdict == Verdict::Invalid);
+        }
+    }
+    assert!(only_regular > 0);
+}

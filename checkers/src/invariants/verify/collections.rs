@@ -56,6 +56,16 @@ pub(in crate::invariants) fn set(history: &History, anomaly: &Anomaly) -> bool {
     }
 }
 
+/// Like [`set`], but a read owes an element only once its add has been acknowledged.
+pub(in crate::invariants) fn regular_set(history: &History, anomaly: &Anomaly) -> bool {
+    let cited = |f| successes(history, f).filter(|op| anomaly.witness.contains(&op.invocation));
+    let is_owed = cited("add").any(|add| {
+        cited("read")
+            .any(|read| add.precedes(read.invocation) && !contains(read.result, add.argument))
+    });
+    set(history, anomaly) && (is_owed || !matches!(anomaly.kind, StaleElement | LostElement))
+}
+
 /// Verifies that an element was dequeued without being enqueued, dequeued too often, or lost.
 pub(in crate::invariants) fn queue(history: &History, anomaly: &Anomaly) -> bool {
     let dequeued = successes(history, "dequeue").map(|dequeue| (dequeue, dequeue.result));

@@ -15,7 +15,7 @@ mod queue_order;
 mod watch;
 
 pub(super) use bank::bank;
-pub(super) use collections::{queue, set};
+pub(super) use collections::{queue, regular_set, set};
 pub(super) use durability::lost_transaction;
 pub(super) use last_write::last_write;
 pub(super) use lease_expiry::lease_expiry;

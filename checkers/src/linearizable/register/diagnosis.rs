@@ -74,7 +74,8 @@ impl Checker for Registers {
         analysis
     }
 
-    /// Reads that may be stale must still return what was written, and the final ones show a loss.
+    /// Reads that may be stale must still return what was written, and the final ones show a loss. [`LastWrite`]
+    /// checks that, and regular reads.
     fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         if !waived.spares_writes() {
             let mut analysis = self.check(history, budget).waive(waived);

@@ -2,7 +2,7 @@
 //!
 //! Replicas have diverged only if they are at rest: no answer to any final read has changed for
 //! the convergence time, during which both nodes repeated theirs. Any other disagreement may be lag,
-//! and leaves the history undecided.
+//! and leaves the history undecided. Answers that all name one server compare nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -52,8 +52,10 @@ impl Checker for Convergence<'_> {
         let mut count = 0;
         for (key, replicas) in &keys {
             let replicas = || replicas.values().filter(|replica| !replica.is_withdrawn);
-            compared += usize::from(replicas().count() > 1);
-            if let Some(pair) = disagreement(replicas().filter(|replica| is_at_rest(replica))) {
+            let source_of = |replica: &Replica| source(history, replica.last());
+            compared += usize::from(BTreeSet::from_iter(replicas().map(source_of)).len() > 1);
+            let lasting = disagreement(replicas().filter(|replica| is_at_rest(replica)));
+            if let Some(pair) = lasting.filter(|[one, other]| source_of(one) != source_of(other)) {
                 count += 1;
                 if anomalies.len() < LISTED_MAX {
                     anomalies.push(explain(history, key, pair, changed));
@@ -65,7 +67,7 @@ impl Checker for Convergence<'_> {
                     key: label(key),
                     window: (one.last().min(other.last()), one.last().max(other.last())),
                     reason: format!(
-                        "{a} and {b} still disagreed when the final reads ended; if a replica only \
+                        "the reads through {a} and {b} still disagreed at the end; if a replica only \
                          needs longer to catch up, raise --recovery-time"
                     ),
                     known: None,
@@ -74,7 +76,7 @@ impl Checker for Convergence<'_> {
             }
         }
         let summary = match compared {
-            0 => "no key was read through more than one node".into(),
+            0 => "no key was read from more than one node".into(),
             1 => format!("1 key compared between nodes, {count} diverged"),
             _ => format!("{compared} keys compared between nodes, {count} diverged"),
         };
@@ -91,12 +93,17 @@ impl Replica {
     fn last(&self) -> Position {
         self.reads[self.reads.len() - 1]
     }
+}
 
-    /// The node that served the last read, if the reply names it.
-    fn server<'h>(&self, history: &'h History) -> Option<&'h str> {
-        let completion = history.call_at(self.last())?.completion()?;
-        Some(Server::of(history.op(completion))?.node)
-    }
+/// Returns the node that served a read, if the reply names it.
+fn server(history: &History, read: Position) -> Option<&str> {
+    let completion = history.call_at(read)?.completion()?;
+    Some(Server::of(history.op(completion))?.node)
+}
+
+/// Returns the node that served a read, or else the one that was asked.
+fn source(history: &History, read: Position) -> &str {
+    server(history, read).unwrap_or_else(|| node(history, read))
 }
 
 /// Returns the nodes whose own copy of every key was compared with another node's, once for each key.
@@ -104,7 +111,7 @@ impl Replica {
 pub(crate) fn compared_reads(history: &History) -> Vec<&str> {
     let servers = |replicas: &BTreeMap<&str, Replica>| -> BTreeSet<&str> {
         let standing = replicas.values().filter(|replica| !replica.is_withdrawn);
-        standing.filter_map(|replica| replica.server(history)).collect()
+        standing.filter_map(|replica| server(history, replica.last())).collect()
     };
     let by_key: Vec<_> = final_answers(history).0.values().map(servers).collect();
     let mut of_every_key = by_key.first().cloned().unwrap_or_default();
@@ -205,10 +212,10 @@ fn explain(
     changed: Position,
 ) -> Anomaly {
     let found = |of: &Replica, than: &Replica| {
-        format!("{} through {}", describe(&of.contents, &than.contents), node(history, of.last()))
+        format!("{} through {}", describe(&of.contents, &than.contents), source(history, of.last()))
     };
-    let a = node(history, one.last());
-    let b = node(history, other.last());
+    let a = source(history, one.last());
+    let b = source(history, other.last());
     let object = label(key).map_or(String::new(), |key| format!(" on key {key}"));
     let seconds = elapsed(history, changed, one.last().min(other.last())).as_secs();
     Anomaly {
@@ -239,7 +246,7 @@ fn verify(history: &History, anomaly: &Anomaly, limit: Duration) -> bool {
         let of_key = reads.filter(|(_, other)| other.key == found.key);
         let same: Vec<_> = of_key.take_while(|(_, other)| *other == found).collect();
         let lasted = elapsed(history, same.last()?.0, last);
-        (same.len() > STABLE_READS && lasted >= limit).then_some((node(history, last), found))
+        (same.len() > STABLE_READS && lasted >= limit).then_some((source(history, last), found))
     };
     match &anomaly.witness.iter().map(steady).collect::<Vec<_>>()[..] {
         [Some((a, one)), Some((b, other))] => {
@@ -316,6 +323,10 @@ mod tests {
             }
             let history = History::from_ops(Header::default(), &ops);
             assert_eq!(compared_reads(&history), expected);
+            let checker =
+                Convergence { limit: Duration::ZERO, guarantees: &Guarantees::default(), nodes: 2 };
+            let summary = checker.check(&history, &Budget::unlimited()).summary;
+            assert_eq!(summary.contains("compared"), !expected.is_empty(), "{summary}");
         }
     }
 

@@ -13,6 +13,8 @@ use crate::text::{duration, list};
 
 pub(crate) const CLIENT_RETRIES: &str = "The driver's own retries and failover were on, so the result is about the \
     store and the driver together.";
+const REGULAR_READS: &str = "Reads are only regular: each sees every write that had been acknowledged, but two \
+    may disagree about an unfinished write, or about the order of overlapping ones.";
 
 impl Report<'_> {
     /// Returns a sentence for the guarantees that were never judged, and one for each start of a probe.
@@ -75,9 +77,9 @@ impl Report<'_> {
     }
 }
 
-/// Returns a sentence for each promise that is not given under some faults.
+/// Returns a sentence for each promise that is given only in part, or not under some faults.
 pub(crate) fn exceptions(declared: &Guarantees) -> Vec<String> {
-    let mut sentences = Vec::new();
+    let mut sentences = Vec::from_iter(declared.regular_reads.then(|| REGULAR_READS.to_owned()));
     for (setting, families) in declared.exceptions() {
         let name = |family: &FaultFamily| match family {
             FaultFamily::Crash => "any fault that ends the store's processes".to_owned(),

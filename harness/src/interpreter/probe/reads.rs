@@ -6,6 +6,7 @@ use std::sync::Arc;
 use deposed_core::recovery::Observation;
 use deposed_core::scenario::{Duty, Shortfall};
 use deposed_core::{Answer, Context, Invocation, Thread};
+use deposed_history::Server;
 
 use super::experience::{Access, Experience};
 use super::streak::Streak;
@@ -42,6 +43,8 @@ struct Asking {
     not_before: u64,
     is_served: bool,
     answer: Option<Observation>,
+    /// The node that gave that answer: the one that the reply names, or else the one that was asked.
+    source: String,
     failures: Streak,
 }
 
@@ -118,6 +121,9 @@ impl ReadProbe {
             asking.not_before = call.completion.time + RETRY_NS;
             asking.is_served = Answer::of_completion(call.completion) != Answer::Unserved;
             asking.answer = Observation::of(call.completion);
+            asking.source = Server::of_op(call.completion)
+                .map_or(&*call.seat.node, |server| server.node)
+                .into();
             if !asking.is_served {
                 asking.failures.add(call);
                 if !was_served {
@@ -142,12 +148,12 @@ impl ReadProbe {
             .count()
     }
 
-    /// Returns whether some node has served a read and, if answers are compared, that had one to compare.
+    /// Returns whether some node has served a read or, if answers are compared, whether different nodes have given some.
     pub(super) fn has_evidence(&self) -> bool {
-        let counts = |read: &Read, asking: &Asking| {
-            asking.is_served && (read.aim != Aim::AllNodesAgree || asking.answer.is_some())
-        };
-        self.reads.iter().any(|read| read.through.values().any(|asking| counts(read, asking)))
+        self.reads.iter().any(|read| match read.aim {
+            Aim::AllNodesAgree => read.has_several_sources(),
+            Aim::AnyNodeServes | Aim::EachNodeServes => read.is_served_anywhere(),
+        })
     }
 
     /// Returns at most one shortfall for the whole store, or else for each node.
@@ -193,6 +199,12 @@ impl ReadProbe {
 }
 
 impl Read {
+    fn has_several_sources(&self) -> bool {
+        let answered =
+            self.through.values().filter(|asking| asking.is_served && asking.answer.is_some());
+        BTreeSet::from_iter(answered.map(|asking| &asking.source)).len() > 1
+    }
+
     fn is_served_anywhere(&self) -> bool {
         self.through.values().any(|asking| asking.is_served)
     }
@@ -210,7 +222,7 @@ impl Read {
     fn compare(&mut self, last: &Call<'_>) {
         let answers = Vec::from_iter(self.through.values().map(|asking| asking.answer.clone()));
         let earlier = self.disagreement.take().filter(|(earlier, _)| *earlier == answers);
-        if answers.iter().any(|answer| *answer != answers[0]) {
+        if self.has_several_sources() && answers.iter().any(|answer| *answer != answers[0]) {
             let mut rounds = earlier.map(|(_, rounds)| rounds).unwrap_or_default();
             rounds.add(last);
             self.disagreement = Some((answers, rounds));

@@ -326,6 +326,18 @@ fn nodes_have_diverged_only_if_their_different_answers_last() {
 }
 
 #[test]
+fn answers_of_one_server_do_not_show_that_nodes_agree() {
+    for servers in [1, 3] {
+        let mut clients = Clients::new();
+        clients.meet_fault(healthy);
+        let store = |node: usize, _: &Invocation| {
+            Ok(json!(["log-0", { "values": [], "node": format!("n{}", node.min(servers)) }]).into())
+        };
+        assert_eq!(clients.probe(ServiceProbe::Agreement, store).has_evidence, servers > 1);
+    }
+}
+
+#[test]
 fn a_read_back_goes_on_for_as_long_as_it_makes_progress() {
     let mut clients = Clients::new();
     let report = clients.probe(ServiceProbe::ReadBack, healthy);

@@ -196,9 +196,10 @@ impl Planner<'_> {
 /// Lists the values of `--guarantee` that hold a design to the promises of another, where it makes fewer itself.
 fn demands(promised: &Guarantees, own: &Guarantees) -> Vec<String> {
     let is_checked = |setting: Option<bool>| setting != Some(false);
+    let is_linearizable = |of: &Guarantees| of.linearizable_reads && !of.regular_reads;
     let settings = [
         ("durability", promised.durability, own.durability),
-        ("linearizable_reads", promised.linearizable_reads, own.linearizable_reads),
+        ("linearizable_reads", is_linearizable(promised), is_linearizable(own)),
         ("committed_reads", promised.committed_reads, own.committed_reads),
         ("mutex", promised.mutex, own.mutex),
         ("fencing", promised.fencing, own.fencing),
@@ -211,6 +212,9 @@ fn demands(promised: &Guarantees, own: &Guarantees) -> Vec<String> {
         if is_promised && !is_own {
             demands.push(format!("{name}=true"));
         }
+    }
+    if promised.regular_reads && !own.linearizable_reads {
+        demands.push("linearizable_reads=regular".into());
     }
     if promised.level() != own.level() {
         demands.push(format!("consistency={}", promised.level().as_str()));

@@ -54,7 +54,7 @@ pub(crate) fn errors(
     }
     if needs_leader && system.primaries().is_none() {
         errors.push(format!(
-            "the scenario needs to know the leader of {}; add [primaries] to its description",
+            "the scenario needs to know the leader of {}; add [primaries] to its description if it has one",
             system.name()
         ));
     }

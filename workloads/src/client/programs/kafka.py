@@ -100,7 +100,7 @@ def describe_topic(client, topic):
                 admin.create_topics([wanted], request_timeout=remaining())[topic].result()
         except KafkaException as error:
             if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-                raise Fail(error.args[0].name()) from None
+                raise Fail(reason_of(error)) from None
         time.sleep(0.05)
     raise Fail(f"the topic {topic} does not have {PARTITIONS} partitions")
 
@@ -128,7 +128,7 @@ class Producer:
                 self.driver.init_transactions(remaining())
             except KafkaException as error:
                 self.close()
-                raise Fail(error.args[0].name()) from None
+                raise Fail(reason_of(error)) from None
 
     def close(self):
         self.driver = None
@@ -166,13 +166,14 @@ class Producer:
                 self.driver.poll(RETRY_SECONDS)
         return None
 
-    def abort(self, reason):
+    def abort(self, cause):
         """Ends a transaction that was never asked to commit, and fails the operation."""
         try:
             self.driver.abort_transaction(remaining())
         except KafkaException:
             self.close()
-        raise Fail("stale-token" if reason in REFUSALS else reason) from None
+        is_refused = isinstance(cause, KafkaException) and cause.args[0].name() in REFUSALS
+        raise Fail("stale-token" if is_refused else reason_of(cause)) from None
 
     def commit(self):
         try:
@@ -186,7 +187,7 @@ class Producer:
                 raise
             # The outcome stays unknown unless the coordinator agrees to the abort.
             self.driver.abort_transaction(remaining())
-            raise Fail(error.name()) from None
+            raise Fail(reason_of(error)) from None
 
 
 class Consumer:
@@ -298,7 +299,7 @@ class Client:
         self.reader.unassign()
         if error.code() != KafkaError._PARTITION_EOF:
             is_damage = error.code() in (KafkaError._BAD_MSG, KafkaError.INVALID_MSG)
-            raise Fail(("damaged: " if is_damage else "") + error.name())
+            raise Fail(("damaged: " if is_damage else "") + reason_of(error))
         return Ok(value=[request[0], {"values": records}], node=node_at(leader.host))
 
     def stream_txn(self, steps, aborts=False):
@@ -319,7 +320,7 @@ class Client:
             if commits:
                 producer.driver.send_offsets_to_transaction(next_offsets(commits), generation, remaining())
         except (KafkaException, Fail) as error:
-            producer.abort(reason_of(error))
+            producer.abort(error)
         if aborts:
             producer.abort("rolled-back")
         producer.commit()
@@ -340,7 +341,7 @@ class Client:
             results = [producer.send(name, value) for _, name, value in request[1]]
         except (KafkaException, Fail) as error:
             self.begun = producer
-            producer.abort(reason_of(error))
+            producer.abort(error)
         self.begun = producer
         return Ok(value=[request[0], results], node=producer.server)
 
@@ -372,7 +373,8 @@ class Client:
 
 
 def reason_of(error):
-    return error.args[0].name() if isinstance(error, KafkaException) else str(error)
+    error = error.args[0] if isinstance(error, KafkaException) else error
+    return f"{error.name()}: {error.str()}" if isinstance(error, KafkaError) else str(error)
 
 
 def poll_or_end(consumer):

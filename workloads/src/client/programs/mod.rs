@@ -47,7 +47,7 @@ pub(crate) static PROGRAMS: &[BundledProgram] = &[
         ],
         settings: &[
             "database", "user", "password", "auth_database", "ca_file", "write_concern", "journal",
-            "read_concern", "transaction_read_concern", "certain_errors", RETRIES_SETTING,
+            "reads", "read_concern", "transaction_read_concern", "certain_errors", RETRIES_SETTING,
         ],
         namespace: "database",
         package: "python3-pymongo",

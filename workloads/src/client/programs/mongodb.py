@@ -2,6 +2,7 @@
 #
 # It connects to one server at a time: to its own node if that takes writes, and otherwise to the primary that
 # its node names. With `retries`, the driver finds the primary and repeats reads and writes, as by default.
+# Single reads go where `reads` says.
 import gc
 import time
 
@@ -28,6 +29,12 @@ APPLICATION = "deposed " + setting("database", "deposed")
 WRITERS = setting("write_concern", "majority")
 WRITE_CONCERN = WriteConcern(w=int(WRITERS) if WRITERS.isdigit() else WRITERS, j=flag("journal"))
 READ_CONCERN = ReadConcern(setting("read_concern", "linearizable"))
+READS = setting("reads", "primary")
+if READS not in ("primary", "own-node", "replicas"):
+    give_up(f"setting `reads` is `{READS}`, but must be primary or own-node or replicas")
+SINGLE_READS = ("read", "read-text", "set-read", "counter-read")
+# Only a primary has the level linearizable.
+REPLICA_READ_CONCERN = ReadConcern("majority") if READ_CONCERN.level == "linearizable" else READ_CONCERN
 TRANSACTION_READ_CONCERN = ReadConcern(setting("transaction_read_concern", "snapshot"))
 
 
@@ -53,6 +60,7 @@ class Servers:
     def __init__(self):
         self.clients, self.current, self.expires, self.has_collections = {}, None, 0, False
         self.next_sweep, self.can_sweep = 0, True
+        self.reader, self.reader_expires = None, 0
 
     def client(self, *addresses, **options):
         if addresses not in self.clients:
@@ -86,18 +94,36 @@ class Servers:
                 raise Fail("no primary")
         return self.current
 
+    def replica(self):
+        if self.reader is None or time.monotonic() > self.reader_expires:
+            self.reader = self.find_secondary()
+            self.reader_expires = time.monotonic() + REMOTE_LIFETIME
+        return self.reader
+
+    def find_secondary(self):
+        """Returns the own node if it is a secondary, or else another that it knows, or else the primary."""
+        status = self.own().admin.command("isMaster")
+        if status.get("secondary"):
+            return self.own()
+        for address in status.get("hosts", []) + status.get("passives", []):
+            with contextlib.suppress(errors.PyMongoError):
+                if address != status.get("me") and self.direct(address).admin.command("isMaster").get("secondary"):
+                    return self.direct(address)
+        return self.primary()
+
     def discovering(self):
         seeds = [f"{bracketed(node.get('client_addr', node['addr']))}:{PORT}" for node in session.nodes]
         return self.client(*seeds, retryWrites=True, retryReads=True)
 
     def forget(self):
-        """Makes the next operation look for the primary again."""
+        """Makes the next operation look for its server again."""
+        self.reader = None
         if not HAS_RETRIES:
             self.current = None
 
     def discard(self):
         """Drops the driver's clients. A deadline interrupts them anywhere, even while they hold a lock."""
-        self.clients, self.current = {}, None
+        self.clients, self.current, self.reader = {}, None, None
         # Closing would need those locks. The threads of those that were dropped earlier end here.
         gc.collect()
 
@@ -195,7 +221,12 @@ class Operation:
             return [term] if status["ismaster"] else []
         if name == "replica-txn":
             return self.snapshot(value)
-        db = database(servers.primary())
+        self.is_on_replica = name in SINGLE_READS and READS != "primary"
+        if self.is_on_replica:
+            db = database(servers.own() if READS == "own-node" else servers.replica())
+            db = db.with_options(read_concern=REPLICA_READ_CONCERN, read_preference=pymongo.ReadPreference.NEAREST)
+        else:
+            db = database(servers.primary())
         if name.endswith("-txn") or name.startswith("bank-"):
             return self.transact(db, name, value)
         if name in ("set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "ack"):
@@ -337,7 +368,10 @@ def served(result, is_on_replica):
     """Adds the server that has answered last to the result of an operation."""
     reply = result if isinstance(result, Ok) else Ok() if result is None else Ok(value=result)
     known = [node["name"] for node in session.nodes if last_reply.host in node.values()]
-    if known and not is_on_replica:
+    if known and is_on_replica:
+        # Any member may answer such a read, so it does not show that its server leads.
+        reply.update(node=known[0], role="follower")
+    elif known:
         reply["node"] = known[0]
         if last_reply.term is not None and last_reply.term >= 0:
             reply["epoch"] = last_reply.term

@@ -52,6 +52,13 @@ def code_of(error):
     return getattr(error, "response", None) and error.response.get("Error", {}).get("Code")
 
 
+def reason_of(error):
+    """Returns the server's code and message, or else the driver's."""
+    if not code_of(error):
+        return str(error)[:300]
+    return f"{code_of(error)}: {error.response['Error'].get('Message') or 'no message'}"[:300]
+
+
 def create_bucket():
     global has_bucket
     if has_bucket:
@@ -60,6 +67,8 @@ def create_bucket():
         s3.head_bucket(Bucket=BUCKET)
     except botocore.exceptions.ClientError as error:
         if code_of(error) not in ("404", "NoSuchBucket"):
+            # The reply to a HEAD has no body. A GET fails with the reason.
+            get("ready")
             raise
         with contextlib.suppress(s3.exceptions.BucketAlreadyOwnedByYou):
             s3.create_bucket(Bucket=BUCKET)
@@ -162,10 +171,10 @@ def perform(session, name, value):
         with deadline(session, name):
             return operation.perform(name, value)
     except (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError, TimedOut) as error:
-        message = code_of(error) or type(error).__name__
+        message = reason_of(error)
         if operation.may_have_written and not is_certain(error):
             raise Unknown(message) from None
-        time.sleep(0 if message in CONFLICTS else 0.1)
+        time.sleep(0 if code_of(error) in CONFLICTS else 0.1)
         raise Fail(message) from None
 
 

@@ -24,7 +24,8 @@ use tokio::time::timeout;
 
 use super::connection::{Connection, Failure, Login, node_at};
 use super::operations::{OPERATIONS, RedisClient, Request, Route};
-use crate::client::driver::nodes;
+use super::reader::Reader;
+use crate::client::driver::{Destination, nodes};
 
 const PARTS: i64 = 16;
 const REDIRECTIONS_MAX: usize = 3;
@@ -42,6 +43,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
         "ca_file",
         "server_name",
         "certain_errors",
+        "reads",
         RETRIES_SETTING,
     ],
     namespace: None,
@@ -54,7 +56,15 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
     let nodes = nodes(&config)?;
     let has_retries = config.choice(RETRIES_SETTING, &[("false", false), ("true", true)])?;
     let driver = has_retries.then(|| driver(&login, &nodes)).transpose()?;
-    Ok(Arc::new(Cluster { login, home: config.addr, nodes, driver, timeout: config.timeout }))
+    let reads = Destination::of_reads(&config)?;
+    Ok(Arc::new(Cluster {
+        login,
+        home: config.addr,
+        nodes,
+        driver,
+        reads,
+        timeout: config.timeout,
+    }))
 }
 
 /// Returns the driver's cluster client, with its default retries.
@@ -86,12 +96,15 @@ struct Cluster {
     home: SocketAddr,
     nodes: Vec<(String, SocketAddr)>,
     driver: Option<ClusterClient>,
+    reads: Destination,
     timeout: Duration,
 }
 
 #[async_trait]
 impl Endpoint for Cluster {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let mut reader = Reader::new(self.login.clone(), self.reads, self.nodes.clone());
+        reader.needs_readonly = true;
         let Some(driver) = &self.driver else {
             let route = ByRedirection {
                 cluster: self.clone(),
@@ -99,11 +112,11 @@ impl Endpoint for Cluster {
                 owners: HashMap::new(),
                 server: None,
             };
-            return Ok(RedisClient::boxed(route, process, self.timeout));
+            return Ok(RedisClient::boxed(route, Some(reader), process, self.timeout));
         };
         match timeout(self.timeout, driver.get_async_connection()).await {
             Ok(Ok(connection)) => {
-                Ok(RedisClient::boxed(ByDriver(connection), process, self.timeout))
+                Ok(RedisClient::boxed(ByDriver(connection), Some(reader), process, self.timeout))
             }
             Ok(Err(error)) => Err(ClientError::Definite(format!("connect: {error}"))),
             Err(_) => Err(ClientError::Definite("connect: timed out".into())),

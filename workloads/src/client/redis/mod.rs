@@ -12,6 +12,7 @@
 pub(super) mod cluster;
 mod connection;
 mod operations;
+mod reader;
 pub(super) mod sentinel;
 pub(super) mod single;
 #[cfg(test)]

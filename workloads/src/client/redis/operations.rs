@@ -10,7 +10,8 @@ use redis::{Cmd, FromRedisValue, cmd};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::client::driver::decode;
+use super::reader::Reader;
+use crate::client::driver::{decode, log_reply};
 use crate::client::operation::{ClientOperation, MicroOp};
 
 #[rustfmt::skip]
@@ -45,6 +46,7 @@ pub(super) struct Request<'a> {
     pub(super) key: &'a str,
     pub(super) commands: Vec<Cmd>,
     pub(super) writes: bool,
+    pub(super) is_single_read: bool,
     pub(super) timeout: Duration,
 }
 
@@ -65,6 +67,9 @@ pub(super) trait Route: Send {
 
 pub(super) struct RedisClient<R> {
     route: R,
+    reader: Option<Reader>,
+    /// Whether the present operation is one for the reader.
+    is_single_read: bool,
     usual_timeout: Duration,
     /// The time limit of the present operation.
     timeout: Duration,
@@ -79,6 +84,7 @@ impl<R: Route> Client for RedisClient<R> {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         self.timeout = op.patience.unwrap_or(self.usual_timeout);
         self.has_one_server = true;
+        self.is_single_read = ClientOperation::parse(op)?.is_single_read();
         let result = self.perform(op).await;
         if matches!(result, Err(ClientError::Definite(_))) {
             sleep(FAILURE_DELAY).await;
@@ -87,15 +93,23 @@ impl<R: Route> Client for RedisClient<R> {
     }
 
     fn server(&self) -> Option<Server<'_>> {
-        self.route.server().filter(|_| self.has_one_server)
+        let of_reader = self.reader.as_ref().and_then(Reader::server);
+        of_reader.or_else(|| self.route.server()).filter(|_| self.has_one_server)
     }
 }
 
 impl<R: Route + 'static> RedisClient<R> {
-    pub(super) fn boxed(route: R, process: u32, timeout: Duration) -> Box<dyn Client> {
+    pub(super) fn boxed(
+        route: R,
+        reader: Option<Reader>,
+        process: u32,
+        timeout: Duration,
+    ) -> Box<dyn Client> {
         let counter_part = process.into();
         Box::new(Self {
             route,
+            reader,
+            is_single_read: false,
             usual_timeout: timeout,
             timeout,
             counter_part,
@@ -123,11 +137,11 @@ impl<R: Route> RedisClient<R> {
             }
             ClientOperation::Append { key, id } => {
                 self.write::<i64>(key, command("RPUSH", key, id)).await?;
-                self.log_reply("id", json!(id))
+                log_reply(self.server(), "id", json!(id))
             }
             ClientOperation::ReadLog { key } => {
                 let ids: Vec<Vec<u8>> = self.read(key, command("LRANGE", key, (0, -1))).await?;
-                self.log_reply("values", ids.into_iter().map(text).collect())
+                log_reply(self.server(), "values", ids.into_iter().map(text).collect())
             }
             ClientOperation::SetAdd(element) => {
                 self.change("SADD", &Self::part("set", element), element).await?
@@ -242,14 +256,6 @@ impl<R: Route> RedisClient<R> {
         Ok(parts)
     }
 
-    fn log_reply(&self, field: &str, value: serde_json::Value) -> Value {
-        let server = self.route.server();
-        let mut reply = server
-            .map_or(json!({}), |server| json!({ "node": server.node, "epoch": server.epoch }));
-        reply[field] = value;
-        reply.into()
-    }
-
     async fn get(&mut self, key: &str) -> Result<Option<Vec<u8>>, ClientError> {
         self.read(key, command("GET", key, None::<i64>)).await
     }
@@ -287,6 +293,15 @@ impl<R: Route> RedisClient<R> {
         parse(self.send(key, vec![command], false).await?.swap_remove(0))
     }
 
+    async fn deliver(&mut self, request: Request<'_>) -> Result<Vec<redis::Value>, ClientError> {
+        if let Some(reader) = &mut self.reader
+            && let Some(replies) = reader.send(&request).await?
+        {
+            return Ok(replies);
+        }
+        self.route.send(request).await
+    }
+
     /// Returns exactly one reply for each command.
     async fn send(
         &mut self,
@@ -295,7 +310,8 @@ impl<R: Route> RedisClient<R> {
         writes: bool,
     ) -> Result<Vec<redis::Value>, ClientError> {
         let count = commands.len();
-        match self.route.send(Request { key, commands, writes, timeout: self.timeout }).await {
+        let Self { is_single_read, timeout, .. } = *self;
+        match self.deliver(Request { key, commands, writes, is_single_read, timeout }).await {
             Ok(replies) if replies.len() == count => Ok(replies),
             Ok(replies) => Err(ClientError::Indefinite(format!("unexpected replies: {replies:?}"))),
             Err(error) if writes => Err(error),

@@ -19,7 +19,8 @@ use tokio::time::Instant;
 
 use super::connection::{Connection, Login, node_at, replica_count};
 use super::operations::{OPERATIONS, RedisClient, Request, Route};
-use crate::client::driver::nodes;
+use super::reader::Reader;
+use crate::client::driver::{Destination, nodes};
 
 /// The interval at which a client asks its Sentinel whether the master has changed.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,7 +32,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
     supports: OPERATIONS,
     settings: &[
         "nodes", "port", "master", "user", "password", "sentinel_user", "sentinel_password", "ca_file",
-        "server_name", "certain_errors",
+        "server_name", "certain_errors", "reads",
     ],
     namespace: None,
     endpoint,
@@ -51,6 +52,7 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
         },
         server: SocketAddr::new(config.addr.ip(), config.required("port")?),
         login,
+        reads: Destination::of_reads(&config)?,
         timeout: config.timeout,
     }))
 }
@@ -61,6 +63,7 @@ struct SentinelEndpoint {
     /// The Redis server on this node.
     server: SocketAddr,
     login: Login,
+    reads: Destination,
     timeout: Duration,
 }
 
@@ -69,7 +72,10 @@ impl Endpoint for SentinelEndpoint {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
         let mut route = ToMaster { endpoint: self.clone(), link: None };
         route.link = Some(route.take_link().await.map_err(ClientError::Definite)?);
-        Ok(RedisClient::boxed(route, process, self.timeout))
+        let mut servers = self.sentinels.nodes.clone();
+        servers.iter_mut().for_each(|(_, addr)| addr.set_port(self.server.port()));
+        let reader = Reader::new(self.login.clone(), self.reads, servers);
+        Ok(RedisClient::boxed(route, Some(reader), process, self.timeout))
     }
 
     fn probe(&self) -> Option<&dyn Probe> {
@@ -84,7 +90,7 @@ impl Probe for SentinelEndpoint {
     /// leads is aborted with `no-good-slave`.
     async fn ready(&self) -> Result<(), ProbeError> {
         let majority = self.sentinels.nodes.len() / 2 + 1;
-        let views = self.sentinels.ask_all().await;
+        let views = self.sentinels.ask_all().await.map_err(ProbeError::NotReady)?;
         if views.len() < majority || views.iter().any(|view| *view != views[0]) {
             return Err(ProbeError::NotReady(format!(
                 "the Sentinels do not agree on a master: {views:?}"
@@ -215,18 +221,23 @@ impl Sentinels {
         master().ok_or_else(|| format!("unexpected reply from {sentinel}: {ip} {fields:?}"))
     }
 
-    /// Collects the views of the Sentinels that answer, in order.
-    async fn ask_all(&self) -> Vec<Master> {
+    /// Collects the views of the Sentinels that answer, in order. It is an error if none does.
+    async fn ask_all(&self) -> Result<Vec<Master>, String> {
         let answers = join_all(self.nodes.iter().map(|(_, addr)| self.ask(*addr))).await;
-        answers.into_iter().flatten().collect()
+        match &answers[0] {
+            Err(reason) if answers.iter().all(Result::is_err) => {
+                Err(format!("no Sentinel answers: {reason}"))
+            }
+            _ => Ok(answers.into_iter().flatten().collect()),
+        }
     }
 
     /// Returns the master named by the first Sentinel that answers, with the highest epoch that any
     /// reports for it: a partitioned Sentinel may have missed that the node was promoted again.
     async fn find_master(&self) -> Result<Master, String> {
-        let views = self.ask_all().await;
+        let views = self.ask_all().await?;
         let same = views.iter().filter(|view| view.addr == views[0].addr);
-        same.max_by_key(|view| view.epoch).copied().ok_or_else(|| "no Sentinel answers".into())
+        Ok(*same.max_by_key(|view| view.epoch).unwrap_or(&views[0]))
     }
 
     /// Lists the IP addresses of the replicas that this node's Sentinel could promote right now.

@@ -39,7 +39,7 @@ impl Endpoint for Single {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
         let connection = self.login.connect(self.addr).await.map_err(ClientError::Definite)?;
         let route = Direct { server: self.clone(), connection: Some(connection) };
-        Ok(RedisClient::boxed(route, process, self.timeout))
+        Ok(RedisClient::boxed(route, None, process, self.timeout))
     }
 
     fn probe(&self) -> Option<&dyn Probe> {

@@ -2,7 +2,7 @@
 //!
 //! A client stays on its own node, unless the description has a `primary_query`. Then, like libpq with
 //! `target_session_attrs=primary`, it uses the first server that answers that query with a row, starting
-//! with its own node. Only `replica-txn` stays on the own node if that is a standby.
+//! with its own node. Single reads and `replica-txn` go where `reads` and `replica_reads` say.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,10 @@ use deposed_history::Server;
 
 use super::dialect::{Dialect, statements};
 use super::tables::{TableConnection, Tables};
-use crate::client::driver::{Connection, Driver, DriverEndpoint, DriverError, nodes, probe};
+use crate::client::ClientOperation;
+use crate::client::driver::{
+    Connection, Destination, Driver, DriverEndpoint, DriverError, nodes, probe,
+};
 
 /// The age at which a connection to another node is replaced, as a pool would. Otherwise no client
 /// would find a second primary while the first still answers.
@@ -27,7 +30,7 @@ const REMOTE_LIFETIME: Duration = Duration::from_secs(3);
 pub(super) const SETTINGS: &[&str] = &[
     "database", "user", "password", "ca_file", "server_name", "table", "isolation", "nodes", "primary_query",
     "ready_query", "replica_reads", "certain_errors", "on_connect", "begin", "create_table", "create_list_table",
-    "upsert", "concat", "for_update",
+    "upsert", "concat", "for_update", "reads",
 ];
 
 /// A row as text. `NULL` is empty.
@@ -106,8 +109,8 @@ struct Servers<P> {
     primary_query: Option<String>,
     ready_query: String,
     certain_errors: Arc<[String]>,
-    /// Whether `replica-txn` goes to the own node, rather than to the primary.
-    reads_standbys: bool,
+    single_reads: Destination,
+    replica_txns: Destination,
     tables: Arc<Tables>,
 }
 
@@ -123,10 +126,19 @@ pub(super) fn endpoint<P: Protocol>(
         primary_query: config.optional("primary_query").map(String::from),
         ready_query: config.optional("ready_query").unwrap_or("SELECT 1").into(),
         certain_errors: config.words("certain_errors").into_iter().collect(),
-        reads_standbys: config
-            .choice("replica_reads", &[("own-node", true), ("primary", false)])?,
+        single_reads: Destination::of_reads(config)?,
+        replica_txns: config.choice(
+            "replica_reads",
+            &[("own-node", Destination::OwnNode), ("primary", Destination::Primary)],
+        )?,
         tables: Arc::new(Tables::new(config, Dialect::new(config, &P::DIALECT)?)?),
     };
+    if servers.single_reads == Destination::Replica && servers.primary_query.is_none() {
+        return Err(SettingError::unusable(
+            "reads",
+            "`replicas` needs `primary_query`, which tells them from the primary",
+        ));
+    }
     Ok(DriverEndpoint::shared(servers, config))
 }
 
@@ -153,6 +165,23 @@ impl<P: Protocol> Servers<P> {
             });
         }
         Ok(session)
+    }
+
+    /// Connects to the first standby, or else to a primary. The session expires, since a promotion does not end it.
+    async fn find_standby(&self) -> Result<Session, DriverError> {
+        let expires = Some(Instant::now() + REMOTE_LIFETIME);
+        let mut found = Err(DriverError::Rejected("no server".into()));
+        for (node, addr) in &self.nodes {
+            match probe(self.connect(*addr)).await {
+                Ok(session) if session.server().is_some_and(|server| !server.leader) => {
+                    return Ok(Session { expires, ..session });
+                }
+                _ if found.is_ok() => {}
+                Ok(primary) => found = Ok(Session { expires, ..primary }),
+                Err(reason) => found = Err(DriverError::Rejected(format!("{node}: {reason}"))),
+            }
+        }
+        found
     }
 
     async fn find_primary(&self) -> Result<Session, DriverError> {
@@ -182,11 +211,22 @@ impl<P: Protocol> Driver for Servers<P> {
         Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), session)))
     }
 
-    async fn open_replica(&self) -> Result<Box<dyn Connection>, DriverError> {
-        if !self.reads_standbys {
-            return self.open().await;
+    fn destination(&self, op: &ClientOperation<'_>) -> Destination {
+        match op {
+            ClientOperation::ReplicaTxn(_) => self.replica_txns,
+            _ if op.is_single_read() => self.single_reads,
+            _ => Destination::Primary,
         }
-        Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), self.connect(self.own).await?)))
+    }
+
+    async fn open_to(&self, destination: Destination) -> Result<Box<dyn Connection>, DriverError> {
+        let mut session = match destination {
+            Destination::Primary => return self.open().await,
+            Destination::OwnNode => self.connect(self.own).await?,
+            Destination::Replica => self.find_standby().await?,
+        };
+        self.tables.await_creation(&mut session).await;
+        Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), session)))
     }
 }
 

@@ -11,6 +11,7 @@
 //! without transactions, the statement `begin` is empty.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{ClientError, EndpointConfig, GARBLED, Invocation, ROLLED_BACK, SettingError};
@@ -19,7 +20,7 @@ use serde_json::json;
 
 use super::dialect::{Dialect, fill, statements};
 use super::servers::{Row, Session};
-use crate::client::driver::{Attempt, Connection, DriverError, decode};
+use crate::client::driver::{Attempt, Connection, DriverError, decode, log_reply};
 use crate::client::operation::{ClientOperation, MicroOp};
 
 #[rustfmt::skip]
@@ -62,11 +63,25 @@ impl Tables {
         (0..LIST_TABLES).map(|key| self.of_list(key)).collect()
     }
 
-    /// Creates the tables unless they exist. In some stores even a redundant `CREATE` aborts transactions.
-    pub(super) async fn create_missing(&self, session: &mut Session) -> Result<(), DriverError> {
+    async fn exist(&self, session: &mut Session) -> bool {
         let look =
             format!("SELECT 1 FROM {}, {} WHERE 1 = 0", self.main, self.of_lists().join(", "));
-        if session.execute(&look).await.is_ok() {
+        session.execute(&look).await.is_ok()
+    }
+
+    /// Gives a standby a second to learn of tables that have just been created.
+    pub(super) async fn await_creation(&self, session: &mut Session) {
+        for _ in 0..10 {
+            if self.exist(session).await || !session.is_usable() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Creates the tables unless they exist. In some stores even a redundant `CREATE` aborts transactions.
+    pub(super) async fn create_missing(&self, session: &mut Session) -> Result<(), DriverError> {
+        if self.exist(session).await {
             return Ok(());
         }
         let mut creations = vec![fill(&self.dialect.create_table, &[("table", &self.main)])];
@@ -115,12 +130,8 @@ impl Connection for TableConnection {
         let Self { tables, session, used_index } = self;
         let mut sql = Statements { tables, session, attempt, used_index };
         match ClientOperation::parse(op)? {
-            ClientOperation::Read { .. }
-            | ClientOperation::ReadText { .. }
-            | ClientOperation::ReadLog { .. }
-            | ClientOperation::ReplicaTxn(_)
-            | ClientOperation::CounterRead
-            | ClientOperation::SetRead => sql.apply(op).await,
+            read if read.is_single_read() => sql.apply(op).await,
+            ClientOperation::ReplicaTxn(_) => sql.apply(op).await,
             ClientOperation::ListTxn(_)
             | ClientOperation::RangeTxn(_)
             | ClientOperation::RollbackTxn(_)
@@ -183,11 +194,15 @@ impl Statements<'_> {
             }
             ClientOperation::Append { key, id } => {
                 self.upsert(key, &literal(id)?, &self.appended(table, id)).await?;
-                Ok(self.log_reply("id", json!(id)))
+                Ok(log_reply(self.session.server(), "id", json!(id)))
             }
             ClientOperation::ReadLog { key } => {
                 let row = self.select(key, "").await?;
-                Ok(self.log_reply("values", row.iter().flat_map(|ids| ids.split(',')).collect()))
+                Ok(log_reply(
+                    self.session.server(),
+                    "values",
+                    row.iter().flat_map(|ids| ids.split(',')).collect(),
+                ))
             }
             ClientOperation::SetAdd(element) => self.put(&format!("set/{element}"), element).await,
             ClientOperation::SetRead => {
@@ -336,14 +351,6 @@ impl Statements<'_> {
             }
         }
         Ok(Value::List(reads))
-    }
-
-    fn log_reply(&self, field: &str, value: serde_json::Value) -> Value {
-        let server = self.session.server();
-        let mut reply = server
-            .map_or(json!({}), |server| json!({ "node": server.node, "epoch": server.epoch }));
-        reply[field] = value;
-        reply.into()
     }
 
     /// Reads an integer that is 0 at first.

@@ -106,7 +106,7 @@ pub(super) fn one_leader(
     if window.fault.is_none() {
         return Ok(());
     }
-    require(timeline.polled, "no leader was observed, which takes [primaries]")?;
+    require(timeline.polled, "no leader was observed")?;
     require(!window.spared_leader, SPARED_LEADER)?;
     let mut failovers = Vec::from_iter(timeline.failovers.iter().filter(|failover| {
         window.hits(&failover.change.from.node)

@@ -132,7 +132,7 @@ pub(super) fn uncompared_replicas(assessment: &Assessment<'_>) -> Option<Gap> {
         Gap::new(format!("{nodes} gave no digest at the same position as another node"))
     } else if compared.is_empty() {
         Gap::new("no digest and no read showed the data of more than one replica")
-            .advice("add a `digest` to [state], or read from each replica and name it in `node`")
+            .advice("add a `digest` to [state], or read from each replica and name it in `node`, as the clients that have the setting `reads` do with `own-node`")
     } else {
         Gap::new(format!("{nodes} did not serve a final read of every key"))
     })

@@ -61,7 +61,7 @@ fn no_leader(assessment: &Assessment<'_>) -> Option<Gap> {
     } else {
         (required_failovers(assessment) > 0).then(|| {
             too_little("no leader was ever observed, so no failover can be shown").advice(
-                "add [primaries] to system.toml; if no failover is expected, pass --min-failovers 0",
+                "pass --min-failovers 0, or add [primaries] to system.toml if the store has a leader",
             )
         })
     }
