@@ -53,7 +53,7 @@ pub use consistency::{Consistency, UnknownLevel};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_ANOMALIES, Fencing};
 pub use figures::{Challenges, DualLeaderWindow, Figures, Occurrences};
-pub use guarantees::{Guarantee, GuaranteeError, Guarantees, Waived};
+pub use guarantees::{Guarantee, GuaranteeError, Guarantees, LostDisks, ReplicaCount, Waived};
 pub use invariants::{
     Bank, CounterBounds, LastWrite, LeaseExpiry, LogContents, QueueOrder, SetFull, TotalQueue,
     TxnDurability, UniqueIds, Watch,

@@ -1,5 +1,6 @@
 //! The guarantees that a system is held to.
 
+mod tolerance;
 mod waived;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -10,6 +11,7 @@ use serde_json::Value;
 use strum::VariantArray;
 
 use crate::{Consistency, UnknownLevel};
+pub use tolerance::{LostDisks, ReplicaCount};
 pub use waived::Waived;
 
 /// The settings whose promises can be limited to some faults, or rest on clocks.
@@ -135,7 +137,7 @@ impl Guarantee {
             Self::ZombieFencing => &["fencing"],
             Self::OneLeader => &["lease", "one_leader_per_epoch"],
             Self::Convergence => &["convergence"],
-            Self::Damage => &["damage", "repairs_damage", "survives_amnesia"],
+            Self::Damage => &["damage", "repairs_damage"],
             Self::Recovery => &[],
             Self::Progress => &["progress"],
             Self::NoCrash => &[],
@@ -196,10 +198,12 @@ pub struct Guarantees {
     /// A damaged node also repairs itself from its peers, and serves again. Off by default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub repairs_damage: bool,
-    /// No write is lost even if a node with an empty disk meets only nodes that are behind. Off by
-    /// default, because in plain Raft and Paxos they form a majority that has forgotten the write.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub survives_amnesia: bool,
+    /// The replicas that may lose their memory before they have rejoined with their data. All by default.
+    #[serde(skip_serializing_if = "ReplicaCount::is_all")]
+    pub tolerates_crashes: ReplicaCount,
+    /// The same for their disks. By default one, while its peers are current.
+    #[serde(skip_serializing_if = "LostDisks::is_default")]
+    pub tolerates_lost_disks: LostDisks,
     /// No two nodes ever claim to lead in the same epoch, as in Raft. Off by default, because some
     /// stores count epochs on each node, and some probes report a leader with the epoch of its follower.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -240,7 +244,7 @@ pub enum GuaranteeError {
     /// No guarantee or assumption has this name.
     #[error(
         "unknown guarantee `{0}`; expected mutex, fencing, lease, linearizable_reads, durability, \
-         committed_reads, writes_once, convergence, progress, damage, repairs_damage, survives_amnesia, \
+         committed_reads, writes_once, convergence, progress, damage, repairs_damage, tolerates_crashes, tolerates_lost_disks, \
          one_leader_per_epoch, validated_tokens, fifo, isolation, clock_error, clock_drift, rests_on_clocks, consistency \
          or guard.RESOURCE"
     )]
@@ -294,7 +298,8 @@ impl Guarantees {
         progress: false,
         damage: false,
         repairs_damage: false,
-        survives_amnesia: false,
+        tolerates_crashes: ReplicaCount::All,
+        tolerates_lost_disks: LostDisks::DEFAULT,
         one_leader_per_epoch: false,
         validated_tokens: false,
         fifo: false,
@@ -404,7 +409,20 @@ impl Guarantees {
             "progress" => self.progress = flag?,
             "damage" => self.damage = flag?,
             "repairs_damage" => self.repairs_damage = flag?,
-            "survives_amnesia" => self.survives_amnesia = flag?,
+            "tolerates_crashes" => {
+                self.tolerates_crashes = ReplicaCount::parse(value)
+                    .ok_or_else(|| expected("all, minority or a number of replicas"))?;
+            }
+            "tolerates_lost_disks" => {
+                self.tolerates_lost_disks = LostDisks::parse(value).ok_or_else(|| {
+                    expected("minority or a number of replicas, perhaps followed by `at any time`")
+                })?;
+            }
+            // Descriptions and plans of earlier versions have this.
+            "survives_amnesia" => {
+                self.tolerates_lost_disks =
+                    LostDisks { count: ReplicaCount::Minority, at_any_time: flag? };
+            }
             "one_leader_per_epoch" => self.one_leader_per_epoch = flag?,
             "validated_tokens" => self.validated_tokens = flag?,
             "fifo" => self.fifo = flag?,
@@ -523,10 +541,10 @@ impl Guarantees {
 
     /// Returns the guarantees that are no longer promised once a node has lost data that its peers lacked.
     pub fn waived_after_amnesia(&self) -> Waived {
-        if self.survives_amnesia {
+        if self.tolerates_lost_disks.at_any_time {
             return Waived::default();
         }
-        Waived::all_but(&[Guarantee::NoCrash, Guarantee::Integrity], "survives_amnesia")
+        Waived::beyond("tolerates_lost_disks")
     }
 
     /// Returns whether the settings waive a guarantee altogether, even without a fault.

@@ -64,6 +64,12 @@ impl Waived {
         }
     }
 
+    /// Returns what is no longer promised once more was lost than a setting tolerates. Even then a store must neither
+    /// crash nor make data up.
+    pub fn beyond(setting: &'static str) -> Self {
+        Self::all_but(&[Guarantee::NoCrash, Guarantee::Integrity], setting)
+    }
+
     /// Waives every guarantee but some.
     pub(crate) fn all_but(kept: &[Guarantee], reason: &'static str) -> Self {
         let mut waived = Self { lifted: ["mutex", "lease"].into(), ..Self::default() };

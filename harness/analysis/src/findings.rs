@@ -60,7 +60,10 @@ impl Status<'_> {
     pub fn waiver(self) -> Option<String> {
         match self {
             Self::Waived("clock_error") => Some("a clock had been beyond its bounds".into()),
-            Self::Waived("survives_amnesia") => Some("survives_amnesia is not declared".into()),
+            Self::Waived(setting @ ("tolerates_crashes" | "tolerates_lost_disks")) => {
+                Some(format!("the faults went beyond {setting}"))
+            }
+            Self::Waived("survives_amnesia") => Self::Waived("tolerates_lost_disks").waiver(),
             Self::Waived(setting) => Some(format!("{setting} is waived")),
             Self::Violation | Self::Permitted => None,
         }

@@ -19,6 +19,7 @@ mod instrument;
 mod leadership;
 mod limits;
 mod load_control;
+mod losses;
 mod machine;
 mod membership;
 mod nemesis;
@@ -55,6 +56,7 @@ pub use clock_error::{excessive_clock_offset, wrong_times};
 pub use cluster::Cluster;
 pub use configuration::{Configuration, Upload};
 pub use damage::{DamageOutcome, DigestDifference, corruption_of};
+pub use deposed_checkers::Guarantees;
 pub use deposed_history::{Build, CrashPoint, FaultFamily, PointCall, Trigger, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, RETRIES_SETTING,
@@ -73,6 +75,7 @@ pub use input_error::InputError;
 pub use instrument::Instrument;
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ProbeReport, ServiceProbe};
+pub use losses::Losses;
 pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{

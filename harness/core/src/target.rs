@@ -168,6 +168,20 @@ impl Target {
         nodes.sort();
         nodes
     }
+
+    /// Returns the number of nodes that it usually has among this many replicas.
+    pub fn size(&self, replicas: usize) -> usize {
+        match self {
+            Self::All => replicas,
+            Self::Majority => majority(replicas),
+            Self::Minority | Self::Role(Role::Spares) => minority(replicas),
+            Self::Role(Role::Others) => replicas.saturating_sub(1),
+            Self::Role(Role::Partners) => replicas / 2,
+            Self::Nodes(names) => names.len(),
+            Self::One | Self::Primaries | Self::Role(_) => 1,
+            Self::Between(_) | Self::Shape(_) => 0,
+        }
+    }
 }
 
 impl From<Role> for Target {

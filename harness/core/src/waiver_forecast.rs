@@ -2,23 +2,36 @@
 
 use deposed_checkers::{Guarantee, Guarantees, Waived};
 use deposed_history::Disturbance;
-use deposed_history::disturbance::{Clock, Disk};
+use deposed_history::disturbance::{Clock, Disk, Links};
 
-use crate::System;
 use crate::plan::Plan;
+use crate::{Losses, System, Target};
 
 /// The waivers of a run, as far as they follow from the kind of a fault.
 pub struct WaiverForecast {
     settings: Guarantees,
     /// Whether a run can see that a replica has caught up.
     shows_lag: bool,
+    replicas: usize,
 }
 
 impl WaiverForecast {
     /// Creates the forecast for a resolved plan.
     pub fn new(plan: &Plan, system: &dyn System) -> Self {
         let shows_lag = system.primaries().is_some() || system.state_probe().is_some();
-        Self { settings: plan.system.guarantees.clone(), shows_lag }
+        let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
+        Self { settings: plan.system.guarantees.clone(), shows_lag, replicas }
+    }
+
+    /// Returns whether a fault on a target takes more by itself than the store tolerates. A storm never does, since
+    /// it chooses the nodes that it restarts.
+    pub fn exceeds_tolerance(&self, target: Option<&Target>, effect: Disturbance) -> bool {
+        let replicas = self.replicas;
+        let crashed = target.map_or(1, |target| target.size(replicas)).min(replicas);
+        let wiped = if effect.disk == Disk::Wiped { crashed } else { 0 };
+        effect.restarts_store()
+            && effect.links != Links::Stormy
+            && Losses { replicas, crashed, wiped }.beyond(&self.settings).is_some()
     }
 
     /// Counts the promises that a fault may end. Whether a clock leaves its bounds shows only when it strikes.

@@ -249,7 +249,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.name = system.name().to_owned();
     plan.system.failover_time = system.info().failover_time;
     plan.system.has_client_retries = system.info().has_client_retries;
-    plan.system.declined_faults.clone_from(&system.info().declined_faults);
+    plan.system.declined_faults = declined_faults(&*system, registry);
     plan.system.recover_after = system.recovery_procedure().map(|procedure| {
         procedure
             .after
@@ -332,7 +332,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
         plan.faults.faults = if defaults.faults.is_empty() {
             let clock = (!info.attached).then_some(DEFAULT_CLOCK_FAULT);
             let usual = DEFAULT_FAULTS.into_iter().chain(clock).map(built_in);
-            usual.filter(|fault| !info.declined_faults.contains_key(&fault.kind)).collect()
+            usual.filter(|fault| !plan.system.declined_faults.contains_key(&fault.kind)).collect()
         } else {
             defaults.faults.clone()
         };
@@ -382,6 +382,21 @@ fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
             )
         })
         .collect()
+}
+
+/// Returns the reason for each kind of fault that a system declines. The key `disk` stands for all that act on files.
+fn declined_faults(
+    system: &dyn System,
+    registry: &Registry,
+) -> std::collections::BTreeMap<String, String> {
+    let mut declined = system.info().declined_faults.clone();
+    let Some(reason) = declined.remove("disk") else { return declined };
+    for kind in registry.nemeses.kinds_for(system) {
+        if kind.disturbance.disk != deposed_history::disturbance::Disk::Intact {
+            declined.entry(kind.name).or_insert_with(|| reason.clone());
+        }
+    }
+    declined
 }
 
 /// Reports the keys under `[declines]` that are no kind of fault.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use deposed_analysis::validation::Column;
 use deposed_core::scenario::{Role, Victim};
 use deposed_core::{
-    CrashPoint, FaultFamily, FaultSpec, Operation, PartitionShape, PointCall, Target, When,
+    CrashPoint, FaultFamily, FaultSpec, Operation, PartitionShape, PointCall, Target,
+    WaiverForecast, When,
 };
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Disk;
@@ -26,8 +27,10 @@ pub(super) struct SizedCluster {
     pub(super) can_move_leader: bool,
     /// The time within which the store must make progress, if it promises to.
     pub(super) progress_bound: Option<Duration>,
-    /// As [`deposed_checkers::Guarantees::survives_amnesia`].
-    pub(super) survives_amnesia: bool,
+    /// The most replicas that may have lost their memory at once.
+    pub(super) crashes_max: usize,
+    /// Whether a replica may lose its disk while its peers are behind.
+    pub(super) may_wipe_at_once: bool,
     /// Whether a node must not run once it is no member.
     pub(super) stops_before_removal: bool,
     pub(super) faults: Vec<UsableFault>,
@@ -97,7 +100,8 @@ impl SizedCluster {
             replicas,
             can_move_leader: system.primaries().is_some() && replicas > 1,
             progress_bound: plan.progress_bound().filter(|_| plan.system.guarantees.progress),
-            survives_amnesia: plan.system.guarantees.survives_amnesia,
+            crashes_max: plan.system.guarantees.tolerates_crashes.among(replicas),
+            may_wipe_at_once: plan.system.guarantees.tolerates_lost_disks.at_any_time,
             stops_before_removal: system
                 .membership()
                 .is_some_and(|membership| membership.stop_first),
@@ -147,6 +151,17 @@ impl SizedCluster {
         self.replicas.saturating_sub(1) / 2
     }
 
+    /// Whether all replicas may crash at once.
+    pub(super) const fn tolerates_outage(&self) -> bool {
+        self.crashes_max >= self.replicas
+    }
+
+    /// Returns the family of faults that keeps the peers of a victim away. If the store cannot do without their
+    /// memory, they are only cut off.
+    pub(super) const fn absence(&self) -> FaultFamily {
+        if self.tolerates_outage() { FaultFamily::Crash } else { FaultFamily::Partition }
+    }
+
     /// Returns the first fault of a family that can hit any one node.
     pub(super) fn plain(&self, family: FaultFamily) -> Option<&UsableFault> {
         self.faults.iter().find(|fault| fault.is_plain() && fault.family == family)
@@ -190,6 +205,10 @@ impl UsableFault {
             targets.push(TargetRule::SameNode);
         }
         let at_crash_points = at_crash_point_of(Role::Victim);
+        let forecast = WaiverForecast::new(plan, &**system);
+        let is_tolerated = |target: &TargetRule| {
+            !forecast.exceeds_tolerance(target.spec(&kind.name).target.as_ref(), kind.disturbance)
+        };
         match kind.family() {
             _ if kind.abilities.only_observes => return Ok(None),
             FaultFamily::Damage if !plan.system.guarantees.damage => {
@@ -198,12 +217,15 @@ impl UsableFault {
             FaultFamily::Damage if replicas < 3 => {
                 return Err("only a minority is damaged, which takes three replicas".into());
             }
+            _ if !is_tolerated(&TargetRule::FOLLOWER) => {
+                return Err("the store tolerates that on none of its replicas".into());
+            }
             FaultFamily::Upgrade | FaultFamily::Storm => accepts(&TargetRule::Default)?,
             _ if kind.abilities.needs_crash_point => at_crash_points.clone()?,
             _ if targets.iter().any(|target| accepts(target).is_ok()) => {}
             _ => targets.iter().rev().try_for_each(accepts)?,
         }
-        targets.retain(|target| accepts(target).is_ok());
+        targets.retain(|target| accepts(target).is_ok() && is_tolerated(target));
         Ok(Some(Self {
             name: kind.name.clone(),
             family: kind.family(),

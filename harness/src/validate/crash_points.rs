@@ -89,7 +89,8 @@ impl<'a> Site<'a> {
 
 impl<'a> Action<'a> {
     fn all(cluster: &'a SizedCluster) -> Vec<Self> {
-        let outage = cluster.plain(PowerLoss).filter(|_| cluster.replicas > 1);
+        let outage =
+            cluster.plain(PowerLoss).filter(|_| cluster.replicas > 1 && cluster.tolerates_outage());
         let mut actions = Vec::new();
         for fault in cluster.faults.iter().filter(|fault| fault.at_crash_points) {
             actions.push(Self { fault, outage: None });

@@ -70,7 +70,7 @@ pub(super) struct StoreWorkload {
 }
 
 /// The workloads of a trial, and the options and the size of cluster with which it uses the store.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Variant {
     /// The name in the coverage.
     pub(super) name: String,

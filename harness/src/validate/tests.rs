@@ -440,6 +440,46 @@ fn a_guarantee_gets_trials_without_the_faults_under_which_it_is_waived() {
 }
 
 #[test]
+fn no_experiment_needs_more_crashes_than_the_store_tolerates() {
+    let mut test = test_of("toy");
+    test.plan.system.guarantees.apply("tolerates_crashes=minority").unwrap();
+    let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new("toy", 1) };
+    let mut store = Store::new(&test, &base, Consent::default(), false);
+    store.clusters.truncate(1);
+    let records = simulate_with(1, &store, &Coverage::default(), |_, _| {});
+    let scenarios = records.iter().flat_map(|record| &record.trial.config.faults.scenario);
+    let crashes = scenarios.flat_map(|scenario| scenario.faults()).filter(|spec| {
+        matches!(store.family_of(&spec.kind), FaultFamily::Crash | FaultFamily::PowerLoss)
+    });
+    let targets = crashes.filter(|spec| !spec.is_at_first_start()).flat_map(|spec| &spec.target);
+    assert_eq!(BTreeSet::from_iter(targets.map(ToString::to_string)), ["victim".into()].into());
+}
+
+#[test]
+fn a_store_that_is_slow_to_set_up_gets_longer_trials() {
+    const SETUP: Duration = Duration::from_secs(30);
+    let budget = MINUTE * 120;
+    let store = &*TOY_STORE;
+    let earlier = &Coverage::default();
+    let mut records = Vec::new();
+    let mut remaining = budget;
+    while let Some(trial) =
+        (Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None })
+            .next()
+    {
+        let mut outcome = play_with(store, &trial.config, |_, _| false);
+        for experiment in &mut outcome.run.experiments {
+            experiment.ended_ns = Some(trial.estimate.as_nanos() as u64);
+        }
+        outcome.took = trial.estimate + SETUP;
+        remaining = remaining.saturating_sub(outcome.took);
+        records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });
+    }
+    let trials = Vec::from_iter(records.iter().map(|record| (record.trial.purpose, record.cost())));
+    assert!(SETUP * trials.len() as u32 <= budget / 8, "{trials:?}");
+}
+
+#[test]
 fn any_seed_covers_the_baseline_in_the_first_half_of_the_default_budget() {
     let mut store = store_of("etcd");
     store.timers.clock_error = Duration::from_millis(100);
@@ -771,7 +811,9 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
         };
         assert_eq!(specs(&["damage=false"]), [""; 0]);
         assert_eq!(specs(&[]), ["corrupt:flip:victim", "corrupt:victim", "wipe:victim"]);
-        assert!(specs(&["survives_amnesia=true"]).contains(&"wipe:at-once:victim".into()));
+        assert!(
+            specs(&["tolerates_lost_disks=1 at any time"]).contains(&"wipe:at-once:victim".into())
+        );
     });
 }
 

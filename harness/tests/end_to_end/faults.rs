@@ -142,6 +142,22 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
 }
 
 #[test]
+fn a_store_in_memory_loses_its_data_only_in_a_probe() {
+    let run = |flags: &str, steps: &str| {
+        let sandbox = Sandbox::new();
+        let steps = format!(r#"steps = [{{ wait = "writes:50" }}, {steps}]"#);
+        let file = sandbox.write("kills.toml", &steps);
+        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv/in-memory.toml");
+        sandbox.run(&format!("run {store} --time 5m --scenario {}{flags}", file.display()))
+    };
+    let kill = |nodes| format!(r#"{{ inject = "kill:{nodes}" }}, {{ heal = "kill:{nodes}" }},"#);
+    // Each kill has to wait until the node before it has rejoined.
+    run("", &["n1", "n2", "n3"].map(kill).concat()).exits(0).lacks(&["Not judged"]);
+    run("", &kill("all")).exits(0).prints(&["Not judged", "tolerates_crashes"]);
+    run(" --guarantee tolerates_crashes=all", &kill("all")).exits(1).prints(&["lost"]);
+}
+
+#[test]
 fn a_store_that_repeats_a_failed_sync_loses_its_data() {
     let sandbox = Sandbox::new();
     let steps = r#"steps = [

@@ -19,7 +19,6 @@ use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::files::{InspectPath, PathKind, ReadFile};
 use deposed_agent::{Observation, Spec};
 use deposed_core::ServiceAction;
-use deposed_core::scenario::Role;
 use deposed_core::{Command, DamageOutcome, FaultError, Service, run_step};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Disk;
@@ -37,7 +36,7 @@ use crate::node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt}
 use crate::replicas::{self, Comparison};
 use crate::shared::DamageLog;
 use crate::syntax::{Keyword, option_index, split};
-use deposed_core::{Target, majority, minority};
+use deposed_core::{Target, minority};
 
 pub(super) const OPTIONS: [Keyword; 2] = [
     ("flip", "flip one bit, in any file or as in flip=*.wal"),
@@ -67,7 +66,7 @@ pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     // Whoever names nodes, or more than a minority, gets them.
     damage.max_nodes = match &args.spec.target {
         Some(Target::Nodes(_)) => usize::MAX,
-        Some(target) if size(target, replicas(args)) > damage.minority => usize::MAX,
+        Some(target) if target.size(replicas(args)) > damage.minority => usize::MAX,
         _ => damage.minority.max(1),
     };
     adapt(damage, args)
@@ -81,27 +80,13 @@ pub(super) fn wipe(args: &FaultArgs<'_>) -> Built {
     let max_nodes = damage.max_nodes;
     let nemesis = adapt(damage, args)?;
     let target = args.spec.target.clone().unwrap_or(Target::One);
-    if max_nodes == 0 || size(&target, count) > max_nodes {
+    if max_nodes == 0 || target.size(count) > max_nodes {
         return Err(format!(
             "a majority must keep its data: at most {max_nodes} of {count} nodes can be wiped"
         )
         .into());
     }
     Ok(nemesis)
-}
-
-/// Returns the number of nodes that a target usually has among this many replicas.
-fn size(target: &Target, replicas: usize) -> usize {
-    match target {
-        Target::All => replicas,
-        Target::Majority => majority(replicas),
-        Target::Minority | Target::Role(Role::Spares) => minority(replicas),
-        Target::Role(Role::Others) => replicas.saturating_sub(1),
-        Target::Role(Role::Partners) => replicas / 2,
-        Target::Nodes(names) => names.len(),
-        Target::One | Target::Primaries | Target::Role(_) => 1,
-        Target::Between(_) | Target::Shape(_) => 0,
-    }
 }
 
 fn patience(node: &TargetNode) -> Duration {

@@ -19,6 +19,7 @@ use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
 use futures_util::future::join_all;
 use rand::RngExt;
+use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -47,7 +48,10 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     if !args.spec.services.is_empty() {
         return Err("this fault acts on whole links and cannot target a service or port".into());
     }
+    let replicas = args.nodes.iter().filter(|node| args.system.is_replica(node)).count();
+    let tolerated = args.shared.guarantees.tolerates_crashes;
     Ok(Box::new(Storms {
+        restarted_max: if tolerated.is_all() { usize::MAX } else { tolerated.among(replicas) },
         rules: StormRule::parse_option(args.option())?,
         target: among(args.spec.target.as_ref().unwrap_or(&Target::All), &args.node_names())?,
         failover_time: args.system.info().failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
@@ -63,6 +67,9 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
 struct Episode {
     rates: StormRates,
     seed: u64,
+    /// The nodes that never restart the store. No node knows when another has rejoined, so the same few crash throughout.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    spared: Vec<String>,
 }
 
 /// Draws the rates of an episode. All times are scaled by the failover time, so that closures end on either
@@ -138,6 +145,8 @@ fn winners(known: &mut Vec<Primary>, found: Vec<Primary>) -> Vec<String> {
 
 struct Storms {
     rules: BTreeSet<StormRule>,
+    /// The most nodes that restart the store in one episode.
+    restarted_max: usize,
     target: Target,
     failover_time: Duration,
     agents: Agents,
@@ -165,10 +174,11 @@ impl Storms {
             ports: services.iter().flat_map(|service| service.ports.clone()).collect(),
         };
         let position = cx.cluster.nodes().take_while(|other| other.name != node.name).count();
+        let is_spared = episode.spared.iter().any(|name| **name == *node.name);
         Storm {
             rates: episode.rates.clone(),
             closures: self.rules.iter().filter_map(closure).collect(),
-            restart: self.rules.contains(&StormRule::Restart).then_some(restart),
+            restart: (self.rules.contains(&StormRule::Restart) && !is_spared).then_some(restart),
             seed: episode.seed.wrapping_add(position as u64),
         }
     }
@@ -260,7 +270,11 @@ impl Nemesis for Storms {
             )));
         }
         let rates = draw_rates(self.failover_time, rng);
-        Ok(Choice { nodes, parameters: json!(Episode { rates, seed: rng.random::<u32>().into() }) })
+        let seed = rng.random::<u32>().into();
+        let mut spared = nodes.clone();
+        spared.shuffle(rng);
+        spared.truncate(nodes.len().saturating_sub(self.restarted_max));
+        Ok(Choice { nodes, parameters: json!(Episode { rates, seed, spared }) })
     }
 
     /// The agent journals the undo of what it applies.
@@ -311,6 +325,14 @@ impl NemesisHooks for Storms {
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
         self.topology.discover_store_ports(cx).await
+    }
+
+    fn disturbance_on(&self, node: &str, choice: &Choice, declared: Disturbance) -> Disturbance {
+        let episode = Episode::deserialize(&choice.parameters);
+        if episode.is_ok_and(|episode| episode.spared.iter().any(|name| name == node)) {
+            return Disturbance { processes: Processes::Running, ..declared };
+        }
+        declared
     }
 
     fn disturbance(&self, declared: Disturbance) -> Disturbance {

@@ -48,14 +48,17 @@ pub(crate) fn draw(
         ));
     }
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut sources = Vec::from_iter(faults.iter().map(Source::new));
+    let mut sources = Vec::from_iter(faults.iter().map(|fault| Source::new(fault, forecast)));
     // A list that names nodes is a script, and keeps its order.
     if faults.iter().all(|fault| fault.spec.named_nodes().is_empty()) {
         if timing.takes_turns() {
             sources.shuffle(&mut rng);
         }
         for source in &mut sources {
-            source.promises_ended = forecast.count_ended(source.fault.footprint().effect);
+            let effect = source.fault.footprint().effect;
+            let ends_all = forecast.exceeds_tolerance(source.fault.spec.target.as_ref(), effect);
+            source.promises_ended =
+                if ends_all { usize::MAX } else { forecast.count_ended(effect) };
         }
         sources.sort_by_key(|source| source.promises_ended);
     }
@@ -81,8 +84,10 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    fn new(fault: &'a Fault) -> Self {
-        let rotation = Rotation::new(fault.footprint().restarts_services());
+    fn new(fault: &'a Fault, forecast: &WaiverForecast) -> Self {
+        let footprint = fault.footprint();
+        let is_too_much = forecast.exceeds_tolerance(Some(&Target::Majority), footprint.effect);
+        let rotation = Rotation::new(footprint.restarts_services() && !is_too_much);
         let series_length = fault.nemesis.series().map(|series| series.length);
         Self { fault, rotation, series_length, injections: 0, promises_ended: 0 }
     }

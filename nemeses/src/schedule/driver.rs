@@ -7,7 +7,7 @@ use std::time::Duration;
 use deposed_agent::{Spec, UndoSteps};
 use deposed_core::scenario::Place;
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, StateDetail, Stop,
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, Losses, StateDetail, Stop,
     sample_states,
 };
 use deposed_history::{Disturbance, FaultAction, FaultEvent};
@@ -40,6 +40,8 @@ pub(super) struct Driver<'a> {
     stop: Stop,
     /// The place of the step that the injection belongs to, if a plan has it.
     pub(super) place: Option<Place>,
+    /// The replicas that are without their data once it has struck, if it takes any.
+    pub(super) losses: Option<Losses>,
     history_closed: bool,
     /// The latest evidence for the current injection.
     pub(super) evidence: Option<Evidence>,
@@ -54,7 +56,17 @@ impl<'a> Driver<'a> {
         stop: Stop,
     ) -> Self {
         run.shared.damage.watch(events.activity());
-        Self { fault, run, index, events, stop, place: None, history_closed: false, evidence: None }
+        Self {
+            fault,
+            run,
+            index,
+            events,
+            stop,
+            place: None,
+            losses: None,
+            history_closed: false,
+            evidence: None,
+        }
     }
 
     /// Records that the run is meant to inject this fault.
@@ -300,6 +312,9 @@ impl<'a> Driver<'a> {
     fn event(&self, id: u64, nodes: &[String], mut parameters: Value) -> FaultEvent {
         if let Some(place) = self.place {
             set_field(&mut parameters, Place::PARAMETER, json!(place));
+        }
+        if let Some(losses) = self.losses {
+            set_field(&mut parameters, Losses::PARAMETER, json!(losses));
         }
         FaultEvent {
             fault: self.fault.kind.name.clone(),

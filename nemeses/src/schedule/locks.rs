@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use deposed_history::Disturbance;
+use deposed_history::disturbance::Processes;
+
 use crate::footprint::Footprint;
 
 /// The locks of a run. Each is known by the number of its owner: an injection, a repair or an outage.
@@ -23,6 +26,8 @@ struct State {
 struct Lock {
     footprint: Footprint,
     nodes: Vec<String>,
+    /// The effect on each node, where that is known better than the footprint has it.
+    effects: BTreeMap<String, Disturbance>,
     /// Whether the store has powered the node off.
     is_fence: bool,
     /// Whether the healing of the fault has begun.
@@ -49,6 +54,7 @@ impl State {
         let lock = Lock {
             footprint,
             nodes: nodes.to_vec(),
+            effects: BTreeMap::new(),
             is_fence: false,
             healing: false,
             recovering: false,
@@ -139,6 +145,31 @@ impl TargetLocks {
     /// Returns whether `node` did not become ready in its last restart.
     pub(super) fn is_given_up(&self, node: &str) -> bool {
         self.state().given_up.contains(node)
+    }
+
+    pub(super) fn note_effects(&self, owner: u32, effects: BTreeMap<String, Disturbance>) {
+        self.state().by_owner.entry(owner).and_modify(|lock| lock.effects = effects);
+    }
+
+    /// Returns the effects that nodes are under. With `includes_healed`, each lasts until its node has rejoined.
+    pub(super) fn effects(&self, includes_healed: bool) -> Vec<(String, Disturbance)> {
+        let state = self.state();
+        let mut effects = Vec::new();
+        for node in &state.given_up {
+            effects.push((node.clone(), Processes::Stopped.into()));
+        }
+        for lock in state.by_owner.values().filter(|lock| includes_healed || !lock.healing) {
+            for node in &lock.nodes {
+                effects.push((
+                    node.clone(),
+                    *lock.effects.get(node).unwrap_or(&lock.footprint.effect),
+                ));
+                if lock.inherited.contains(node) {
+                    effects.push((node.clone(), Processes::Stopped.into()));
+                }
+            }
+        }
+        effects
     }
 
     /// Returns whether no fault is active, and no restart after one is under way.
@@ -244,6 +275,25 @@ mod tests {
         assert!(locks.try_lock(2, kind("partition"), &nodes[1..]));
         assert_eq!(locks.available(kind("partition"), &nodes), nodes[1..]);
         assert_eq!(locks.available(kind("kill"), &nodes), nodes[2..]);
+    }
+
+    #[test]
+    fn a_node_has_lost_its_memory_until_it_has_rejoined() {
+        let locks = TargetLocks::default();
+        let nodes = ["n1", "n2", "n3"].map(String::from);
+        let crashed = || deposed_core::Losses::count(&nodes, &locks.effects(true)).crashed;
+        assert!(locks.try_nest(0, kind("partition"), &nodes));
+        assert!(locks.try_nest(1, kind("kill"), &nodes[..2]));
+        locks.begin_healing(1);
+        locks.begin_recovery(1);
+        assert_eq!(crashed(), 2);
+        locks.unlock_node(1, "n1");
+        assert_eq!(crashed(), 1);
+        assert!(
+            locks.try_nest(2, kind("slow-disk"), &nodes[1..2]) && locks.hand_over_restart("n2")
+        );
+        locks.unlock(1);
+        assert_eq!(crashed(), 1);
     }
 
     #[test]

@@ -15,10 +15,10 @@ pub(super) struct Rotation {
 }
 
 impl Rotation {
-    /// Creates a rotation. Only a fault that `restarts_services` gets a turn on a majority: pausing
+    /// Creates a rotation. Only a fault that restarts services is worth a turn on a majority: pausing
     /// one would test nothing but patience.
-    pub(super) fn new(restarts_services: bool) -> Self {
-        let others = if restarts_services { vec![Followers, Majority] } else { vec![Followers] };
+    pub(super) fn new(includes_majority: bool) -> Self {
+        let others = if includes_majority { vec![Followers, Majority] } else { vec![Followers] };
         Self { others, round: Vec::new() }
     }
 
@@ -44,8 +44,8 @@ mod tests {
 
     use super::*;
 
-    fn deal(restarts_services: bool, seed: u64, count: usize) -> Vec<TargetBias> {
-        let mut rotation = Rotation::new(restarts_services);
+    fn deal(includes_majority: bool, seed: u64, count: usize) -> Vec<TargetBias> {
+        let mut rotation = Rotation::new(includes_majority);
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
         let next = |_| {
             let bias = rotation.current();

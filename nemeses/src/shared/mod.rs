@@ -6,8 +6,8 @@ mod removed;
 
 use std::sync::{Arc, Mutex};
 
-use deposed_core::Regions;
 use deposed_core::plan::Plan;
+use deposed_core::{Guarantees, Regions};
 use deposed_history::Build;
 
 use crate::agents::Agents;
@@ -30,12 +30,15 @@ pub struct SharedState {
     pub obstructed: ObstructedLinks,
     /// The regions, whose names the targets of faults may use.
     pub regions: Option<Regions>,
+    /// The promises of the store, and what it tolerates.
+    pub guarantees: Guarantees,
 }
 
 impl SharedState {
     /// Returns the state with which the run of a plan begins.
     pub(crate) fn of(plan: &Plan) -> Self {
         let damage = DamageLog::new(plan.faults.corruptions.clone());
-        Self { damage, regions: plan.regions.clone(), ..Self::default() }
+        let guarantees = plan.system.guarantees.clone();
+        Self { damage, guarantees, regions: plan.regions.clone(), ..Self::default() }
     }
 }

@@ -22,7 +22,7 @@ use deposed_history::{
 };
 
 use crate::scenario::ReadBackRecord;
-use crate::{DamageOutcome, excessive_clock_offset};
+use crate::{DamageOutcome, Losses, excessive_clock_offset};
 
 /// The guarantees that are not promised in one history, and from when.
 #[derive(Debug, Clone)]
@@ -61,6 +61,9 @@ impl Waivers {
             }
             if excessive_clock_offset(fault, &faults, settings).is_some() {
                 waived.extend(&settings.waived_beyond_clock_bounds());
+            }
+            if let Some(setting) = Losses::of(fault).and_then(|losses| losses.beyond(settings)) {
+                waived.extend(&Waived::beyond(setting));
             }
             if may_cause_amnesia(fault, &faults, history) {
                 waived.extend(&settings.waived_after_amnesia());

@@ -33,14 +33,17 @@ fn history(script: &str) -> History {
         let (word, node) = word.split_once(':').unwrap_or((word, "n1"));
         let effect: Disturbance = match word {
             "partition" => Links::Cut.into(),
-            "kill" => Processes::Stopped.into(),
+            "kill" | "second-kill" => Processes::Stopped.into(),
             "power-off" => Disk::LosesUnsynced.into(),
             "jump-5s" => Clock::JumpMs(5000).into(),
             "drift-2%" => Clock::DriftPpm(20_000).into(),
             "suspend" => Disturbance { clock: Clock::Stopped, ..Processes::Paused.into() },
-            "wipe" => Disk::Wiped.into(),
+            "wipe" | "second-wipe" => Disk::Wiped.into(),
             _ => Disk::WipedAtOnce.into(),
         };
+        let mut effects = vec![(node.to_owned(), effect)];
+        effects.extend(word.starts_with("second-").then(|| ("n3".to_owned(), effect)));
+        let losses = crate::Losses::count(&["n1", "n2", "n3"].map(String::from), &effects);
         let proven =
             Evidence { effect: Effect::Proven, summary: String::new(), figures: Value::Nil };
         for action in [FaultAction::Inject, FaultAction::Heal] {
@@ -50,7 +53,7 @@ fn history(script: &str) -> History {
                     id,
                     spec: word.into(),
                     action,
-                    choice: Value::Nil,
+                    choice: json!({ crate::Losses::PARAMETER: losses }).into(),
                     disturbances: [(node.into(), effect)].into(),
                     nodes: vec![node.into()],
                     evidence,
@@ -100,6 +103,11 @@ fn a_probe_begins_with_the_first_fault_under_which_the_promise_is_not_given() {
         ("damage=true", "kill:n2 wipe", Durability, Some("wipe")),
         ("damage=true", "wipe-at-once", Durability, Some("wipe-at-once")),
         ("survives_amnesia=true", "wipe-at-once", Durability, None),
+        ("tolerates_lost_disks=1 at any time", "wipe-at-once", Durability, None),
+        ("tolerates_lost_disks=0", "kill wipe", Durability, Some("wipe")),
+        ("damage=true", "second-kill second-wipe", Durability, Some("second-wipe")),
+        ("tolerates_crashes=minority", "kill kill:n2 second-kill", Durability, Some("second-kill")),
+        ("tolerates_crashes=2", "second-kill", Durability, None),
     ] {
         let waivers = waivers(settings, &history(script));
         let first = waivers.probe_of(guarantee).map(|probe| probe.fault.as_str());

@@ -128,8 +128,15 @@ impl Scorecard {
         } else if sentences.is_empty() {
             sentences.push("No guarantee is waived.".into());
         }
+        let mut declined = std::collections::BTreeMap::<_, Vec<_>>::new();
         for (fault, reason) in &self.declined_faults {
-            sentences.push(format!("The fault {fault} does not happen ({reason})."));
+            declined.entry(reason).or_default().push(fault.clone());
+        }
+        for (reason, faults) in declined {
+            sentences.push(match &faults[..] {
+                [fault] => format!("The fault {fault} does not happen ({reason})."),
+                _ => format!("The faults {} do not happen ({reason}).", list(&faults)),
+            });
         }
         sentences.extend(self.has_client_retries.then(|| assumptions::CLIENT_RETRIES.into()));
         if !declared.fencing && self.has_row(Guarantee::MutualExclusion) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_analysis::{GuaranteeResult, GuaranteeStatus, Status};
-use deposed_checkers::{Guarantee, Guarantees};
+use deposed_checkers::{Guarantee, Guarantees, ReplicaCount};
 use deposed_core::FaultFamily;
 use deposed_core::plan::Timer;
 
@@ -96,7 +96,24 @@ pub(crate) fn exceptions(declared: &Guarantees) -> Vec<String> {
             format!("The store does not promise {setting} after {faults}.")
         });
     }
+    if !declared.tolerates_crashes.is_all() {
+        sentences
+            .push(format!("{} crashed and not yet rejoined.", at_most(declared.tolerates_crashes)));
+    }
+    if !declared.tolerates_lost_disks.is_default() {
+        let subject = at_most(declared.tolerates_lost_disks.count);
+        sentences.push(format!("{subject} lost a disk and not yet rejoined."));
+    }
     sentences
+}
+
+fn at_most(count: ReplicaCount) -> String {
+    match count {
+        ReplicaCount::Number(0) => "At any time, no replica has".into(),
+        ReplicaCount::Number(1) => "At any time, at most one replica has".into(),
+        ReplicaCount::Minority => "At any time, at most a minority of the replicas has".into(),
+        _ => format!("At any time, at most {count} replicas have"),
+    }
 }
 
 /// States the bounds of a store's clocks and which of the `tested` guarantees rest on them, if any does.

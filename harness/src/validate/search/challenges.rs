@@ -29,8 +29,7 @@ const HANDFUL: u64 = 5;
 /// The number of faults after which a cell is left as it is.
 const TRIES_MAX: u64 = 2 * HANDFUL;
 
-/// The length of a trial, in the overheads of its setup and its end, and the least that it may be.
-const OVERHEADS_PER_TRIAL: u32 = 8;
+/// The least time that a trial has room for.
 const TRIAL_TIME_MIN: Duration = Duration::from_secs(120);
 
 /// A cell that has too few challenges.
@@ -75,7 +74,7 @@ impl Search<'_> {
             }
         }
         let timers = self.store.timers;
-        let room = (self.overhead() * OVERHEADS_PER_TRIAL).max(TRIAL_TIME_MIN).min(most);
+        let room = self.worthwhile_time().max(TRIAL_TIME_MIN).min(most);
         let estimate = fit(&mut faults, |_| LongFault::time(timers) - timers.ending(), room, most)?;
         let walk = walk::challenges(cluster, timers, &faults, rng);
         let config = TrialConfig {

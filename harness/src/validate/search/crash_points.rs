@@ -14,7 +14,7 @@ use crate::validate::crash_points::{self, Row, Site};
 use crate::validate::trial::{Focus, Goal, Purpose, Trial};
 use crate::validate::walk;
 
-/// The longest trial, unless one row takes longer. Many short ones divide evenly among the workers, and
+/// The longest trial, unless one row or the setup asks for more. Many short ones divide evenly among the workers, and
 /// each can begin with a row in the first start.
 const TRIAL_TIME: Duration = Duration::from_secs(60);
 
@@ -29,7 +29,7 @@ impl Search<'_> {
         let cluster = &self.store.clusters[0].usable(self.records);
         let timers = self.store.timers;
         let coverage = &self.earlier.clone().with(self.records);
-        let room = most.min(TRIAL_TIME);
+        let room = most.min(TRIAL_TIME.max(self.worthwhile_time()));
         let variant = self.store.variants().into_iter().next()?;
         let mut surveys = self.missing_surveys(cluster, coverage);
         let mut rows = Vec::new();

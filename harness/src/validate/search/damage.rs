@@ -16,7 +16,7 @@ use crate::validate::walk::{self, FLIP};
 
 /// The flips that complete the row of one kind of file.
 const FLIPS_PER_KIND: usize = 10;
-/// The longest trial, unless one flip takes longer. Short ones divide evenly among the workers.
+/// The longest trial, unless one flip or the setup asks for more. Short ones divide evenly among the workers.
 const TRIAL_TIME: Duration = Duration::from_secs(60);
 
 impl Search<'_> {
@@ -38,7 +38,10 @@ impl Search<'_> {
         let wanted = FLIPS_PER_KIND * coverage.flips().len().max(1);
         let left = wanted.checked_sub(coverage.count(Topic::Situation, FLIP).tried as usize)?;
         let each = coverage.usual_time(FLIP, timers.failover + timers.ending());
-        let flips = (most.min(TRIAL_TIME).div_duration_f64(each) as usize).max(1).min(left);
+        let flips = (most.min(TRIAL_TIME.max(self.worthwhile_time())).div_duration_f64(each)
+            as usize)
+            .max(1)
+            .min(left);
         if flips == 0 || each > most {
             return None;
         }

@@ -25,14 +25,14 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::avoidance::Avoidance;
-use super::baseline::{self, BASELINE_PARTS};
+use super::baseline::{self, BASELINE_PARTS, Subject};
 use super::cluster::SizedCluster;
 use super::coverage::Coverage;
 use super::findings::{FindingGroup, group};
 use super::reduction::{Investigation, REPEATS, investigate};
 use super::remedy::{self, Remedy};
 use super::scorecard;
-use super::store::{Store, StoreWorkload};
+use super::store::{Store, StoreWorkload, Variant};
 use super::trial::{End, Focus, Goal, Purpose, Record, Topic, Trial};
 use super::walk::{self, log_uniform};
 use crate::shrink::TrialConfig;
@@ -88,6 +88,10 @@ const RATE_MIN: f64 = 60.0;
 const RATE_MAX: f64 = 240.0;
 /// The time that a trial needs besides its workload, until some have shown it.
 const OVERHEAD: Duration = Duration::from_secs(4);
+/// The length of a trial in setups. Those are to take a tenth of the time, although some trials have to be short.
+const SETUPS_PER_TRIAL: u32 = 15;
+/// The number of such trials that the budget has room for at least, so that each kind gets its turn.
+const TRIALS_PER_BUDGET_MIN: u32 = 8;
 
 impl Purpose {
     const fn kind(self) -> Kind {
@@ -282,6 +286,35 @@ impl<'a> Search<'a> {
             && self.running_goals().all(|running| *running != goal)
     }
 
+    /// The first open experiments of the baseline, each with its name. Parts that are alike are joined until they are
+    /// worth a setup.
+    fn open_in_baseline(
+        &self,
+        cluster: &SizedCluster,
+        coverage: &Coverage,
+    ) -> Option<(Variant, Vec<(String, Subject)>)> {
+        let mut parts = Vec::new();
+        for (variant, all) in baseline::trials(self.store, cluster) {
+            let named =
+                all.into_iter().map(|one| (format!("{}: {}", variant.name, one.name()), one));
+            let open = Vec::from_iter(named.filter(|(name, _)| self.is_open(coverage, name)));
+            if let Some((_, first)) = open.first() {
+                parts.push((first.ends(self.store), variant, open));
+            }
+        }
+        let mut parts = parts.into_iter();
+        let (ended, variant, mut experiments) = parts.next()?;
+        for (.., more) in parts.filter(|part| part.0 == ended && part.1 == variant) {
+            let time: Duration =
+                experiments.iter().map(|(_, one)| one.time(self.store.timers)).sum();
+            if time >= self.worthwhile_time() {
+                break;
+            }
+            experiments.extend(more);
+        }
+        Some((variant, experiments))
+    }
+
     /// The next part of the baseline.
     fn baseline(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Option<Trial> {
         let cluster = &self.store.clusters[0].usable(self.records);
@@ -290,20 +323,7 @@ impl<'a> Search<'a> {
         if let Some(trial) = self.contention(&coverage, most, rng) {
             return Some(trial);
         }
-        let mut open = None;
-        for (variant, all) in baseline::trials(self.store, cluster) {
-            let mut experiments = Vec::new();
-            for experiment in all {
-                let name = format!("{}: {}", variant.name, experiment.name());
-                if self.is_open(&coverage, &name) {
-                    experiments.push((name, experiment));
-                }
-            }
-            if !experiments.is_empty() {
-                open = Some((variant, experiments));
-                break;
-            }
-        }
+        let open = self.open_in_baseline(cluster, &coverage);
         let Some((variant, mut experiments)) = open else { return self.timers(avoided, most, rng) };
 
         let room = most.min(self.budget / BASELINE_PARTS);
@@ -509,6 +529,18 @@ impl<'a> Search<'a> {
             Vec::from_iter(whole.map(|record| record.cost().saturating_sub(record.trial.estimate)));
         times.sort_unstable();
         times.get(times.len() / 2).copied().unwrap_or(OVERHEAD)
+    }
+
+    /// The length from which a trial is worth its setup, which is all that trials have taken besides their experiments.
+    fn worthwhile_time(&self) -> Duration {
+        let setup_of = |record: &Record| {
+            let ended_ns = record.checked_run()?.experiments.last()?.ended_ns?;
+            Some(record.cost().saturating_sub(Duration::from_nanos(ended_ns)))
+        };
+        let mut setups = Vec::from_iter(self.records.iter().filter_map(setup_of));
+        setups.sort_unstable();
+        let median = setups.get(setups.len() / 2).copied().unwrap_or_default();
+        (median * SETUPS_PER_TRIAL).min(self.budget / TRIALS_PER_BUDGET_MIN)
     }
 
     fn trials(&self) -> impl Iterator<Item = &'a Trial> {

@@ -27,7 +27,7 @@ impl Search<'_> {
             return None;
         }
         let coverage = self.earlier.clone().with(self.records);
-        let room = most.min(TRIAL_TIME);
+        let room = most.min(TRIAL_TIME.max(self.worthwhile_time()));
         let (walk, estimate) =
             walk::storms(cluster, self.store.timers, room, &avoided.families, coverage, rng)?;
         if estimate > most {

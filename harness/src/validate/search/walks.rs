@@ -151,7 +151,7 @@ impl<'a> Search<'a> {
 
     fn usual_walk_time(&self) -> Duration {
         let usual = (self.budget / WALKS_PER_BUDGET).clamp(WALK_TIME.0, WALK_TIME.1);
-        usual.max(LongFault::time(self.store.timers) * 3)
+        usual.max(LongFault::time(self.store.timers) * 3).max(self.worthwhile_time())
     }
 
     /// Returns the cells of the scorecard that a walk on a cluster can add to.

@@ -75,7 +75,9 @@ fn play<'a>(p: &mut Planner<'a>, row: &Row<'a>, goal: Option<Goal>) {
         // The setup chose that node, and no role names it.
         p.recover();
         p.enter(ExperimentPart::Ending);
-        p.inject(p.cluster.plain(Crash).expect("there is a table"), TargetRule::All);
+        if p.cluster.tolerates_outage() {
+            p.inject(p.cluster.plain(Crash).expect("there is a table"), TargetRule::All);
+        }
         p.finish();
     } else if may_lose_data {
         if action.fault.family == Disk {

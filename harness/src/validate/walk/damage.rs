@@ -46,18 +46,19 @@ fn damage<'a>(
     option: Option<&str>,
     kill: Option<&'a UsableFault>,
 ) -> PlannedFault<'a> {
-    // A store that survives amnesia waits for the partners even if the spares lack what the victim had.
-    let may_forget = p.cluster.survives_amnesia && target == TargetRule::FOLLOWER;
+    let of_peers = kill.and(p.cluster.plain(p.cluster.absence()));
+    // Such a store waits for the partners even if the spares lack what the victim had.
+    let may_forget = p.cluster.may_wipe_at_once && target == TargetRule::FOLLOWER;
     let mut lag = None;
     let mut option = option.map(String::from);
-    if let Some(kill) = kill.filter(|_| may_forget && fault.erases_data()) {
+    if let Some(of_peers) = of_peers.filter(|_| may_forget && fault.erases_data()) {
         (lag, option) = (
-            Some(p.prepare(|p| p.inject(kill, TargetRule::Role(Role::Spares)))),
+            Some(p.prepare(|p| p.inject(of_peers, TargetRule::Role(Role::Spares)))),
             Some(WIPE_AT_ONCE.into()),
         );
         p.write(Load::Normal, 3, 100);
     }
-    let kill = kill.filter(|_| lag.is_some() || p.sometimes());
+    let kill = of_peers.and(kill).filter(|_| lag.is_some() || p.sometimes());
     let absence = kill.map(|kill| p.prepare(|p| p.inject(kill, target)));
     // The others write little, lest a snapshot replace the damage unseen.
     p.set_load(Load::Idle);
@@ -67,8 +68,8 @@ fn damage<'a>(
         p.set_load(Load::Writes(count));
         p.wait([Condition::Fired(damage.name.clone())], p.patience());
     }
-    if let Some((kill, absence)) = kill.zip(absence) {
-        p.optionally(|p| p.inject(kill, TargetRule::Role(Role::Partners)));
+    if let Some((of_peers, absence)) = of_peers.zip(absence) {
+        p.optionally(|p| p.inject(of_peers, TargetRule::Role(Role::Partners)));
         lag.iter().chain([&absence]).for_each(|injection| p.heal(injection));
         p.write(Load::Normal, 3, 30);
         p.heal_all_but(&damage);
@@ -92,8 +93,8 @@ fn rely_on_victim<'a>(p: &mut Planner<'a>, target: TargetRule, kill: Option<&'a 
     p.sleep_briefly();
     p.write(Load::Normal, 10, 300);
     // A node that has to catch up from the victim may get the damage too.
-    if let Some(kill) = kill.filter(|_| p.sometimes()) {
-        let lag = p.inject(kill, TargetRule::Role(Role::Spares));
+    if let Some(of_peers) = p.cluster.plain(p.cluster.absence()).filter(|_| p.sometimes()) {
+        let lag = p.inject(of_peers, TargetRule::Role(Role::Spares));
         p.write(Load::Normal, 30, 3000);
         p.heal(&lag);
         p.await_ready(Role::Spares);

@@ -14,10 +14,10 @@ use crate::validate::cluster::{TargetRule, UsableFault};
 /// The writes that show a group of nodes to serve.
 const FEW_WRITES: usize = 10;
 
-/// Takes the spares down, if there are any, so that every write needs the victim from now on.
+/// Takes the spares away, if there are any, so that every write needs the victim from now on.
 pub(super) fn need_victim(p: &mut Planner<'_>) {
-    if let Some(kill) = kill(p).filter(|_| p.cluster.replicas > 2) {
-        p.prepare(|p| p.inject(kill, TargetRule::Role(Role::Spares)));
+    if let Some(absence) = absence(p).filter(|_| p.cluster.replicas > 2) {
+        p.prepare(|p| p.inject(absence, TargetRule::Role(Role::Spares)));
     }
 }
 
@@ -43,7 +43,8 @@ pub(super) fn after_storage_fault<'a>(p: &mut Planner<'a>, struck: &PlannedFault
     let spares = p.active.iter().find(is_spares).cloned();
     let Some(kill) = kill(p) else { return after_fault(p) };
     p.enter(ExperimentPart::Checkpoint);
-    let partners = spares.as_ref().map(|_| p.inject(kill, TargetRule::Role(Role::Partners)));
+    let partners =
+        spares.as_ref().map(|spares| p.inject(spares.fault, TargetRule::Role(Role::Partners)));
     // A store may run on with a disk that has failed. If it has not, there is nothing to kill.
     let may_run_on = struck.fault.family == Disk;
     let restart = may_run_on.then(|| p.optionally(|p| p.inject(kill, TargetRule::FOLLOWER)));
@@ -52,8 +53,11 @@ pub(super) fn after_storage_fault<'a>(p: &mut Planner<'a>, struck: &PlannedFault
     }
     if let Some(partners) = &partners {
         p.heal_all_but(partners);
-        p.await_ready(Role::Victim);
-        p.await_ready(Role::Spares);
+        // A store that relies on the memory of the partners may keep the others waiting for them.
+        if p.cluster.tolerates_outage() {
+            p.await_ready(Role::Victim);
+            p.await_ready(Role::Spares);
+        }
         p.set_load(Load::Normal);
         p.await_progress();
         p.require(Condition::Turn(struck.name.clone()), p.patience() * 2);
@@ -74,8 +78,8 @@ pub(super) fn after_fault(p: &mut Planner<'_>) {
         test_quorum(p);
     }
     p.enter(ExperimentPart::Ending);
-    if let Some(kill) = kill(p).filter(|_| p.cluster.replicas > 2) {
-        p.inject(kill, TargetRule::Role(Role::Partners));
+    if let Some(absence) = absence(p).filter(|_| p.cluster.replicas > 2) {
+        p.inject(absence, TargetRule::Role(Role::Partners));
         await_writes(p);
         p.recover();
     }
@@ -125,4 +129,9 @@ pub(super) fn await_writes(p: &mut Planner<'_>) {
 /// Returns the fault that stops nodes, unless it would only run into a known finding.
 fn kill<'a>(p: &Planner<'a>) -> Option<&'a UsableFault> {
     p.cluster.plain(Crash).filter(|_| !p.avoided.contains(&Crash))
+}
+
+/// The same for the fault that keeps the victim's peers away.
+fn absence<'a>(p: &Planner<'a>) -> Option<&'a UsableFault> {
+    p.cluster.plain(p.cluster.absence()).filter(|fault| !p.avoided.contains(&fault.family))
 }

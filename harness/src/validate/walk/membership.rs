@@ -15,14 +15,18 @@ use crate::validate::cluster::{TargetRule, UsableFault};
 pub(super) fn change(p: &mut Planner<'_>) {
     let is_usable = |fault: &&UsableFault| fault.family == Membership && !fault.targets.is_empty();
     let Some(fault) = p.faults.iter().find(is_usable) else { return };
+    let may_crash_another = p.cluster.crashes_max > 1;
     let is_under_fault = p.sometimes()
         && moves::make(p, Relation::AfterRecovery, None, |other, target| {
-            other.family.is_disruptive() && matches!(target, TargetRule::Node(_) | TargetRule::Link)
+            let leaves_room = may_crash_another || !other.effect.restarts_store();
+            leaves_room
+                && other.family.is_disruptive()
+                && matches!(target, TargetRule::Node(_) | TargetRule::Link)
         });
     let relation = if is_under_fault { Relation::Overlap } else { Relation::AfterRecovery };
     let mut removal = remove(p, fault, relation);
     // After two changes, the old and the new members need not have a majority in common.
-    for _ in 1..p.cluster.largest_minority() {
+    for _ in 1..p.cluster.largest_minority().min(p.cluster.crashes_max) {
         if p.coin() {
             removal = p.optionally(|p| remove(p, fault, Relation::Overlap));
         }
@@ -42,7 +46,7 @@ pub(super) fn change(p: &mut Planner<'_>) {
 /// Takes as many nodes out at once as the cluster can spare, and lets the others work without them.
 pub(super) fn replace_minority(p: &mut Planner<'_>) {
     let Some(fault) = p.cluster.membership() else { return };
-    for _ in 0..p.cluster.largest_minority() {
+    for _ in 0..p.cluster.largest_minority().min(p.cluster.crashes_max) {
         p.aim_at(TargetRule::FOLLOWER);
         let removal = p.inject_with(fault, TargetRule::FOLLOWER, None, None);
         p.require(Condition::Fired(removal.name.clone()), p.patience());

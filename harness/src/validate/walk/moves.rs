@@ -179,6 +179,9 @@ fn is_possible(
     if fault.abilities.needs_healthy_cluster || last.fault.abilities.needs_healthy_cluster {
         return false;
     }
+    if relation != Relation::AtOnce && !p.is_tolerated(fault, target) {
+        return false;
+    }
     let has_place = match target {
         // A process that is stopped, or whose disk is replaced, cannot take a second fault.
         TargetRule::SameNode => {

@@ -46,7 +46,10 @@ impl<'a> Phase<'a> {
             (Self::Restart, can_kill),
             (Self::CatchUp, can_kill && is_replicated),
             (Self::Reconnect, can_cut && is_replicated),
-            (Self::Election, can_kill && can_elect && cluster.replicas > 2),
+            (
+                Self::Election,
+                cluster.plain(cluster.absence()).is_some() && can_elect && cluster.replicas > 2,
+            ),
             (Self::StepDown, can_cut && can_elect),
         ];
         let mut all =
@@ -110,7 +113,9 @@ impl<'a> Phase<'a> {
                 p.wait_unless_fired(&fault, Condition::CaughtUp(Role::Victim), p.failovers(3));
             }
             (Self::Election, _) => {
-                p.optionally(|p| p.inject(plain(Crash), TargetRule::Role(Role::Successor)));
+                p.optionally(|p| {
+                    p.inject(plain(cluster.absence()), TargetRule::Role(Role::Successor))
+                });
                 p.wait_unless_fired(&fault, Condition::Failover, p.failovers(3));
             }
             (Self::StepDown, _) => {

@@ -345,7 +345,7 @@ impl<'a> Planner<'a> {
 
     /// Tries to make the node of a role lead. Most harm to a replica shows only then.
     pub(super) fn lead(&mut self, role: Role) {
-        if self.cluster.can_move_leader {
+        if self.cluster.can_move_leader && self.cluster.plain(FaultFamily::Pause).is_some() {
             self.push(Step::Lead { role, within: Some(self.failovers(2)) });
         }
     }
@@ -479,6 +479,16 @@ impl<'a> Planner<'a> {
     pub(super) fn away(&self) -> usize {
         let away = self.active.iter().filter(|planned| !planned.fault.lingers());
         away.map(|planned| planned.target.size(self.cluster.replicas)).sum()
+    }
+
+    /// Returns whether the store tolerates a fault beside the active ones. The executor would skip it otherwise.
+    pub(super) fn is_tolerated(&self, fault: &UsableFault, target: TargetRule) -> bool {
+        let replicas = self.cluster.replicas;
+        let moves = self.active.iter().map(|planned| (planned.fault, planned.target));
+        let crashes =
+            moves.chain([(fault, target)]).filter(|(fault, _)| fault.effect.restarts_store());
+        let crashed: usize = crashes.map(|(_, target)| target.size(replicas).max(1)).sum();
+        crashed.min(replicas) <= self.cluster.crashes_max
     }
 
     pub(super) fn has_majority(&self) -> bool {

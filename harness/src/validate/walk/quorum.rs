@@ -65,7 +65,7 @@ pub(super) fn comeback(p: &mut Planner<'_>) {
 /// A majority goes down at once, and mostly has to carry on from what it comes back with. Data that
 /// only a minority loses would be replaced by the others.
 pub(super) fn outage(p: &mut Planner<'_>) {
-    let may_pause = p.sometimes();
+    let may_pause = p.sometimes() || !p.cluster.tolerates_outage();
     let is_outage = |fault: &UsableFault, target| {
         (matches!(fault.family, Crash | PowerLoss) || may_pause && fault.family.is_disruptive())
             && matches!(target, TargetRule::Followers | TargetRule::Majority | TargetRule::All)
@@ -94,13 +94,13 @@ pub(super) fn outage(p: &mut Planner<'_>) {
 /// ```
 pub(super) fn relay(p: &mut Planner<'_>) {
     let is_possible = p.cluster.can_move_leader && p.cluster.replicas > 2;
-    let Some(kill) = p.plain(Crash).filter(|_| is_possible) else { return };
+    let Some(absence) = p.plain(p.cluster.absence()).filter(|_| is_possible) else { return };
     // With all spares down, every write needs the victim. With one, the victim can miss some too.
     let is_bare_quorum = p.cluster.replicas < 5 || p.coin();
     p.aim_at(TargetRule::FOLLOWER);
     let laggards =
         if is_bare_quorum { TargetRule::Role(Role::Spares) } else { TargetRule::FOLLOWER };
-    let lag = p.prepare(|p| p.inject(kill, laggards));
+    let lag = p.prepare(|p| p.inject(absence, laggards));
     if !is_bare_quorum {
         p.aim_at(TargetRule::FOLLOWER);
     }
@@ -110,7 +110,12 @@ pub(super) fn relay(p: &mut Planner<'_>) {
             trouble_victim(p, is_bare_quorum, |fault| fault.leaves_machine_up() || fault.is_event);
         }
         p.heal_all_but(&lag);
-        p.await_ready(Role::Victim);
+        if p.cluster.tolerates_outage() {
+            p.await_ready(Role::Victim);
+        } else {
+            // It may need the laggards in order to rejoin.
+            p.wait([Condition::Ready(Role::Victim)], p.failovers(2));
+        }
         if p.coin() {
             p.write(Load::Normal, 1, 50);
         }
@@ -136,7 +141,7 @@ pub(super) fn relay(p: &mut Planner<'_>) {
             p.optionally(|p| p.inject(power_loss, TargetRule::FOLLOWER));
         }
     }
-    let partners = p.inject(kill, TargetRule::Role(Role::Partners));
+    let partners = p.inject(absence, TargetRule::Role(Role::Partners));
     p.set_load(Load::Normal);
     p.heal_all_but(&partners);
     p.await_ready(Role::Spares);

@@ -49,7 +49,7 @@ pub(super) struct Demands {
     converges: bool,
     /// Whether the run may restart the store. One without faults has no consent to that.
     may_repair: bool,
-    forecast: WaiverForecast,
+    pub(super) forecast: WaiverForecast,
 }
 
 impl Demands {
@@ -152,17 +152,11 @@ impl<'a> Checker<'a> {
         Ok(attempt.has_served || self.nodes_up().is_empty())
     }
 
-    /// Reads everything back if one of some faults may end the promise of durability, so that it excuses no
+    /// Reads everything back before a fault that may end the promise of durability, so that it excuses no
     /// earlier loss. The load then goes on.
-    pub(super) async fn read_back_before(
-        &mut self,
-        effects: &[Disturbance],
-        occasion: ReadBackOccasion,
-    ) {
-        let Executor { load, demands, .. } = self.executor;
-        let may_begin_probe =
-            effects.iter().any(|&effect| demands.forecast.may_end_durability(effect));
-        if self.is_probing || !may_begin_probe || !self.stop_load().await {
+    pub(super) async fn read_back_before_probe(&mut self, occasion: ReadBackOccasion) {
+        let load = &self.executor.load;
+        if self.is_probing || !self.stop_load().await {
             return;
         }
         self.attempt(Proof::ReadBack(occasion), None).await;
@@ -209,12 +203,15 @@ impl<'a> Checker<'a> {
                 nodes.sort();
                 nodes.dedup();
             }
+            if repair == Repair::Restart {
+                nodes = repair::restartable(nodes, &self.nodes_up(), run);
+            }
             if nodes.is_empty() || !demands.may_repair || attempt.after == Some(repair) {
                 continue;
             }
             let effect = Processes::Stopped.into();
-            if !matches!(proof, Proof::ReadBack(_)) {
-                self.read_back_before(&[effect], ReadBackOccasion::BeforeRepair).await;
+            if !matches!(proof, Proof::ReadBack(_)) && demands.forecast.may_end_durability(effect) {
+                self.read_back_before_probe(ReadBackOccasion::BeforeRepair).await;
             }
             repair::perform(repair, nodes, run, &self.events, &self.stop).await?;
             self.note_strike(effect);

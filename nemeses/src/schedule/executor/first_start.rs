@@ -114,7 +114,7 @@ async fn start_under(driver: &mut Driver<'_>, seed: u64) -> Result<FirstStart> {
     let mut roles = Roles::default();
     roles.set(Role::FirstStart, vec![node.clone()]);
     let view = ClusterView { available: nodes.clone(), nodes, roles, ..ClusterView::default() };
-    let choice = &choose(driver, &view, rng)?;
+    let choice = &choose(driver, &view, rng, true).await?;
 
     mark_first_start(run, &node, true).await?;
     let (event, name) = driver.announce(choice).await;

@@ -228,6 +228,8 @@ pub(super) struct Task<'a> {
     pub(super) place: Place,
     /// Whether the experiment ends if the fault is not injected.
     pub(super) is_required: bool,
+    /// Whether the user has asked for it, even if it is more than the store tolerates.
+    pub(super) may_probe: bool,
 }
 
 impl Task<'_> {
@@ -235,11 +237,11 @@ impl Task<'_> {
     pub(super) async fn perform(self, mut link: Link) -> Result<()> {
         let orders = link.orders.wait_for(|orders| orders.begin.is_some() || orders.end).await;
         let Some(view) = orders.ok().and_then(|orders| orders.begin.clone()) else { return Ok(()) };
-        let Self { fault, run, lock, mut rng, events, stop, place, is_required } = self;
+        let Self { fault, run, lock, mut rng, events, stop, place, is_required, may_probe } = self;
         let mut fault = fault.lock().await;
         let mut driver = Driver::new(&mut fault, run, lock, events, stop);
         driver.place = Some(place);
-        let choice = match choose(&mut driver, &view, &mut rng) {
+        let choice = match choose(&mut driver, &view, &mut rng, may_probe).await {
             Ok(choice) => choice,
             Err(error) => {
                 link.conclude(Effect::Skipped, &error.to_string());
@@ -268,16 +270,19 @@ impl Task<'_> {
 }
 
 /// Chooses the nodes of an injection, and locks them.
-pub(super) fn choose(
+pub(super) async fn choose(
     driver: &mut Driver<'_>,
     view: &ClusterView,
     rng: &mut ChaCha8Rng,
+    may_probe: bool,
 ) -> Result<Choice> {
     let choice = driver.fault.nemesis.choose(view, rng)?;
+    driver.losses = super::losses::admit(driver, &choice, may_probe).await?;
     if !driver.run.locks.try_nest(driver.index, driver.fault.footprint(), &choice.nodes) {
         let nodes = choice.nodes.join(" ");
         return Err(FaultError::NoTarget(format!("it conflicts with an active fault on {nodes}")));
     }
+    driver.run.locks.note_effects(driver.index, driver.disturbances(&choice));
     Ok(choice)
 }
 

@@ -10,6 +10,7 @@ mod checkpoint;
 mod checks;
 mod first_start;
 mod injection;
+mod losses;
 mod pool;
 mod progress;
 mod reaction;
@@ -26,7 +27,8 @@ use deposed_core::scenario::{
     Experiment, ExperimentEvent, ExperimentPart, Load, Place, ReadBackOccasion, Scenario, Step,
 };
 use deposed_core::{
-    Effect, EventSender, FaultSpec, LoadControl, Node, Prolongation, Stop, System, WaiverForecast,
+    Effect, EventSender, FaultSpec, LoadControl, Node, Prolongation, Stop, System, Target,
+    WaiverForecast,
 };
 use futures_util::future::{join, join_all};
 use rand::SeedableRng;
@@ -222,10 +224,25 @@ impl<'a> Course<'a> {
     /// Reads everything back if one of some steps may begin a probe.
     async fn read_back_before(&mut self, experiment: &Experiment, positions: Range<usize>) {
         let steps = experiment.steps().take(positions.end).skip(positions.start);
-        let effects = Vec::from_iter(
-            steps.filter_map(Step::fault).map(|spec| self.executor.pool.effect(spec)),
-        );
-        self.checker.read_back_before(&effects, ReadBackOccasion::BeforeExperiment).await;
+        let may_end_durability = |spec| {
+            let effect = self.executor.pool.effect(spec);
+            self.executor.demands.forecast.may_end_durability(effect)
+                || self.may_probe(experiment, spec)
+        };
+        if Vec::from_iter(steps.filter_map(Step::fault)).into_iter().any(may_end_durability) {
+            self.checker.read_back_before_probe(ReadBackOccasion::BeforeExperiment).await;
+        }
+    }
+
+    /// Returns whether a fault may go beyond what the store tolerates. The user asks for that by writing a scenario,
+    /// or by listing a fault that is too much by itself.
+    fn may_probe(&self, experiment: &Experiment, spec: &FaultSpec) -> bool {
+        let Executor { pool, demands, is_drawn, .. } = self.executor;
+        let exceeds = |target| demands.forecast.exceeds_tolerance(target, pool.effect(spec));
+        if *is_drawn {
+            return exceeds(spec.target.as_ref());
+        }
+        !experiment.is_optional && exceeds(Some(&Target::All))
     }
 
     async fn play(&mut self, index: usize, experiment: &'a Experiment) -> Result<()> {
@@ -316,6 +333,7 @@ impl<'a> Course<'a> {
                 stop: self.stop.clone(),
                 place: Place { experiment: index, part: planned.part, position: planned.position },
                 is_required: planned.is_required,
+                may_probe: self.may_probe(experiment, &planned.spec),
             };
             tasks.push(task.perform(link));
         }

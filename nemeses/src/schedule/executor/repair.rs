@@ -6,14 +6,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::clock::service_timekeeper;
 use deposed_agent::{Observation, Process};
-use deposed_core::Steps;
 use deposed_core::scenario::Repair;
 use deposed_core::{Choice, Command, Effect, EventSender, Evidence, Service, Stop, run_step};
+use deposed_core::{ServiceAction, Steps};
 use deposed_history::FaultAction;
 use deposed_history::disturbance::Processes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::losses::tolerates_crash_of;
 use crate::Result;
 use crate::evidence::observed;
 use crate::kind::{FaultArgs, NemesisKind};
@@ -26,8 +27,38 @@ const LOCK: u32 = 0;
 /// The time after which a service that is stuck gets SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Repairs some nodes, and waits until they are ready.
+/// Returns those of some nodes that a repair may restart while only the nodes `up` are known to have their data.
+pub(super) fn restartable(mut nodes: Vec<String>, up: &[String], run: &Coordinator) -> Vec<String> {
+    let mut down = run.cx.node_names();
+    down.retain(|node| !up.contains(node));
+    // The stop of a store that is stuck may end in SIGKILL.
+    let may_kill = !run.cx.system.info().declined_faults.contains_key("kill");
+    nodes.retain(|node| may_kill && tolerates_crash_of(run, down.iter().chain([node])));
+    nodes
+}
+
+/// Repairs some nodes, and waits until they are ready. A store that does not tolerate an outage is restarted one node
+/// at a time, for as long as those rejoin.
 pub(super) async fn perform(
+    repair: Repair,
+    nodes: Vec<String>,
+    run: &Coordinator,
+    events: &EventSender,
+    stop: &Stop,
+) -> Result<()> {
+    if repair != Repair::Restart || run.shared.guarantees.tolerates_crashes.is_all() {
+        return perform_at_once(repair, nodes, run, events, stop).await;
+    }
+    for node in nodes {
+        perform_at_once(repair, vec![node.clone()], run, events, stop).await?;
+        if run.locks.is_given_up(&node) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+async fn perform_at_once(
     repair: Repair,
     nodes: Vec<String>,
     run: &Coordinator,
@@ -107,7 +138,11 @@ impl NodeFault for Restart {
 
     async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {
         for target in node.services.iter().rev().filter(|_| self.stops) {
-            target.service.terminate(&*node.remote, GRACE).await?;
+            if node.cx.system.info().declined_faults.contains_key("stop") {
+                target.service.control(&*node.remote, ServiceAction::Kill).await?;
+            } else {
+                target.service.terminate(&*node.remote, GRACE).await?;
+            }
         }
         Ok(())
     }

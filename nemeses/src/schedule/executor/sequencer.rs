@@ -519,6 +519,11 @@ impl<'a> Sequencer<'a> {
                 Stage::Pending | Stage::Active => return None,
             }
         }
+        // A replica that needs its peers for its data is of no help before it has rejoined.
+        if !absent.is_empty() && !self.run.shared.guarantees.tolerates_crashes.is_all() {
+            let nodes = self.run.cx.node_names().into_iter();
+            absent.extend(nodes.filter(|node| self.run.locks.is_restarting(node)));
+        }
         (2 * absent.len() < self.run.cx.node_names().len()).then_some(absent)
     }
 
