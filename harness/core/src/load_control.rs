@@ -50,7 +50,7 @@ pub enum ServiceProbe {
 pub struct ProbeReport {
     /// The duties that the store did not meet, or not within the recovery time.
     pub shortfalls: Vec<Shortfall>,
-    /// The duties that no request put to the test.
+    /// The duties that no request put to the test, or that were not met and may not be owed.
     pub unasked: Vec<crate::scenario::Duty>,
     /// Whether the store gave any answer that shows what the probe is for.
     pub has_evidence: bool,

@@ -101,7 +101,7 @@ fn defect_of_duty(name: &str) -> (Defect, &'static str, Guarantee) {
     match name {
         "run" => (Defect::Exits, "set", NoCrash),
         "ready" => (Defect::StaysUnready, "set", Recovery),
-        "read" => (Defect::RefusesReads, "register", Recovery),
+        "read" => (Defect::RefusesReads, "set", Recovery),
         "write" => (Defect::RefusesWrites, "set", Recovery),
         "perform" => (Defect::RefusesCas, "register", Recovery),
         "write-steadily" => (Defect::RefusesSomeWrites, "set", Recovery),
@@ -109,8 +109,7 @@ fn defect_of_duty(name: &str) -> (Defect, &'static str, Guarantee) {
         "grant" => (Defect::KeepsLocks, "lock", Recovery),
         "give-position" => (Defect::HidesPosition, "set", Recovery),
         "catch-up" => (Defect::StaysBehind, "set", Progress),
-        // It is owed once each node has served some reads, and a set is read too seldom for that.
-        "agree" => (Defect::Diverges, "counter", Convergence),
+        "agree" => (Defect::Diverges, "set", Convergence),
         "read-back" => (Defect::RefusesFirstKey, "list-append", Recovery),
         other => panic!("the duty `{other}` needs a defect"),
     }

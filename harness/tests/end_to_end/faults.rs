@@ -152,7 +152,8 @@ fn a_store_in_memory_loses_its_data_only_in_a_probe() {
     };
     let kill = |nodes| format!(r#"{{ inject = "kill:{nodes}" }}, {{ heal = "kill:{nodes}" }},"#);
     // Each kill has to wait until the node before it has rejoined.
-    run("", &["n1", "n2", "n3"].map(kill).concat()).exits(0).lacks(&["Not judged"]);
+    let rolling = run("", &["n1", "n2", "n3"].map(kill).concat()).exits(0);
+    assert!(!rolling.text.contains("Not judged"), "{}", rolling.text);
     run("", &kill("all")).exits(0).prints(&["Not judged", "tolerates_crashes"]);
     run(" --guarantee tolerates_crashes=all", &kill("all")).exits(1).prints(&["lost"]);
 }

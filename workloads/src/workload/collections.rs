@@ -31,6 +31,8 @@ const BACKLOG: WorkloadOption = WorkloadOption {
 
 /// Beyond this size a set is read proportionally less often, so that the history grows linearly.
 const SMALL_SET: usize = 200;
+/// Up to this size it is read at least as often as it grows, which shows before any fault which nodes serve reads.
+const NEW_SET: usize = 50;
 
 pub(super) const SET: Definition = Definition {
     name: "set",
@@ -104,8 +106,10 @@ fn set(options: &WorkloadOptions) -> Generators {
     let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
     let add = move || Invocation::new("set-add", (elements.next() + 1).into()).recorded_as("add");
     let main = from_fn(move |_, rng| {
-        let size = known_size.load(Ordering::Relaxed).max(SMALL_SET);
-        Some(if rng.random_range(..100 * size) < reads * SMALL_SET { read() } else { add() })
+        let size = known_size.load(Ordering::Relaxed);
+        let percent = if size < NEW_SET && reads > 0 { reads.max(50) } else { reads };
+        let is_read = rng.random_range(..100 * size.max(SMALL_SET)) < percent * SMALL_SET;
+        Some(if is_read { read() } else { add() })
     })
     .inspect(move |event| _ = size.fetch_add(added(event).into(), Ordering::Relaxed));
     with_read_back(options, main, ReadBack::new(track_elements, move |_| read()))

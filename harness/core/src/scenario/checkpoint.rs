@@ -249,7 +249,7 @@ pub struct Attempt {
     pub ended_ns: u64,
     /// The duties that were not met in time.
     pub shortfalls: Vec<Shortfall>,
-    /// The duties that no request put to the test.
+    /// The duties that no request put to the test, or that were not met and may not be owed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<Duty>,
     /// Whether the store answered clients, which it cannot once they have stopped. For a read-back, whether that

@@ -1,8 +1,9 @@
 //! The service that the store gave while no fault was active, and so has to give again.
 //!
 //! No description says which roles serve clients, and after a failover the roles have moved. So there are
-//! two cases. If all nodes took turns at an access and hardly refused it, each must serve it again. Otherwise
-//! some are standbys or serve only their own shards, and any node will do.
+//! three cases. If all nodes took turns at an access and hardly refused it, each must serve it again. If one refused it
+//! before any fault, some are standbys or serve only their own shards, and any node will do. Otherwise too little was
+//! seen to tell. Each node is then asked, and one that refuses neither convicts the store nor lets it pass.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -49,6 +50,8 @@ struct Tally {
     /// Whether they were served as a rule at the start of the run. A store that breaks without a fault must not
     /// lower the demands on itself.
     was_served_at_first: bool,
+    /// Whether they were refused before any fault. A later refusal may be what a fault has left behind.
+    was_refused_at_first: bool,
 }
 
 impl Tally {
@@ -61,6 +64,9 @@ impl Tally {
         self.was_served_at_first |= is_before_faults
             && self.served >= BASELINE_WRITES_MIN as u64
             && self.is_mostly_served();
+        if is_before_faults {
+            self.was_refused_at_first = !self.is_mostly_served();
+        }
     }
 
     const fn is_mostly_served(&self) -> bool {
@@ -69,16 +75,21 @@ impl Tally {
     }
 }
 
+/// A tally for each node, and under `None` that of all.
+type TallyByNode = BTreeMap<Option<Arc<str>>, Tally>;
+
 /// The observations of a run so far.
 #[derive(Default)]
 pub(super) struct Experience {
     nodes: BTreeSet<Arc<str>>,
     is_disturbed: bool,
-    was_disturbed: bool,
+    pub(super) was_disturbed: bool,
     by_node: BTreeMap<(Access, Arc<str>), Tally>,
     by_workload: BTreeMap<(Access, WorkloadName), Tally>,
-    /// Reads are left out, since the probe makes its own.
-    by_function: BTreeMap<(WorkloadName, String), Tally>,
+    /// Reads are left out, since the probe makes its own. The standbys must not hide what a primary serves.
+    by_function: BTreeMap<(WorkloadName, String), TallyByNode>,
+    /// The nodes that each workload has asked for a write, at any time.
+    pub(super) asked_to_write: BTreeSet<(WorkloadName, Arc<str>)>,
     /// The node that served last in the present calm time.
     last_server: BTreeMap<Access, Arc<str>>,
     /// The workloads that have had a write acknowledged, at any time, each with the keys of those writes.
@@ -104,6 +115,14 @@ impl Experience {
         self.was_disturbed |= is_disturbed;
     }
 
+    /// Notes a request that has waited long when the first fault strikes. A standby may never answer instead of refusing.
+    pub(super) fn note_unanswered(&mut self, seat: &Seat, request: &Invocation) {
+        if let Some(access) = Access::of(request) {
+            let tally = self.by_node.entry((access, Arc::clone(&seat.node))).or_default();
+            tally.was_refused_at_first |= tally.served == 0;
+        }
+    }
+
     pub(super) fn observe(&mut self, call: &Call<'_>) {
         let Seat { node, workload, .. } = call.seat;
         let answer = Answer::of_completion(call.completion);
@@ -112,7 +131,13 @@ impl Experience {
         let access = Access::of(call.request);
         if is_typical && access != Some(Access::Read) {
             let function = (workload.clone(), call.request.f.to_string());
-            self.by_function.entry(function).or_default().count(is_served, !self.was_disturbed);
+            let tallies = self.by_function.entry(function).or_default();
+            for server in [None, Some(Arc::clone(node))] {
+                tallies.entry(server).or_default().count(is_served, !self.was_disturbed);
+            }
+        }
+        if access == Some(Access::Write) {
+            self.asked_to_write.insert((workload.clone(), Arc::clone(node)));
         }
         for (source, value) in call.deliveries() {
             let sources = self.consumers.entry(workload.clone()).or_default();
@@ -151,23 +176,39 @@ impl Experience {
 
     /// Returns the functions that were served as a rule, each with its workload.
     pub(super) fn served_functions(&self) -> impl Iterator<Item = &(WorkloadName, String)> {
-        let served = self
-            .by_function
-            .iter()
-            .filter(|(_, tally)| tally.served >= SERVED_PER_FAILURE && tally.is_mostly_served());
+        let is_rule =
+            |tally: &Tally| tally.served >= SERVED_PER_FAILURE && tally.is_mostly_served();
+        let served =
+            self.by_function.iter().filter(move |(_, tallies)| tallies.values().any(is_rule));
         served.map(|(function, _)| function)
+    }
+
+    /// Returns the functions that were refused before any fault.
+    pub(super) fn refused_functions(&self) -> impl Iterator<Item = &(WorkloadName, String)> {
+        let refused =
+            self.by_function.iter().filter(|(_, tallies)| tallies[&None].was_refused_at_first);
+        refused.map(|(function, _)| function)
     }
 
     /// Returns whether each of several nodes has to serve an access of a workload.
     pub(super) fn do_all_nodes_serve(&self, access: Access, workload: &WorkloadName) -> bool {
+        // One workload may be the only one that needs the leader.
+        let Some(all) = self.by_workload.get(&(access, workload.clone())) else { return false };
         let is_peer = |node: &Arc<str>| {
             let tally = self.by_node.get(&(access, Arc::clone(node)));
             tally.is_some_and(|tally| tally.turns >= TURNS_MIN && tally.is_mostly_served())
         };
-        // One workload may be the only one that needs the leader.
-        let tally = self.by_workload.get(&(access, workload.clone()));
-        self.nodes.iter().all(is_peer)
-            && tally.is_some_and(|tally| tally.nodes.len() > 1 && tally.is_mostly_served())
+        self.nodes.iter().all(is_peer) && all.nodes.len() > 1 && all.is_mostly_served()
+    }
+
+    /// Returns whether too little was seen to tell if each node has to serve an access of a workload.
+    pub(super) fn may_all_nodes_serve(&self, access: Access, workload: &WorkloadName) -> bool {
+        let of_nodes = self.by_node.iter().filter(|((own, _), _)| *own == access);
+        let of_workload = self.by_workload.get(&(access, workload.clone()));
+        let mut tallies = of_nodes.map(|(_, tally)| tally).chain(of_workload);
+        self.nodes.len() > 1
+            && !tallies.any(|tally| tally.was_refused_at_first)
+            && !self.do_all_nodes_serve(access, workload)
     }
 
     /// Returns whether these workloads had many writes, and none has ever failed without a fault.

@@ -219,6 +219,13 @@ impl Prober {
 
     /// Takes note of the executor's latest order. Returns the report once its probe is over.
     pub(super) fn follow(&mut self, order: &LoadOrder, now: u64) -> Option<ProbeReport> {
+        if order.is_disturbed && !self.experience.was_disturbed {
+            for (seat, request, invoked_at) in pending_of_workload(&self.in_flight, &self.seats) {
+                if now.saturating_sub(invoked_at) >= REFUSAL_MAX_NS {
+                    self.experience.note_unanswered(seat, request);
+                }
+            }
+        }
         self.experience.set_disturbed(order.is_disturbed);
         self.grants.set_disturbed(order.is_disturbed, now);
         if order.number != self.order {
@@ -307,7 +314,12 @@ impl Prober {
             Probe::Service { reads, writes, locks, .. } => {
                 let has_evidence =
                     (reads.has_evidence() || writes.has_evidence()) && !writes.has_given_up();
-                let unasked = writes.unasked().chain(&locks.unasked).cloned().collect();
+                let unasked = writes
+                    .unasked()
+                    .chain(&locks.unasked)
+                    .cloned()
+                    .chain(reads.undecided())
+                    .collect();
                 let mut shortfalls = writes.shortfalls(self.recovery_ns);
                 shortfalls.extend(reads.shortfalls(self.recovery_ns));
                 shortfalls.extend(locks.conclude(&mut self.grants, self.recovery_ns));

@@ -9,7 +9,7 @@ use deposed_core::{Answer, Context, Invocation, Thread};
 use deposed_history::Server;
 
 use super::experience::{Access, Experience};
-use super::streak::Streak;
+use super::streak::{FAILURES_MIN, Streak};
 use super::{Call, RETRY_NS, Seat, WorkloadName};
 
 /// Some reads, each of which is made through every node until it is done.
@@ -21,6 +21,8 @@ pub(super) struct ReadProbe {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Aim {
     AnyNodeServes,
+    /// Any node serves, and each of the others does too or refuses several times.
+    EachNodeIsAsked,
     EachNodeServes,
     AllNodesAgree,
 }
@@ -52,6 +54,9 @@ impl ReadProbe {
     /// Creates the probe for the keys from before the strike, in the workloads of some seats.
     pub(super) fn of_old_keys(experience: &Experience, seats: &[&Seat]) -> Self {
         Self::new(&experience.old_reads, seats, |workload| {
+            if experience.may_all_nodes_serve(Access::Read, workload) {
+                return Some(Aim::EachNodeIsAsked);
+            }
             let do_all_serve = experience.do_all_nodes_serve(Access::Read, workload);
             Some(if do_all_serve { Aim::EachNodeServes } else { Aim::AnyNodeServes })
         })
@@ -182,6 +187,13 @@ impl ReadProbe {
         shortfalls
     }
 
+    /// Returns the duties of the nodes that did not serve, and may or may not be standbys.
+    pub(super) fn undecided(&self) -> BTreeSet<Duty> {
+        let reads = self.reads.iter().filter(|read| read.aim == Aim::EachNodeIsAsked);
+        let refusals = reads.flat_map(|read| &read.through).filter(|(_, asking)| !asking.is_served);
+        refusals.map(|(node, _)| Duty::Read { node: Some(node.to_string()) }).collect()
+    }
+
     pub(super) fn has_diverged(&self, convergence_ns: u64) -> bool {
         self.divergence(convergence_ns).is_some()
     }
@@ -212,6 +224,11 @@ impl Read {
     fn is_done(&self) -> bool {
         match self.aim {
             Aim::AnyNodeServes => self.is_served_anywhere(),
+            Aim::EachNodeIsAsked => {
+                let is_settled =
+                    |asking: &Asking| asking.is_served || asking.failures.attempts >= FAILURES_MIN;
+                self.is_served_anywhere() && self.through.values().all(is_settled)
+            }
             Aim::EachNodeServes | Aim::AllNodesAgree => {
                 self.through.values().all(|asking| asking.is_served)
             }

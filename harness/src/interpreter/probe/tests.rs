@@ -264,6 +264,38 @@ fn a_probe_goes_on_after_its_usual_time_and_is_no_evidence_if_it_is_cut_short() 
 }
 
 #[test]
+fn a_refusal_is_undecided_if_too_little_was_seen_before_the_first_fault() {
+    let n2 = Some("n2".to_owned());
+    for (function, node, duty) in [
+        ("read", Some(2), Duty::Read { node: n2.clone() }),
+        ("write", Some(2), Duty::Write { node: n2, workload: None }),
+        ("poll", None, Duty::Perform { function: "poll".into(), workload: None }),
+    ] {
+        let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
+        clients.order.is_disturbed = true;
+        clients.meet_fault(healthy);
+        assert_eq!(clients.probe(SERVICE, healthy).unasked, []);
+        let broken = refusing(|own, op| *op.f == *function && node.is_none_or(|node| node == own));
+        // The calm time after a fault does not make a standby of the node that it has broken.
+        for _ in 0..2 {
+            let report = clients.probe(SERVICE, &broken);
+            assert_eq!((report.unasked, report.shortfalls), (vec![duty.clone()], Vec::new()));
+            clients.order.is_disturbed = false;
+            clients.meet_fault(&broken);
+        }
+    }
+}
+
+#[test]
+fn a_new_primary_owes_each_kind_of_operation_that_the_old_one_served() {
+    let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
+    clients.meet_fault(refusing(|node, _| node != 1));
+    assert_eq!(clients.probe(SERVICE, refusing(|node, _| node != 2)).unasked, []);
+    let report = clients.probe(SERVICE, refusing(|node, op| node != 2 || &*op.f == "poll"));
+    assert_eq!(report.shortfalls[0].duty.to_string(), "every poll failed");
+}
+
+#[test]
 fn a_primary_and_its_standbys_may_trade_places() {
     assert_eq!(failures(|node, _| node != 1, |node, _| node != 2), [""; 0]);
     assert_eq!(failures(|node, _| node != 1, |_, _| true).len(), 2);

@@ -34,6 +34,8 @@ pub(super) struct WriteProbe {
     through_all_nodes: BTreeSet<WorkloadName>,
     /// The sources of each workload that have yet to deliver a value above this one.
     undelivered: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
+    /// Whether each function that was invoked has failed every time, without having done so before the faults.
+    newly_failing: BTreeMap<Duty, bool>,
     /// The start of the latest write that was acknowledged.
     acknowledged_from: u64,
     has_answer: bool,
@@ -53,19 +55,19 @@ impl WriteProbe {
         let mut through_all_nodes = workloads.clone();
         through_all_nodes.retain(|workload| experience.do_all_nodes_serve(Access::Write, workload));
         let mut duties = vec![ANY_WRITE];
-        duties.extend(
-            seats
-                .iter()
-                .filter(|seat| through_all_nodes.contains(&seat.workload))
-                .map(|seat| of_node(seat)),
-        );
+        for seat in seats {
+            let may_be_owed = experience.may_all_nodes_serve(Access::Write, &seat.workload)
+                && experience.asked_to_write.contains(&(seat.workload.clone(), seat.node.clone()));
+            if may_be_owed || through_all_nodes.contains(&seat.workload) {
+                duties.push(of_node(seat));
+            }
+        }
         duties.extend(
             experience.are_writes_flawless(workloads.iter()).then_some(Duty::WriteSteadily),
         );
         for (workload, function) in experience.served_functions() {
             if workloads.contains(workload) {
-                let workload = workload.as_deref().map(String::from);
-                duties.push(Duty::Perform { function: function.clone(), workload });
+                duties.push(of_function(workload, function));
             }
         }
         for workload in
@@ -79,6 +81,10 @@ impl WriteProbe {
             writers: experience.writers.keys().cloned().collect(),
             through_all_nodes,
             undelivered: experience.consumers.clone(),
+            newly_failing: experience
+                .refused_functions()
+                .map(|(workload, function)| (of_function(workload, function), false))
+                .collect(),
             acknowledged_from: 0,
             has_answer: false,
         }
@@ -99,6 +105,10 @@ impl WriteProbe {
                 self.duties.entry(of_workload(call.seat)).or_default();
             }
         }
+        if Access::of(call.request) != Some(Access::Read) && !is_conflict(call.completion) {
+            let duty = of_function(&call.seat.workload, &call.request.f);
+            *self.newly_failing.entry(duty).or_insert(true) &= answer == Answer::Unserved;
+        }
         let undelivered = self.undelivered.entry(call.seat.workload.clone()).or_default();
         for (source, value) in call.deliveries() {
             undelivered.retain(|other, known| *other != source || value <= *known);
@@ -113,12 +123,15 @@ impl WriteProbe {
             .iter_mut()
             .filter(|(duty, progress)| !progress.is_met && concerns(duty, call.seat, call.request))
         {
+            // The node may be a standby.
+            if answer == Answer::Unserved && duty.node().is_some() && !is_owed_by_node {
+                continue;
+            }
             progress.was_asked = true;
             match answer {
                 _ if matches!(duty, Duty::Deliver { .. }) && !undelivered.is_empty() => {
                     progress.failures.add(call)
                 }
-                Answer::Unserved if duty.node().is_some() && !is_owed_by_node => {}
                 Answer::Unserved if duty.is_partial() && is_conflict(call.completion) => {}
                 Answer::Unserved => {
                     progress.is_failing = true;
@@ -145,6 +158,8 @@ impl WriteProbe {
         pending: impl Iterator<Item = (&'a Seat, &'a Invocation, u64)> + Clone,
     ) -> bool {
         let pending = pending.filter(|&(.., invoked_at)| invoked_at >= self.began_at);
+        // This gives the functions a chance that are not known to be owed.
+        let has_watched = now >= writes_from.saturating_add(STEADY_WRITES_NS);
         for (duty, progress) in self.duties.iter_mut().filter(|(_, progress)| !progress.is_met) {
             let since = writes_from.max(progress.failures.failed_at);
             let own = pending.clone().filter(|(seat, request, _)| concerns(duty, seat, request));
@@ -161,13 +176,16 @@ impl WriteProbe {
             progress.is_met =
                 is_steady || is_dropped && !(progress.is_failing && *duty == ANY_WRITE);
         }
-        self.duties.values().all(|progress| progress.is_met)
+        has_watched && self.duties.values().all(|progress| progress.is_met)
     }
 
-    /// Returns the duties for which the workload made no request. One that has never written owes no write.
+    /// Returns the duties for which the workload made no request, or whose failures prove nothing because too little
+    /// was seen before. One that has never written owes no write.
     pub(super) fn unasked(&self) -> impl Iterator<Item = &Duty> {
         let unasked = self.duties.iter().filter(|(_, progress)| !progress.was_asked);
-        unasked.map(|(duty, _)| duty).filter(|duty| **duty != ANY_WRITE || !self.writers.is_empty())
+        let failing = self.newly_failing.iter().filter(|(_, is_failing)| **is_failing);
+        let all = unasked.map(|(duty, _)| duty).chain(failing.map(|(duty, _)| duty));
+        all.filter(|duty| **duty != ANY_WRITE || !self.writers.is_empty())
     }
 
     pub(super) fn count_met(&self) -> usize {
@@ -217,6 +235,10 @@ impl WriteProbe {
 
 fn of_node(seat: &Seat) -> Duty {
     Duty::Write { node: Some(seat.node.to_string()), workload: None }
+}
+
+fn of_function(workload: &WorkloadName, function: &str) -> Duty {
+    Duty::Perform { function: function.into(), workload: workload.as_deref().map(String::from) }
 }
 
 fn of_workload(seat: &Seat) -> Duty {

@@ -60,7 +60,7 @@ pub(super) fn recovery(
         let is_whole = recovery_from(assessment, fault)?.unasked.is_empty();
         return require(
             is_whole,
-            "the checkpoint after it did not ask for all that the store had served before",
+            "the checkpoint after it did not show all that the store may have served before",
         );
     }
     let history = accesses.history;
