@@ -11,7 +11,7 @@ import socket
 import sys
 
 # The operations that change nothing, so that any error is a definite failure.
-READS = {"read", "read-text", "replica-txn", "watch", "set-read", "counter-read", "bank-read", "stream-read", "ready", "primaries"}
+READS = {"read", "read-text", "replica-txn", "watch", "set-read", "counter-read", "bank-read", "stream-read", "ready", "primaries", "warm-up"}
 
 
 class Fail(Exception):

@@ -21,6 +21,8 @@ pub use workload::{workload, workloads};
 
 /// The source of `deposed_client.py`: the part of a client in Python that is the same for every store.
 pub const PYTHON_CLIENT: &str = include_str!("../examples/deposed_client.py");
+/// The source of `Deposed.java`, which is the same for a client in Java.
+pub const JAVA_CLIENT: &str = include_str!("../examples/Deposed.java");
 
 /// The bundled system that stands in for a store when a command needs one and none is named.
 pub const REFERENCE_SYSTEM: &str = "etcd";

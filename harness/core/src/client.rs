@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_history::{Server, Value};
 
-use crate::Node;
+use crate::{Node, Thread};
 
 /// An operation for a client to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,6 +107,11 @@ pub trait Client: Send {
         None
     }
 
+    /// Whether it is a session of a program that outlives it, so that its successor starts at once.
+    fn is_session(&self) -> bool {
+        false
+    }
+
     /// Closes the connection. A client may also be dropped without being closed.
     async fn close(&mut self) {}
 }
@@ -120,4 +125,18 @@ pub trait ClientFactory: Send + Sync {
     /// If the node cannot be reached or refuses the client. [`ClientError::Protocol`] if the client
     /// itself is broken.
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError>;
+
+    /// Connects a client for one of the [isolated threads](crate::Generators::isolated_threads). It may wait until
+    /// the thread's last client has been dropped.
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    async fn connect_isolated(
+        &self,
+        node: &Node,
+        process: u32,
+        _thread: Thread,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        self.connect(node, process).await
+    }
 }

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use deposed_history::Op;
 use serde::{Deserialize, Serialize};
 
-use crate::{Client, ClientError, NodeClock, RecordsError};
+use crate::{Client, ClientError, NodeClock, RecordsError, Thread};
 
 /// The setting that, if it is `true`, leaves the retries and the failover of a client's driver on.
 pub const RETRIES_SETTING: &str = "retries";
@@ -45,6 +45,18 @@ pub trait Endpoint: Send + Sync {
     /// # Errors
     /// As for [`ClientFactory::connect`](crate::ClientFactory::connect).
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError>;
+
+    /// As [`ClientFactory::connect_isolated`](crate::ClientFactory::connect_isolated).
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    async fn connect_isolated(
+        &self,
+        process: u32,
+        _thread: Thread,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        self.connect(process).await
+    }
 
     /// The status probe behind `ready = { client = true }` and `primaries = { client = true }`.
     fn probe(&self) -> Option<&dyn Probe> {

@@ -16,17 +16,45 @@ use crate::compose::{self, Container, Image, Layout, Translated};
 use crate::plan::fetch_image;
 use crate::{Failure, exit};
 
-/// The files to write. In them, `mystore` stands for the name of the system.
-const TEMPLATE: [(&str, &str); 4] = [
-    ("system.toml", include_str!("../../template/system.toml")),
-    ("client.py", include_str!("../../template/client.py")),
-    ("deposed_client.py", deposed_workloads::PYTHON_CLIENT),
-    ("server.py", include_str!("../../template/server.py")),
-];
+/// The language of a client of the user's own.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Language {
+    Python,
+    Java,
+}
+
+impl Language {
+    /// Returns the names and contents of the client's files. The first is the one to adapt.
+    const fn files(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Python => &[
+                ("client.py", include_str!("../../template/client.py")),
+                ("deposed_client.py", deposed_workloads::PYTHON_CLIENT),
+            ],
+            Self::Java => &[
+                ("Client.java", include_str!("../../template/java/Client.java")),
+                ("Deposed.java", deposed_workloads::JAVA_CLIENT),
+                ("client.sh", include_str!("../../template/java/client.sh")),
+            ],
+        }
+    }
+
+    /// Replaces `client.py` in a description by the client in this language.
+    fn adapt(self, description: &str) -> String {
+        match self {
+            Self::Python => description.into(),
+            Self::Java => description
+                .replace(", once for each concurrent client.", ". One copy serves many sessions.")
+                .replace(r#"["python3", "client.py"]"#, r#"["sh", "client.sh"]"#)
+                .replace("that client.py", "that Client.java")
+                .replace("client.py,", "Client.java,"),
+        }
+    }
+}
 
 /// Create a system.toml to adapt to your store.
 ///
-/// With --protocol, it uses one of deposed's clients. Otherwise it comes with a client in Python and, unless
+/// With --protocol, it uses one of deposed's clients. Otherwise it comes with a client to adapt and, unless
 /// --image or --from names a store, a toy server.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -35,6 +63,9 @@ pub(super) struct Args {
     /// The protocol that the store speaks, so that it needs no client of its own
     #[arg(long, value_parser = PossibleValuesParser::new(PROTOCOLS.iter().map(|protocol| protocol.name)))]
     protocol: Option<String>,
+    /// The language of the client
+    #[arg(long, value_enum, default_value = "python", conflicts_with = "protocol")]
+    language: Language,
     /// Describe a store that runs from this container image, instead of the toy server
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
@@ -94,23 +125,25 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         ))?;
         return Ok(exit::VALID);
     }
+    let write = |file: &str, text: &str| std::fs::write(args.name.join(file), text).map_err(failed);
+    for (file, text) in args.language.files() {
+        write(file, text)?;
+    }
+    let (client, _) = args.language.files()[0];
     if let Some(description) = description {
-        for (file, text) in TEMPLATE.iter().filter(|(file, _)| file.ends_with("client.py")) {
-            std::fs::write(args.name.join(file), text).map_err(failed)?;
-        }
-        std::fs::write(args.name.join("system.toml"), description).map_err(failed)?;
+        write("system.toml", &args.language.adapt(&description))?;
         out(&format!(
-            "Created system.toml and client.py in {dir}. Check the store's arguments in the \
+            "Created system.toml and {client} in {dir}. Check the store's arguments in the \
              first, make the second speak its protocol, and then try:\n\n    \
              deposed doctor {dir}/system.toml\n"
         ))?;
         return Ok(exit::VALID);
     }
-    for (file, text) in TEMPLATE {
-        std::fs::write(args.name.join(file), text.replace("mystore", &name)).map_err(failed)?;
-    }
+    let description = include_str!("../../template/system.toml").replace("mystore", &name);
+    write("system.toml", &args.language.adapt(&description))?;
+    write("server.py", &include_str!("../../template/server.py").replace("mystore", &name))?;
     out(&format!(
-        "Created system.toml, client.py and server.py in {dir}. They run as they are:\n\n    \
+        "Created system.toml, {client} and server.py in {dir}. They run as they are:\n\n    \
          deposed doctor {dir}/system.toml\n    deposed run {dir}/system.toml --time 20s\n"
     ))?;
     Ok(exit::VALID)

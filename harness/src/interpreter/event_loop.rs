@@ -189,7 +189,7 @@ impl Interpreter {
             }
         });
         let slots: Vec<Slot> = slots.collect();
-        let Generators { main, timed_threads, final_phase, read_back } = spec.generators;
+        let Generators { main, timed_threads, final_phase, read_back, .. } = spec.generators;
         let times = Times {
             op_timeout: spec.op_timeout,
             recovery: spec.recovery_time,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_core::{Client, ClientError, ClientFactory, Node, System};
+use deposed_core::{Client, ClientError, ClientFactory, Node, System, Thread};
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,7 +18,36 @@ const START_LIMIT: Duration = RunSpec::START_LIMIT;
 const ATTEMPTS: u32 = 3;
 /// The time to start from which a client misses much of a fault.
 const SLOW_START: Duration = Duration::from_secs(3);
-const FASTER_START: &str = "build it beforehand, and have it answer `hello` before it connects";
+const FASTER_START: &str = "build it beforehand, and have one copy serve many sessions (see harness/docs/client-protocol.md)";
+
+/// A factory that knows which of a run's threads are [isolated](deposed_core::Generators::isolated_threads).
+pub(super) struct ThreadClients {
+    pub(super) factory: Arc<dyn ClientFactory>,
+    pub(super) concurrency: usize,
+    pub(super) isolated: Vec<Thread>,
+}
+
+impl ThreadClients {
+    /// Returns, for each of so many nodes, its first thread and the first that may share a program.
+    pub(super) fn first_threads(&self, nodes: usize) -> BTreeSet<Thread> {
+        let first_shared = |node| {
+            (node..self.concurrency).step_by(nodes).find(|thread| !self.isolated.contains(thread))
+        };
+        (0..nodes.min(self.concurrency)).chain((0..nodes).filter_map(first_shared)).collect()
+    }
+}
+
+#[async_trait::async_trait]
+impl ClientFactory for ThreadClients {
+    async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let thread = process as usize % self.concurrency;
+        if self.isolated.contains(&thread) {
+            self.factory.connect_isolated(node, process, thread).await
+        } else {
+            self.factory.connect(node, process).await
+        }
+    }
+}
 
 /// A factory that hands out the clients it has already started before it creates new ones.
 pub(super) struct StartedClients {
@@ -26,6 +55,7 @@ pub(super) struct StartedClients {
     by_process: Mutex<BTreeMap<u32, Box<dyn Client>>>,
     /// The longest time that a client took to start.
     pub(super) start_time: Duration,
+    are_sessions: bool,
 }
 
 impl StartedClients {
@@ -34,11 +64,13 @@ impl StartedClients {
     pub(super) async fn start(
         factory: Arc<dyn ClientFactory>,
         nodes: &[Node],
-        threads: usize,
+        threads: BTreeSet<Thread>,
     ) -> Result<Self, String> {
         let mut by_process = BTreeMap::new();
         let mut start_time = Duration::ZERO;
-        let assigned: Vec<(u32, &Node)> = (0..).zip(nodes.iter().cycle().take(threads)).collect();
+        let assigned = Vec::from_iter(
+            threads.iter().map(|&thread| (thread as u32, &nodes[thread % nodes.len()])),
+        );
         // One client per node at a time, so that start-up neither overloads the controller nor
         // repeats the same error for every thread.
         for round in assigned.chunks(nodes.len()) {
@@ -64,13 +96,14 @@ impl StartedClients {
                 return Err(errors.collect::<Vec<_>>().join("\n"));
             }
         }
-        Ok(Self { factory, by_process: Mutex::new(by_process), start_time })
+        let are_sessions = by_process.values().all(|client| client.is_session());
+        Ok(Self { factory, by_process: Mutex::new(by_process), start_time, are_sessions })
     }
 
-    /// Returns a warning if a client program took long to start.
+    /// Returns a warning if a client program took long to start, and is started often.
     pub(super) fn slow_start(&self, system: &dyn System, node: &Node) -> Option<String> {
         let is_program = !system.configuration(node).client.is_empty();
-        (is_program && self.start_time >= SLOW_START).then(|| {
+        (is_program && !self.are_sessions && self.start_time >= SLOW_START).then(|| {
             format!(
                 "a client took {:.0?} to start. One is started after each operation with an unknown \
                  outcome, so faults will meet little load: {FASTER_START}",

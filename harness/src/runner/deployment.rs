@@ -9,6 +9,7 @@ use deposed_agent::host::{DescribeHost, FindPackages, HostFacts};
 use deposed_core::plan::{Environment, Host};
 use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Node, Package, Remote, System, SystemError,
+    Thread,
 };
 use futures_util::future::join_all;
 
@@ -149,5 +150,14 @@ impl Deployment {
 impl ClientFactory for Deployment {
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
         self.system.clients().connect(node, process).await
+    }
+
+    async fn connect_isolated(
+        &self,
+        node: &Node,
+        process: u32,
+        thread: Thread,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        self.system.clients().connect_isolated(node, process, thread).await
     }
 }

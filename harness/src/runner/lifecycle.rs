@@ -12,8 +12,8 @@ use deposed_analysis::Ending;
 use deposed_checkers::{Anomaly, Verdict};
 use deposed_core::plan::Plan;
 use deposed_core::{
-    ClientFactory, Cluster, FaultContext, FaultError, MixedWorkload, RemoteError, SystemError,
-    WorkloadOptions,
+    ClientFactory, Cluster, FaultContext, FaultError, Generators, MixedWorkload, RemoteError,
+    SystemError, WorkloadOptions,
 };
 use deposed_history::{Header, LogEvent, Part};
 use deposed_nemeses::{Executor, FirstStart, OwnOutages, heal_all, heal_faults, release_nodes};
@@ -21,7 +21,7 @@ use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use super::clients::StartedClients;
+use super::clients::{StartedClients, ThreadClients};
 use super::deployment::{Deployment, all, connect, on_each};
 use super::follower::{FollowedNodes, Follower, Observed};
 use super::machines::Machines;
@@ -353,12 +353,22 @@ impl Runner<'_> {
         self.follower.start(prepared.executor.own_outages().exits()).await;
         let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
-        let factory = Arc::clone(&prepared.clients);
+        let concurrency = plan.load.concurrency;
+        let isolated = self.generators(0).isolated_threads;
+        let factory = Arc::new(ThreadClients {
+            factory: Arc::clone(&prepared.clients),
+            concurrency,
+            isolated,
+        });
         let nodes = self.deployment.client_nodes();
         // Where workloads take turns, the clients of each start with its turn.
         let takes_turns =
             plan.faults.scenario.as_ref().is_some_and(|scenario| scenario.selects_workloads());
-        let threads = if takes_turns { nodes.len() } else { plan.load.concurrency };
+        let threads = if takes_turns {
+            factory.first_threads(nodes.len())
+        } else {
+            (0..concurrency).collect()
+        };
         let clients = StartedClients::start(factory, &nodes, threads).await;
         let clients = clients.map_err(|reason| Ending::Client { reason })?;
         let slow_start = clients.slow_start(&*self.deployment.system, &nodes[0]);
@@ -431,23 +441,28 @@ impl Runner<'_> {
         until(self.interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
 
-    /// Runs clients and faults, the last checkpoint and the final reads.
-    async fn run_workload(
-        &mut self,
-        Prepared { executor, clients, start_time, groups }: Prepared,
-    ) -> Result<(), Ending> {
+    fn generators(&self, groups: usize) -> Generators {
         let Test { plan, workload, .. } = self.test;
-        let nodes = self.deployment.client_nodes();
-        let concurrency = plan.load.concurrency;
-        let generators = workload.generators(&WorkloadOptions {
-            concurrency,
-            nodes: nodes.len(),
+        workload.generators(&WorkloadOptions {
+            concurrency: plan.load.concurrency,
+            nodes: self.deployment.client_nodes().len(),
             limits: plan.limits,
             values: plan.workload.options.clone(),
             first_number: 0,
             supports: self.test.system.supports().clone(),
             groups,
-        });
+        })
+    }
+
+    /// Runs clients and faults, the last checkpoint and the final reads.
+    async fn run_workload(
+        &mut self,
+        Prepared { executor, clients, start_time, groups }: Prepared,
+    ) -> Result<(), Ending> {
+        let plan = &self.test.plan;
+        let nodes = self.deployment.client_nodes();
+        let concurrency = plan.load.concurrency;
+        let generators = self.generators(groups);
         let controls = self.deployment.cluster.remotes().iter().filter_map(|r| r.machine_control());
         let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
         // A wait for readiness that is cut short would blame the harness for a node that stays down.

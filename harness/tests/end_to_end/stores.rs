@@ -150,6 +150,39 @@ fn kafka_loses_records_only_if_the_leader_alone_acknowledges_them() {
 }
 
 #[test]
+#[ignore = "it needs Maven, and `.ci/soak` runs it"]
+fn the_java_driver_of_kafka_serves_thirty_sessions_at_the_default_timeouts() {
+    use deposed::workloads::{default_version, fetch_store, find_system};
+
+    let sandbox = Sandbox::new();
+    sandbox.run("new mine --language java").exits(0);
+    sandbox.write("mine/Client.java", include_str!("kafka_java/Client.java"));
+    let kafka = find_system("kafka").unwrap();
+    let build = fetch_store(&kafka, &default_version(&kafka).unwrap(), &mut |_| {}).unwrap();
+    std::os::unix::fs::symlink(build.dir.join("libs"), sandbox.dir.path().join("mine/libs"))
+        .unwrap();
+    let mut description: toml::Table = kafka.text.parse().unwrap();
+    description.retain(|key, _| !["primaries", "protections", "defaults"].contains(&key));
+    description.extend(toml::toml! {
+        supports = ["stream-send", "stream-poll", "stream-commit", "stream-read"]
+        [client]
+        run = ["sh", "client.sh"]
+        settings = { port = "{{ ports.client }}", retries = "true" }
+    });
+    sandbox.write("mine/system.toml", &description.to_string());
+    sandbox.run("run mine --workload stream --lab-nodes 3 --concurrency 30 --faults kill:one --time 60s").exits(0);
+
+    let history = sandbox.history_text();
+    let events =
+        history.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+    let served = Vec::from_iter(
+        events.filter(|event| event["type"] == "ok").filter_map(|event| event["process"].as_u64()),
+    );
+    assert!((0..30).all(|thread| served.iter().any(|process| process % 30 == thread)));
+    assert!(served.iter().any(|&process| process >= 30), "no session was replaced");
+}
+
+#[test]
 #[ignore = "it takes half an hour and needs micromamba, and `.ci/soak` runs it"]
 fn every_bundled_description_passes_its_doctor() {
     for system in deposed::workloads::bundled_systems() {

@@ -12,8 +12,8 @@ use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
     Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
     PrimaryClaim, ProbeError, ReadRecords, Records, RecordsError, Remote, Service, StoreBuild,
-    System, SystemError, SystemInfo, Upgradable, UpgradePlan, Upload, excerpt, preflight_services,
-    run_step,
+    System, SystemError, SystemInfo, Thread, Upgradable, UpgradePlan, Upload, excerpt,
+    preflight_services, run_step,
 };
 use deposed_history::Op;
 use tokio::time::timeout;
@@ -458,6 +458,16 @@ impl ClientFactory for DescribedSystem {
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
         let config = self.config(node).map_err(|error| ClientError::Definite(error.to_string()))?;
         config.endpoint.connect(process).await
+    }
+
+    async fn connect_isolated(
+        &self,
+        node: &Node,
+        process: u32,
+        thread: Thread,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        let config = self.config(node).map_err(|error| ClientError::Definite(error.to_string()))?;
+        config.endpoint.connect_isolated(process, thread).await
     }
 }
 

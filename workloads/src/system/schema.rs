@@ -222,6 +222,9 @@ pub(super) struct BuildsSection {
     /// determines the version.
     #[serde(default)]
     pub(super) maven: Vec<String>,
+    /// The major version of the JDK for a build from Maven, which is fetched from conda-forge. The default is the
+    /// `java` of the node.
+    pub(super) jdk: Option<u16>,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -89,7 +89,9 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let parts = vec![(keeping, kept.boxed()), (2 * pairs, former.boxed())];
     let main = reserve(parts, passed.boxed());
     let timed_threads = (0..keeping).collect();
-    Generators { timed_threads, ..Generators::new(main) }
+    // Keepers are never suspended. But one that was killed along with another session might lose its lock unawares.
+    let isolated_threads = (0..options.concurrency).collect();
+    Generators { timed_threads, isolated_threads, ..Generators::new(main) }
 }
 
 fn has_resource(options: &WorkloadOptions) -> bool {

@@ -1,8 +1,9 @@
 //! Tests of client programs: the protocol, its violations, and process trees.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_core::{Client, ClientError, ClientFactory, Invocation};
+use deposed_core::{Client, ClientError, ClientFactory, Endpoint, Invocation};
 use deposed_workloads::client::{ClientSource, ClientSpec, OnNodes};
 use serde_json::json;
 
@@ -53,20 +54,24 @@ impl Fixture {
         std::fs::read_to_string(self.dir.path().join(name)).unwrap()
     }
 
-    /// Waits until the program and its helper are in a process state. `Z` includes gone.
+    /// Waits until the program and its helper are in a process state.
     async fn wait_for_state(&self, state: char) {
-        let reached = |pid: &str| match std::fs::read_to_string(format!("/proc/{pid}/status")) {
-            Ok(status) => status.contains(&format!("State:\t{state}")),
-            Err(_) => state == 'Z',
-        };
-        for _ in 0..1000 {
-            if self.read("pids").split_whitespace().all(reached) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        for pid in self.read("pids").split_whitespace() {
+            wait_for_state(pid.parse().unwrap(), state).await;
         }
-        panic!("the processes never reached state {state}");
     }
+}
+
+/// Waits until a process is in a state. `Z` includes gone.
+async fn wait_for_state(pid: u32, state: char) {
+    for _ in 0..3000 {
+        match std::fs::read_to_string(format!("/proc/{pid}/status")) {
+            Ok(status) if status.contains(&format!("State:\t{state}")) => return,
+            Err(_) if state == 'Z' => return,
+            _ => tokio::time::sleep(Duration::from_millis(10)).await,
+        }
+    }
+    panic!("process {pid} never reached state {state}");
 }
 
 fn write(command: &str) -> Invocation {
@@ -192,4 +197,93 @@ async fn later_clients_of_a_program_that_forks_share_a_parent_and_end_one_by_one
     let exited = clients[2].invoke(&write("exit")).await.unwrap_err().to_string();
     assert!(exited.contains("unparsed") && exited.contains("last words"), "{exited}");
     assert!(matches!(clients[3].invoke(&write("who")).await, Err(ClientError::Definite(_))));
+}
+
+#[tokio::test]
+async fn a_program_is_warmed_up_before_its_first_operation_even_if_that_fails() {
+    let warm_up =
+        r#"read -r line; echo "$line" >first; id=0; reply fail error refused; while read"#;
+    let script =
+        CLIENT.replace(r#""write""#, r#""write","warm-up""#).replace("while read", warm_up);
+    for on_node in [false, true] {
+        let fixture = Fixture::new(&script);
+        let mut client = fixture.connect(on_node).await.unwrap();
+        assert!(fixture.read("first").contains("warm-up"));
+        client.invoke(&write("reply ok")).await.unwrap();
+    }
+}
+
+/// A program with sessions. The key of a write is the type of its reply, whose error is the program's pid.
+const SESSIONS_CLIENT: &str = r#"
+import json, os, sys, threading, time
+def serve(requests, replies):
+    send = lambda **message: print(json.dumps(message), file=replies, flush=True)
+    for request in map(json.loads, requests):
+        if "hello" in request:
+            send(hello=1, supports=["read", "write", "open-session"])
+        elif request["f"] == "open-session":
+            threading.Thread(target=serve, args=list(map(open, request["value"], "rw"))).start()
+            send(id=request["id"], type="ok")
+        elif request["value"][0] == "hang":
+            send(id=request["id"], type="info")
+            time.sleep(600)
+        elif request["value"][0] == "exit":
+            os._exit(1)
+        else:
+            send(id=request["id"], type=request["value"][0], error=str(os.getpid()))
+    replies.close()
+serve(sys.stdin, sys.stdout)
+"#;
+
+fn with_sessions() -> Arc<dyn Endpoint> {
+    let argv = vec!["python3".into(), "-c".into(), SESSIONS_CLIENT.into()];
+    let source = ClientSource::Program { argv, dir: None, on_node: Vec::new(), log: String::new() };
+    spec(source).endpoint().unwrap()
+}
+
+async fn pid_of(client: &mut Box<dyn Client>) -> u32 {
+    client.invoke(&write("fail")).await.unwrap_err().to_string().parse().unwrap()
+}
+
+#[tokio::test]
+async fn a_session_is_dropped_alone_unless_it_does_not_close() {
+    let endpoint = with_sessions();
+    let (first, second) = tokio::join!(endpoint.connect(0), endpoint.connect(1));
+    let (mut first, mut second) = (first.unwrap(), second.unwrap());
+    let pid = pid_of(&mut first).await;
+    first.invoke(&write("info")).await.unwrap_err();
+    let mut third = endpoint.connect(2).await.unwrap();
+    assert_eq!([pid_of(&mut second).await, pid_of(&mut third).await], [pid; 2]);
+
+    third.invoke(&write("hang")).await.unwrap_err();
+    wait_for_state(pid, 'Z').await;
+    let killed = second.invoke(&write("ok")).await.unwrap_err().to_string();
+    assert!(killed.starts_with("the program was killed"), "{killed}");
+
+    let mut fourth = endpoint.connect(3).await.unwrap();
+    let exited = fourth.invoke(&write("exit")).await.unwrap_err().to_string();
+    assert!(exited.starts_with("unparsed"), "{exited}");
+    endpoint.connect(4).await.unwrap().invoke(&write("ok")).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_an_isolated_session_is_suspended_or_crashed_and_no_other_with_it() {
+    let endpoint = with_sessions();
+    let mut shared = endpoint.connect(0).await.unwrap();
+    let mut isolated = endpoint.connect_isolated(1, 1).await.unwrap();
+    let pid = pid_of(&mut isolated).await;
+    let suspend = Invocation { then_suspend: true, ..write("ok") };
+    isolated.invoke(&suspend).await.unwrap();
+    wait_for_state(pid, 'T').await;
+    assert_ne!(pid_of(&mut shared).await, pid);
+
+    isolated.invoke(&write("info")).await.unwrap_err();
+    let mut successor = endpoint.connect_isolated(3, 1).await.unwrap();
+    assert_eq!(pid_of(&mut successor).await, pid);
+    successor.invoke(&Invocation { then_crash: true, ..write("ok") }).await.unwrap();
+    wait_for_state(pid, 'Z').await;
+    endpoint.connect_isolated(5, 1).await.unwrap().invoke(&write("ok")).await.unwrap();
+
+    shared.invoke(&write("ok")).await.unwrap();
+    assert!(matches!(shared.invoke(&suspend).await, Err(ClientError::Protocol(_))));
 }

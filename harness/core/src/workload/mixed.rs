@@ -94,6 +94,7 @@ impl Workload for MixedWorkload {
         let mut final_phase = Vec::new();
         let mut read_backs = Vec::new();
         let mut timed_threads = Vec::new();
+        let mut isolated_threads = Vec::new();
         let mut first_thread = 0;
         for ((part, share), index) in self.0.iter().zip(shares).zip(0..) {
             let concurrency = share.threads as usize;
@@ -101,6 +102,8 @@ impl Workload for MixedWorkload {
             let own =
                 part.generators(&WorkloadOptions { concurrency, first_number, ..options.clone() });
             timed_threads.extend(own.timed_threads.iter().map(|thread| first_thread + thread));
+            isolated_threads
+                .extend(own.isolated_threads.iter().map(|thread| first_thread + thread));
             first_thread += concurrency;
             main.push((concurrency, own.main));
             final_phase.push((concurrency, own.final_phase));
@@ -109,6 +112,7 @@ impl Workload for MixedWorkload {
         Generators {
             main: side_by_side(main).boxed(),
             timed_threads,
+            isolated_threads,
             final_phase: side_by_side(final_phase).boxed(),
             read_back: Box::new(move || {
                 side_by_side(

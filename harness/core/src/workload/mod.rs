@@ -101,6 +101,9 @@ pub struct Generators {
     /// The threads whose operations `main` spaces by timers of its own, as it does the renewals of a
     /// lease. They would be late if they waited for their turn, so they come on top of the run's rate.
     pub timed_threads: Vec<Thread>,
+    /// The threads whose clients share no process with others: those that `main` suspends or crashes, and those that
+    /// must not be killed along with another. They must not depend on [`WorkloadOptions::groups`].
+    pub isolated_threads: Vec<Thread>,
     /// The operations to perform once, after the last checkpoint, such as letting watchers catch up.
     pub final_phase: Box<dyn Generator>,
     /// Creates the reads of everything that has been written so far. They end every run. They are made again after
@@ -115,6 +118,7 @@ impl Generators {
         Self {
             main: main.boxed(),
             timed_threads: Vec::new(),
+            isolated_threads: Vec::new(),
             final_phase: nothing(),
             read_back: Box::new(nothing),
         }

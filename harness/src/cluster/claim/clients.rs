@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node};
+use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node, Thread};
 use deposed_history::{Server, Value};
 use tokio::time::timeout;
 
@@ -37,12 +37,30 @@ struct ClaimedClient {
     lapses: u32,
 }
 
+impl ClaimedClients {
+    async fn guard(
+        &self,
+        connect: impl Future<Output = Result<Box<dyn Client>, ClientError>>,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        let client = while_confirmed(&self.standing, connect).await?;
+        let lapses = self.standing.lapses();
+        Ok(Box::new(ClaimedClient { client, standing: Arc::clone(&self.standing), lapses }))
+    }
+}
+
 #[async_trait]
 impl ClientFactory for ClaimedClients {
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
-        let client = while_confirmed(&self.standing, self.clients.connect(node, process)).await?;
-        let lapses = self.standing.lapses();
-        Ok(Box::new(ClaimedClient { client, standing: Arc::clone(&self.standing), lapses }))
+        self.guard(self.clients.connect(node, process)).await
+    }
+
+    async fn connect_isolated(
+        &self,
+        node: &Node,
+        process: u32,
+        thread: Thread,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        self.guard(self.clients.connect_isolated(node, process, thread)).await
     }
 }
 
@@ -61,6 +79,10 @@ impl Client for ClaimedClient {
 
     fn server(&self) -> Option<Server<'_>> {
         self.client.server()
+    }
+
+    fn is_session(&self) -> bool {
+        self.client.is_session()
     }
 
     /// A client may release its locks when it is closed, so without the claim it is only dropped.

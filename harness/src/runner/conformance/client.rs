@@ -53,6 +53,7 @@ impl ReplacedClient {
 #[async_trait::async_trait]
 impl Client for ReplacedClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let hint = if self.client.is_none() { SLOW_DRIVER } else { "" };
         let mut client = match self.client.take() {
             Some(client) => client,
             None => {
@@ -65,7 +66,7 @@ impl Client for ReplacedClient {
         };
         let result = timeout(self.op_timeout, client.invoke(op)).await;
         let result = result.unwrap_or_else(|_| {
-            Err(ClientError::Indefinite(format!("no reply in {:?}", self.op_timeout)))
+            Err(ClientError::Indefinite(format!("no reply in {:?}{hint}", self.op_timeout)))
         });
         if matches!(result, Ok(_) | Err(ClientError::Definite(_) | ClientError::Precondition)) {
             self.client = Some(client);
@@ -84,6 +85,8 @@ impl Client for ReplacedClient {
     }
 }
 
+const SLOW_DRIVER: &str = " to a new client; if a program's driver is slow to load, give it a `warm-up` (see harness/docs/client-protocol.md)";
+
 /// More than the number of clients that are started at first, so that a replacement has a number of its own.
 const FIRST_CLIENTS: u32 = 100;
 
@@ -97,11 +100,16 @@ pub(super) async fn try_client(
     let system = &subject.deployment.system;
     let op_timeout = subject.op_timeout;
     events.working("trying the client");
-    let started =
-        match StartedClients::start(Arc::clone(&subject.clients), nodes, nodes.len()).await {
-            Ok(started) => started,
-            Err(error) => return vec![("client".into(), Err(error))],
-        };
+    let started = match StartedClients::start(
+        Arc::clone(&subject.clients),
+        nodes,
+        (0..nodes.len()).collect(),
+    )
+    .await
+    {
+        Ok(started) => started,
+        Err(error) => return vec![("client".into(), Err(error))],
+    };
     started.slow_start(&**system, &nodes[0]).into_iter().for_each(|warning| events.warn(warning));
     let mut steps: Steps = vec![(
         "client".into(),

@@ -4,7 +4,7 @@
 //! they starve the store just when it has to elect a leader. A fork has the driver loaded already.
 
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,6 +14,7 @@ use serde_json::json;
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 use tokio::sync::Mutex;
 
+use super::pipes::path_of;
 use super::protocol::{HELLO_TIMEOUT, Program};
 
 /// The fork server of one endpoint. Dropping it kills every copy that it has forked.
@@ -70,8 +71,7 @@ async fn request_fork(server: &mut dyn Program) -> io::Result<Fork> {
     let (its_stdin, stdin) = io::pipe()?;
     let (stdout, its_stdout) = io::pipe()?;
     let (stderr, its_stderr) = io::pipe()?;
-    let path = |fd: RawFd| format!("/proc/{}/fd/{fd}", std::process::id());
-    let paths = [its_stdin.as_raw_fd(), its_stdout.as_raw_fd(), its_stderr.as_raw_fd()].map(path);
+    let paths = [path_of(&its_stdin), path_of(&its_stdout), path_of(&its_stderr)];
     let request = json!({ "fork": paths }).to_string();
     let reply = match server.exchange(&request, HELLO_TIMEOUT).await {
         Ok(reply) => reply,

@@ -1,36 +1,36 @@
 //! Clients on the controller: built-in ones in this process, programs as child processes.
 
-use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Process;
 use deposed_agent::session::CLIENT_MARKER;
-use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError};
+use deposed_core::{
+    Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError, Thread,
+};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::fork_server::{Fork, ForkServer};
+use super::pipes::{Pipes, StderrTail};
 use super::probe::{PRIMARIES, ProgramProbe, READY};
 use super::process_tree::{list_leader, new_marker, signal_marked};
-use super::protocol::{NoReply, Program, handshake, shown_command};
+use super::protocol::{NoReply, Program, client_of, greet, prepare, shown_command};
+use super::sessions::{OPEN_SESSION, SessionServer, SessionServers};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The time a program gets to exit once its input or output is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time for which a starting program keeps others waiting. It may itself be waiting for a node.
 const START_TURN: Duration = Duration::from_secs(1);
-const MAX_REPLY_BYTES: u64 = 16 << 20;
-const MAX_STDERR_LINE_BYTES: u64 = 4096;
-const STDERR_TAIL_LINES: usize = 20;
 /// The variables that list the hosts which HTTP and gRPC libraries reach without a proxy.
 const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
 
@@ -47,12 +47,20 @@ impl ClientSpec {
                 (kind.endpoint)(EndpointConfig { addr, settings, timeout })
             }
             ClientSource::Program { argv, dir, .. } => {
-                let fork_server = Arc::default();
-                let endpoint =
-                    ProgramEndpoint { argv, dir, spec: self.clone(), probe: None, fork_server };
+                let endpoint = ProgramEndpoint {
+                    argv,
+                    dir,
+                    spec: self.clone(),
+                    probe: None,
+                    fork_server: Arc::default(),
+                    session_servers: Arc::default(),
+                    lacks_sessions: Arc::default(),
+                };
                 let is_probed = [READY, PRIMARIES].iter().any(|&op| self.supports.contains(op));
                 let probe = is_probed.then(|| ProgramProbe::new(Arc::new(endpoint.clone())));
-                Ok(Arc::new(ProgramEndpoint { probe, ..endpoint }))
+                // The probe has a copy of its own, which was warmed up before the store could answer.
+                let session_servers = Arc::default();
+                Ok(Arc::new(ProgramEndpoint { probe, session_servers, ..endpoint }))
             }
         }
     }
@@ -65,13 +73,23 @@ struct ProgramEndpoint {
     spec: ClientSpec,
     probe: Option<ProgramProbe>,
     fork_server: Arc<ForkServer>,
+    session_servers: Arc<SessionServers>,
+    /// Whether a `hello` has shown that each client needs a copy of the program.
+    lacks_sessions: Arc<AtomicBool>,
 }
 
 #[async_trait]
 impl Endpoint for ProgramEndpoint {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
-        let start = self.start(process);
-        if self.fork_server.is_offered() { start.await } else { in_turn(start).await }
+        self.client(process, None).await
+    }
+
+    async fn connect_isolated(
+        &self,
+        process: u32,
+        thread: Thread,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        self.client(process, Some(thread)).await
     }
 
     fn probe(&self) -> Option<&dyn Probe> {
@@ -96,17 +114,57 @@ async fn in_turn<T>(start: impl Future<Output = T>) -> T {
 }
 
 impl ProgramEndpoint {
-    async fn start(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
-        let command = shown_command(&self.argv);
-        let program = if self.fork_server.is_offered() {
-            self.fork(process).await
+    async fn client(
+        &self,
+        process: u32,
+        isolated: Option<Thread>,
+    ) -> Result<Box<dyn Client>, ClientError> {
+        let mut slot = self.session_servers.reserve(isolated).await;
+        if self.lacks_sessions.load(Ordering::Relaxed) {
+            drop(slot);
+            return Ok(client_of(Box::new(self.start(process).await?), &self.spec));
+        }
+        let mut session = if let Some(server) = slot.clone()
+            && let Ok(session) = server.open().await
+        {
+            session
         } else {
-            self.spawn(process)
+            let program = self.start(process).await?;
+            if self.lacks_sessions.load(Ordering::Relaxed) {
+                return Ok(client_of(Box::new(program), &self.spec));
+            }
+            let stderr = program.stderr.clone();
+            let server = Arc::clone(slot.insert(SessionServer::new(Box::new(program), stderr)));
+            server.open().await.map_err(|error| self.cannot_start(&error))?
         };
-        let mut program =
-            program.map_err(|e| ClientError::Definite(format!("cannot start `{command}`: {e}")))?;
-        program.fork_server = Some(Arc::clone(&self.fork_server));
-        handshake(Box::new(program), &command, &self.spec, process).await
+        session.reservation = isolated.map(|_| slot);
+        greet(&mut session, &shown_command(&self.argv), &self.spec, process).await?;
+        Ok(client_of(Box::new(session), &self.spec))
+    }
+
+    /// Starts a copy of the program, warms it up, and notes what it offers.
+    async fn start(&self, process: u32) -> Result<ChildProgram, ClientError> {
+        let start = async {
+            let program = if self.fork_server.is_offered() {
+                self.fork(process).await
+            } else {
+                self.spawn(process)
+            };
+            let mut program = program.map_err(|error| self.cannot_start(&error))?;
+            program.fork_server = Some(Arc::clone(&self.fork_server));
+            let hello =
+                prepare(&mut program, &shown_command(&self.argv), &self.spec, process).await?;
+            if hello.forks {
+                self.fork_server.offer();
+            }
+            self.lacks_sessions.store(!hello.supports.contains(OPEN_SESSION), Ordering::Relaxed);
+            Ok(program)
+        };
+        if self.fork_server.is_offered() { start.await } else { in_turn(start).await }
+    }
+
+    fn cannot_start(&self, error: &std::io::Error) -> ClientError {
+        ClientError::Definite(format!("cannot start `{}`: {error}", shown_command(&self.argv)))
     }
 
     async fn fork(&self, process: u32) -> std::io::Result<ChildProgram> {
@@ -154,10 +212,8 @@ impl ProgramEndpoint {
         if let Some(Err(error)) = leader.map(list_leader) {
             tracing::warn!("cannot tell the watchdog of a client program: {error}");
         }
-        let (tail, stderr_tail) = watch::channel(VecDeque::new());
-        tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process));
-        let stdout = BufReader::new(stdout);
-        ChildProgram { origin, stdin: Some(stdin), stdout, stderr_tail, fork_server: None }
+        let stderr = StderrTail::follow(stderr, self.spec.node.name.clone(), process);
+        ChildProgram { origin, pipes: Pipes::new(stdin, stdout), stderr, fork_server: None }
     }
 }
 
@@ -191,33 +247,11 @@ struct ChildProgram {
     origin: Origin,
     /// That of its endpoint, which has to outlive it. `None` in the server itself.
     fork_server: Option<Arc<ForkServer>>,
-    stdin: Option<ChildStdin>,
-    stdout: BufReader<ChildStdout>,
-    stderr_tail: watch::Receiver<VecDeque<String>>,
+    pipes: Pipes,
+    stderr: StderrTail,
 }
 
 impl ChildProgram {
-    async fn round_trip(&mut self, line: &str) -> Result<String, NoReply> {
-        let closed = || NoReply::Silent("the program was closed".into());
-        let stdin = self.stdin.as_mut().ok_or_else(closed)?;
-        // If the pipe is broken, the program's last output or exit status is the better explanation.
-        let _ = stdin.write_all(format!("{line}\n").as_bytes()).await;
-        let mut reply = Vec::new();
-        let mut stdout = (&mut self.stdout).take(MAX_REPLY_BYTES);
-        let read = stdout.read_until(b'\n', &mut reply).await;
-        read.map_err(|error| NoReply::Silent(format!("read the reply: {error}")))?;
-        if reply.ends_with(b"\n") {
-            return Ok(String::from_utf8_lossy(&reply).into_owned());
-        }
-        let Origin::Spawned { child, .. } = &mut self.origin else {
-            return Err(NoReply::Ended("the program ended without a complete reply".into()));
-        };
-        match timeout(EXIT_TIMEOUT, child.wait()).await {
-            Ok(Ok(status)) => Err(NoReply::Ended(format!("the program ended with {status}"))),
-            _ => Err(NoReply::Ended("the reply is not a complete line".into())),
-        }
-    }
-
     /// Signals the program's process group, and returns the work of signalling the rest of its tree.
     fn signal(&self, signal: Signal) -> impl FnOnce() + Send + use<> {
         let mut tree = None;
@@ -242,8 +276,15 @@ impl ChildProgram {
 #[async_trait]
 impl Program for ChildProgram {
     async fn exchange(&mut self, line: &str, limit: Duration) -> Result<String, NoReply> {
-        let reply = timeout(limit, self.round_trip(line)).await;
-        reply.unwrap_or_else(|_| Err(NoReply::Silent(format!("no reply within {limit:?}"))))
+        let reply = self.pipes.exchange(line, limit).await;
+        let (Err(NoReply::Ended(_)), Origin::Spawned { child, .. }) = (&reply, &mut self.origin)
+        else {
+            return reply;
+        };
+        match timeout(EXIT_TIMEOUT, child.wait()).await {
+            Ok(Ok(status)) => Err(NoReply::Ended(format!("the program ended with {status}"))),
+            _ => Err(NoReply::Ended("the reply is not a complete line".into())),
+        }
     }
 
     async fn set_suspended(&mut self, suspended: bool) {
@@ -254,23 +295,12 @@ impl Program for ChildProgram {
     }
 
     async fn stderr(&mut self) -> String {
-        // Let the logging task reach the end of the output of a program that has just exited.
-        let end = async { while self.stderr_tail.changed().await.is_ok() {} };
-        let _ = timeout(Duration::from_millis(200), end).await;
-        self.stderr_tail.borrow().iter().map(String::as_str).collect()
+        self.stderr.text().await
     }
 
     async fn close(&mut self) {
-        self.stdin = None;
         // Waiting for end of output leaves the child unreaped, so its group can still be killed.
-        let _ =
-            timeout(EXIT_TIMEOUT, tokio::io::copy(&mut self.stdout, &mut tokio::io::sink())).await;
-    }
-
-    fn offer_forks(&self) {
-        if let Some(server) = &self.fork_server {
-            server.offer();
-        }
+        let _ = timeout(EXIT_TIMEOUT, self.pipes.close()).await;
     }
 }
 
@@ -280,29 +310,6 @@ impl Drop for ChildProgram {
         if let Err(error) = std::thread::Builder::new().spawn(self.signal(Signal::SIGKILL)) {
             tracing::warn!("cannot kill the processes of a client program: {error}");
         }
-    }
-}
-
-/// Copies a program's standard error to the run log, keeping the last lines for error messages.
-async fn log_stderr(
-    stderr: ChildStderr,
-    tail: watch::Sender<VecDeque<String>>,
-    node: Arc<str>,
-    process: u32,
-) {
-    let mut stderr = BufReader::new(stderr);
-    let mut bytes = Vec::new();
-    while let Ok(1..) =
-        (&mut stderr).take(MAX_STDERR_LINE_BYTES).read_until(b'\n', &mut bytes).await
-    {
-        let line = String::from_utf8_lossy(&std::mem::take(&mut bytes)).into_owned();
-        tracing::info!(%node, process, "client: {}", line.trim_end());
-        tail.send_modify(|tail| {
-            if tail.len() == STDERR_TAIL_LINES {
-                tail.pop_front();
-            }
-            tail.push_back(line);
-        });
     }
 }
 

@@ -6,10 +6,12 @@
 mod fork_server;
 mod local;
 mod on_nodes;
+mod pipes;
 mod probe;
 mod process_tree;
 mod protocol;
 mod serve;
+mod sessions;
 mod spec;
 
 pub use on_nodes::OnNodes;

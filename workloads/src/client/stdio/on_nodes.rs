@@ -18,7 +18,7 @@ use futures_util::future::try_join_all;
 
 use super::probe::ProgramProbe;
 use super::process_tree::new_marker;
-use super::protocol::{NoReply, Program, handshake, shown_command};
+use super::protocol::{self, NoReply, Program, client_of, shown_command};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The path of this executable's copy on a node.
@@ -129,8 +129,9 @@ impl Endpoint for NodeEndpoint {
             |why| ClientError::Definite(format!("start a client on {}: {why}", spec.node.name));
         let (command, log) = command_and_log(spec);
         let shown = shown_command(&command);
-        let program = NodeProgram::start(remote, command, log).await.map_err(failed)?;
-        handshake(Box::new(program), &shown, spec, process).await
+        let mut program = NodeProgram::start(remote, command, log).await.map_err(failed)?;
+        protocol::prepare(&mut program, &shown, spec, process).await?;
+        Ok(client_of(Box::new(program), spec))
     }
 }
 

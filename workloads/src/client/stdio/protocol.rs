@@ -15,6 +15,8 @@ use crate::client::shapes::{check_reply, with_server};
 pub(super) const VERSION: u32 = 1;
 /// The time allowed for the handshake. Interpreters start slowly on a busy machine.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
+/// The operation that a program lists if it wants to load its driver before any operation is timed.
+const WARM_UP: &str = "warm-up";
 
 /// The reason why a program gave no reply.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +29,8 @@ pub(super) enum NoReply {
     Silent(String),
 }
 
-/// A running client program. Dropping it kills its whole process tree.
+/// A running client program. Dropping it kills its whole process tree, unless it is only a
+/// [session](super::sessions).
 #[async_trait]
 pub(super) trait Program: Send {
     /// Sends one line and waits for one in reply.
@@ -42,8 +45,18 @@ pub(super) trait Program: Send {
     /// Closes standard input and gives the program a moment to exit.
     async fn close(&mut self);
 
-    /// Notes that a copy of this program can be a [fork server](super::fork_server), where that is of use.
-    fn offer_forks(&self) {}
+    /// Kills the program, even if this is only a session.
+    async fn crash(self: Box<Self>) {}
+
+    /// As [`Client::is_session`].
+    fn is_session(&self) -> bool {
+        false
+    }
+
+    /// Whether its processes serve other sessions too.
+    fn is_shared(&self) -> bool {
+        false
+    }
 }
 
 /// The first line sent to a program.
@@ -64,11 +77,11 @@ impl Hello {
 }
 
 #[derive(Deserialize)]
-struct HelloReply {
+pub(super) struct HelloReply {
     hello: u32,
-    supports: OpSet,
+    pub(super) supports: OpSet,
     #[serde(default)]
-    forks: bool,
+    pub(super) forks: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -129,14 +142,62 @@ pub(super) fn shown_command(argv: &[String]) -> String {
     Vec::from_iter(words).join(" ")
 }
 
-/// Performs the handshake with a program that was started as `command`.
-pub(super) async fn handshake(
-    mut program: Box<dyn Program>,
+/// Greets a program that was started as `command`, and warms it up if it asks for that.
+pub(super) async fn prepare(
+    program: &mut dyn Program,
     command: &str,
     spec: &ClientSpec,
     process: u32,
-) -> Result<Box<dyn Client>, ClientError> {
-    let ClientSpec { supports, op_timeout, nodes, .. } = spec.clone();
+) -> Result<HelloReply, ClientError> {
+    let hello = greet(program, command, spec, process).await?;
+    if !hello.supports.contains(WARM_UP) {
+        return Ok(hello);
+    }
+    let why = match ask(program, WARM_UP, json!(null), HELLO_TIMEOUT).await {
+        Ok(Ok(())) => return Ok(hello),
+        // Its node may be down, and the driver is loaded all the same.
+        Ok(Err(ClientError::Definite(why))) => {
+            tracing::info!(node = %spec.node.name, process, "client: `{WARM_UP}` failed: {why}");
+            return Ok(hello);
+        }
+        Ok(Err(error @ ClientError::Protocol(_))) => return Err(error),
+        Ok(Err(error)) => error.to_string(),
+        Err(no_reply) => no_reply.to_string(),
+    };
+    let why = format!("`{command}` did not finish `{WARM_UP}`: {why}");
+    Err(ClientError::Definite(with_stderr(why, program).await))
+}
+
+/// Makes a request that concerns the program itself, and is no part of the history.
+pub(super) async fn ask(
+    program: &mut dyn Program,
+    f: &str,
+    value: serde_json::Value,
+    limit: Duration,
+) -> Result<Result<(), ClientError>, NoReply> {
+    let request = json!(Request { id: 0, f: f.into(), value, patience_ms: None });
+    let line = program.exchange(&request.to_string(), limit).await?;
+    Ok(match serde_json::from_str(&line) {
+        Ok(Reply { r#type: ReplyType::Ok, .. }) => Ok(()),
+        Ok(Reply { r#type: ReplyType::Fail, error, .. }) => {
+            Err(ClientError::Definite(error.unwrap_or_default()))
+        }
+        Ok(Reply { error, .. }) => Err(ClientError::Indefinite(error.unwrap_or_default())),
+        Err(why) => Err(ClientError::Protocol(format!(
+            "the reply to `{f}` was `{}`: {why}",
+            excerpt(&line)
+        ))),
+    })
+}
+
+/// Exchanges `hello` with a program that was started as `command`, or with one of its sessions.
+pub(super) async fn greet(
+    program: &mut dyn Program,
+    command: &str,
+    spec: &ClientSpec,
+    process: u32,
+) -> Result<HelloReply, ClientError> {
+    let supports = &spec.supports;
     let line = match program.exchange(&Hello::line(spec, process), HELLO_TIMEOUT).await {
         Ok(line) => line,
         // Not a protocol error: a program may exit because its node is down.
@@ -149,30 +210,30 @@ pub(super) async fn handshake(
             return Err(ClientError::Definite(why));
         }
     };
-    let reply = serde_json::from_str::<HelloReply>(&line);
-    if reply.as_ref().is_ok_and(|reply| reply.forks) {
-        program.offer_forks();
-    }
-    let problem = match reply {
-        Err(error) => Some(error.to_string()),
-        Ok(reply) if reply.hello != VERSION => Some("unknown protocol version".into()),
-        Ok(reply) => (supports.difference(&reply.supports).next())
-            .map(|name| format!("`{name}` is missing, although system.toml declares it")),
+    let problem = match serde_json::from_str::<HelloReply>(&line) {
+        Err(error) => error.to_string(),
+        Ok(reply) if reply.hello != VERSION => "unknown protocol version".into(),
+        Ok(reply) => match supports.iter().find(|name| !reply.supports.contains(*name)) {
+            Some(name) => format!("`{name}` is missing, although system.toml declares it"),
+            None => return Ok(reply),
+        },
     };
-    if let Some(problem) = problem {
-        let line = excerpt(&line);
-        let expected = json!({ "hello": VERSION, "supports": supports });
-        let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
-        return Err(ClientError::Protocol(with_stderr(why, &mut *program).await));
-    }
-    Ok(Box::new(ProgramClient {
+    let line = excerpt(&line);
+    let expected = json!({ "hello": VERSION, "supports": supports });
+    let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
+    Err(ClientError::Protocol(with_stderr(why, program).await))
+}
+
+/// Returns the client for a program or a session that has been greeted.
+pub(super) fn client_of(program: Box<dyn Program>, spec: &ClientSpec) -> Box<dyn Client> {
+    Box::new(ProgramClient {
         program: Some(program),
-        op_timeout,
-        nodes,
+        op_timeout: spec.op_timeout,
+        nodes: spec.nodes.clone(),
         last_id: 0,
         last_reply: None,
         suspended: false,
-    }))
+    })
 }
 
 struct ProgramClient {
@@ -200,8 +261,12 @@ impl ProgramClient {
 impl Client for ProgramClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         let Some(mut program) = self.take_program().await else {
-            return Err(ClientError::Indefinite("the program was killed after an error".into()));
+            return Err(ClientError::Indefinite("the client was ended after an error".into()));
         };
+        if (op.then_suspend || op.then_crash) && program.is_shared() {
+            let why = "the workload suspends or crashes a thread that is not among its `isolated_threads`";
+            return Err(ClientError::Protocol(why.into()));
+        }
         self.last_id += 1;
         let id = self.last_id;
         let value = serde_json::json!(op.value);
@@ -233,7 +298,9 @@ impl Client for ProgramClient {
         if self.suspended {
             program.set_suspended(true).await;
         }
-        if !matches!(result, Err(ClientError::Indefinite(_))) {
+        if op.then_crash {
+            program.crash().await;
+        } else if !matches!(result, Err(ClientError::Indefinite(_))) {
             self.program = Some(program);
         }
         result
@@ -241,6 +308,10 @@ impl Client for ProgramClient {
 
     fn server(&self) -> Option<Server<'_>> {
         self.last_reply.as_ref()?.server()
+    }
+
+    fn is_session(&self) -> bool {
+        self.program.as_ref().is_some_and(|program| program.is_session())
     }
 
     async fn close(&mut self) {

@@ -51,6 +51,9 @@ impl<'a> Renderer<'a> {
         let all: Vec<Value> = nodes.iter().enumerate().map(node_value).collect();
         let (dir, bin) =
             options.store.clone().map(|store| (store.node_dir, store.node_bin)).unwrap_or_default();
+        let version =
+            options.store.as_ref().and_then(|store| store.version.clone()).unwrap_or_default();
+        let store = BTreeMap::from([("dir", dir), ("bin", bin), ("version", version)]);
         let uses_power_switch = Arc::<AtomicBool>::default();
         let is_called = Arc::clone(&uses_power_switch);
         let power_switch = move || {
@@ -71,7 +74,7 @@ impl<'a> Renderer<'a> {
                 ("power_switch", Value::from_function(power_switch)),
                 ("program", Value::from_function(program)),
                 ("run_id", Value::from(options.run_id.clone())),
-                ("store", Value::from(BTreeMap::from([("dir", dir), ("bin", bin)]))),
+                ("store", Value::from(store)),
                 ("python_client", Value::from(crate::PYTHON_CLIENT)),
                 ("python_volume", Value::from(include_str!("../../../examples/volume.py"))),
             ]),

@@ -1,10 +1,10 @@
 # Fetches one version of a store into the cache, through the mirrors that micromamba, Maven and apt are
 # configured with. Prints the directory, the full version and the origin, one per line, after a line
 # "progress: ..." for each slow step.
-# Arguments: NODE_DIR VERSION PROGRAM CONDA_PACKAGE MAVEN_ARTIFACTS [DEBIAN_PACKAGE...]
+# Arguments: NODE_DIR VERSION PROGRAM CONDA_PACKAGE MAVEN_ARTIFACTS JDK [DEBIAN_PACKAGE...]
 
-node_dir=$1 version=$2 program=$3 conda=$4 maven=$5
-shift 5
+node_dir=$1 version=$2 program=$3 conda=$4 maven=$5 jdk=$6
+shift 6
 umask 022
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 progress() { echo "progress: $*"; }
@@ -49,6 +49,17 @@ resolve_artifacts() {
             -DoutputDirectory="$dir/libs" >"$work/log" 2>&1
 }
 
+# Puts the JDK into the build, and its `java` next to the program, where all commands find it first.
+add_jdk() {
+    command -v micromamba >/dev/null || note "JDK $jdk: it comes from conda-forge, but micromamba is not installed" || return
+    progress "fetching JDK $jdk from conda-forge"
+    micromamba create -y -p "$dir/jdk" --relocate-prefix "$node_dir/jdk" --override-channels -c conda-forge \
+        "openjdk=$jdk" >"$work/log" 2>&1 ||
+        note "JDK $jdk:" "$(grep -m 1 -o "openjdk .*does not exist" "$work/log" || tail -n 1 "$work/log")" || return
+    rm -rf "$dir/jdk/conda-meta" && ln -s ../jdk/bin/java "$dir/bin/java" &&
+        java=$node_dir/bin/java origin="Maven, with JDK $jdk"
+}
+
 # The build has the jars in `libs`, and its program runs `java` with them as the class path.
 from_maven() {
     [ -n "$maven" ] || return 1
@@ -58,7 +69,9 @@ from_maven() {
     resolve_artifacts "$version" || resolve_artifacts "[$version,$version.99999]" ||
         note "Maven:" "$(grep -m 1 ERROR "$work/log" | cut -c -400)" || return
     found=$(ls "$dir/libs" | sed -n "s/^${first#*:}-\([0-9].*\)\.jar$/\1/p" | head -n 1) origin=Maven
-    mkdir "$dir/bin" && printf '#!/bin/sh\nexec java -cp "%s/libs/*" "$@"\n' "$node_dir" >"$dir/bin/$program" &&
+    java=java
+    mkdir "$dir/bin" && { [ -z "$jdk" ] || add_jdk; } &&
+        printf '#!/bin/sh\nexec %s -cp "%s/libs/*" "$@"\n' "$java" "$node_dir" >"$dir/bin/$program" &&
         chmod 755 "$dir/bin/$program"
 }
 

@@ -33,14 +33,24 @@ pub fn fetch_store(
             builds.program
         ))
     };
-    let name = format!("{}-{version}", builds.program);
+    let jdk = builds.jdk.map(|jdk| jdk.to_string()).unwrap_or_default();
+    if builds.jdk.is_some() && builds.maven.is_empty() {
+        return Err(LoadError::Unavailable(format!(
+            "{}: `builds.jdk` needs `builds.maven`; for other builds, list a JDK in `install.packages`",
+            source.label
+        )));
+    }
+    let mut name = format!("{}-{version}", builds.program);
+    if builds.jdk.is_some() {
+        name += &format!("-jdk{jdk}");
+    }
     if !is_identifier(version) || !is_identifier(&name) {
         return Err(unavailable("expected a version such as 3.5 or 3.5.16".into()));
     }
     let node_dir = format!("{BUILDS_DIR}/{name}");
     let conda = builds.conda.as_deref().unwrap_or_default();
     let maven = builds.maven.join(" ");
-    let mut arguments = vec![&*node_dir, version, &builds.program, conda, &maven];
+    let mut arguments = vec![&*node_dir, version, &builds.program, conda, &maven, &jdk];
     arguments.extend(builds.debian.iter().map(String::as_str));
     let output = run_fetch(&arguments, notice).map_err(unavailable)?;
     let [dir, version, origin] = output.lines().collect::<Vec<_>>()[..] else {

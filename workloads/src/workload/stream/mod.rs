@@ -87,7 +87,10 @@ fn generators(options: &WorkloadOptions, requests: Requests) -> Generators {
         idle_until: BTreeMap::new(),
     };
     let read_back = ReadBack { is_complete: has_all_values, ..ReadBack::new(track_sends, read) };
-    with_read_back(options, main, read_back)
+    let is_paired = |thread| main.pair.as_ref().is_some_and(|pair| pair.has(thread));
+    let isolated_threads =
+        (0..threads).filter(|&thread| thread < main.consumer_count || is_paired(thread)).collect();
+    Generators { isolated_threads, ..with_read_back(options, main, read_back) }
 }
 
 /// The main phase.

@@ -115,3 +115,22 @@ fn a_version_from_another_release_of_debian_runs() {
     assert!(output.stdout.starts_with(format!("redis-cli {version}").as_bytes()), "{output:?}");
     assert!(build.dir.join(".libraries/libc.so.6").exists());
 }
+
+#[test]
+#[ignore = "it needs Maven and micromamba, and `.ci/soak` runs it"]
+fn a_build_from_maven_runs_on_the_jdk_that_it_names_and_templates_know_its_version() {
+    let text = "schema = 2\nname = 's'\nsupports = ['read']\nclient.run = ['client-{{ store.version }}']\n\
+        service.start = 'h2'\nbuilds = { program = 'h2', maven = ['com.h2database:h2'], jdk = 21 }";
+    let source =
+        deposed_core::SystemSource { label: "s.toml".into(), text: text.into(), dir: None };
+    let build = fetch_store(&source, "2.2.224", &mut |_| {}).unwrap();
+    for program in ["h2", "java"] {
+        let mut program = std::process::Command::new(format!("{}/{program}", build.node_bin));
+        let output = program.arg("--version").output().unwrap();
+        assert!(output.stdout.starts_with(b"openjdk 21"), "{output:?}");
+    }
+    let nodes = [deposed_core::Node::new("n1", [10, 0, 0, 1].into())];
+    let options = deposed_workloads::SystemOptions { store: Some(build), ..Default::default() };
+    let system = deposed_workloads::load_source(&source, &nodes, &options).unwrap();
+    assert_eq!(system.configuration(&nodes[0]).client, ["client-2.2.224"]);
+}
