@@ -157,7 +157,7 @@ impl ReadProbe {
     pub(super) fn has_evidence(&self) -> bool {
         self.reads.iter().any(|read| match read.aim {
             Aim::AllNodesAgree => read.has_several_sources(),
-            Aim::AnyNodeServes | Aim::EachNodeServes => read.is_served_anywhere(),
+            _ => read.is_served_anywhere(),
         })
     }
 
