@@ -7,7 +7,7 @@ use deposed_history::Injection;
 use serde::{Deserialize, Serialize};
 
 use crate::findings::{Finding, Status};
-use crate::{Assessment, Crash, Impact, Signature};
+use crate::{Assessment, Crash, Healing, Impact, Signature};
 
 /// All occurrences in one run that have the same signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,12 @@ pub struct FindingRecord {
     /// The names of the faults that can have caused the first occurrence, because they began
     /// before it was observed. Sorted, and empty if it needed no fault.
     pub faults: Vec<String>,
+    /// The [names](Repair::fault_name) of the repairs that deposed had made.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub repairs: BTreeSet<String>,
+    /// The healing that it follows, if it was not seen while that fault lasted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<Healing>,
     /// The workload that shows it, if the run has several and one does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload: Option<String>,
@@ -62,6 +68,8 @@ impl FindingRecord {
             impact,
             count: 1,
             faults,
+            repairs: BTreeSet::new(),
+            follows: None,
             workload: None,
             first_ms: None,
             observed_ms: None,
@@ -92,12 +100,7 @@ impl Assessment<'_> {
 
     /// Returns one record for each crash, or else one for the whole finding.
     fn records_of(&self, finding: &Finding<'_>) -> Vec<FindingRecord> {
-        // A write is dated by its acknowledgement, and is lost to a later fault.
-        let observed = if finding.is_loss() {
-            finding.spans.iter().map(|span| span.to).min()
-        } else {
-            finding.times.first().copied()
-        };
+        let observed = finding.observed();
         let precedes = |fault: &&Injection| observed.is_none_or(|time| fault.begin.time <= time);
         let causes = Vec::from_iter(
             self.faults.iter().filter(precedes).filter(|fault| !Repair::is_repair(fault)),
@@ -121,6 +124,12 @@ impl Assessment<'_> {
             },
             impact: self.impact(finding),
             count: finding.count,
+            repairs: self
+                .repairs_before(finding)
+                .iter()
+                .map(|repair| repair.fault.clone())
+                .collect(),
+            follows: self.healing_before(finding),
             workload: finding.workload.map(Into::into),
             first_ms: dated.map(|time| time / 1_000_000),
             observed_ms: observed.map(|time| time / 1_000_000),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
-use deposed_core::scenario::Repair;
+use deposed_core::scenario::{ExperimentRecord, Repair};
 use deposed_core::{FaultFamily, Waivers};
 use deposed_history::{History, Injection, Position};
 
@@ -42,6 +42,8 @@ pub struct Finding<'a> {
     pub times: Vec<u64>,
     /// The time that each example covers, from its first request to its last reply.
     pub spans: Vec<Interval>,
+    /// For a difference between replicas, the last time before it at which all their data is known to have agreed.
+    last_agreement: Option<u64>,
 }
 
 /// The effect of a finding on the verdict.
@@ -88,12 +90,36 @@ impl<'a> Finding<'a> {
         })
     }
 
+    /// Returns the time by which it had been observed, in nanoseconds. No later fault caused it.
+    pub fn observed(&self) -> Option<u64> {
+        // A write is dated by its acknowledgement, and is lost to a later fault.
+        if self.is_loss() {
+            self.spans.iter().map(|span| span.to).min()
+        } else {
+            self.times.first().copied()
+        }
+    }
+
+    /// Returns the faults that may have caused a difference between replicas, which shows only when deposed compares
+    /// them. Empty for any other finding.
+    pub fn faults_before_comparison<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
+        let Some((from, to)) = self.last_agreement.zip(self.observed()) else { return Vec::new() };
+        faults
+            .iter()
+            .filter(|fault| Interval::of_fault(fault).overlaps(Interval { from, to }))
+            .collect()
+    }
+
     /// Returns the faults that were active during each witness, or else nearest to the occurrences.
     /// For a loss, those are the faults between the last read that had the data and the first that lacked it. Where
     /// the checker does not know these reads, its witness lasts until the final ones, so only the nearest faults,
     /// power losses and repairs count. That of a register ends at the first read that shows the loss, which any
-    /// fault before it may have caused.
+    /// fault before it may have caused. So it is with [replicas that differ](Self::faults_before_comparison).
     pub fn nearby_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
+        let suspects = self.faults_before_comparison(faults);
+        if !suspects.is_empty() {
+            return suspects;
+        }
         let at_loss = self.faults_at_loss(faults);
         if !at_loss.is_empty() {
             return at_loss;
@@ -122,7 +148,7 @@ impl<'a> Finding<'a> {
         self.spans.iter().any(|span| span.from <= active.to && active.from <= span.to)
     }
 
-    fn loss_windows(&self) -> impl Iterator<Item = Interval> {
+    pub(crate) fn loss_windows(&self) -> impl Iterator<Item = Interval> {
         let windows = self.analysis.figures.loss_windows.iter().filter(|_| self.is_loss());
         windows.map(|&(from, to)| Interval { from, to })
     }
@@ -223,7 +249,24 @@ impl<'a> Finding<'a> {
             self.spans.extend(time.map(|time| Interval { from: time, to: time }));
         }
         self.times.sort_unstable();
+        self.last_agreement = match self.kind {
+            // The reads of a checkpoint compare only a few keys.
+            AnomalyKind::ReplicaDivergence => Some(0),
+            AnomalyKind::DigestMismatch | AnomalyKind::StuckReplica => {
+                self.observed().map(|time| last_convergence(history, time))
+            }
+            _ => None,
+        };
     }
+}
+
+/// Returns the end of the last checkpoint before a time at which the replicas agreed, or else 0.
+fn last_convergence(history: &History, before_ns: u64) -> u64 {
+    let checkpoints = ExperimentRecord::all(history).into_iter().flat_map(|own| own.checkpoints);
+    let attempts = checkpoints.flat_map(|checkpoint| checkpoint.attempts);
+    let converged =
+        attempts.filter(|attempt| attempt.has_converged && attempt.ended_ns < before_ns);
+    converged.map(|attempt| attempt.ended_ns).max().unwrap_or(0)
 }
 
 /// Returns the time that the witness of an anomaly covers.
@@ -280,6 +323,7 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         examples,
         times: Vec::new(),
         spans: Vec::new(),
+        last_agreement: None,
     };
     let total = |kind: &AnomalyKind| analysis.figures.violations.get(kind).map(|all| all.count);
     let mut findings = Vec::new();
@@ -330,6 +374,7 @@ mod tests {
             is_lower_bound: false,
             examples: Vec::new(),
             times: vec![3 * SECOND],
+            last_agreement: None,
             spans: vec![Interval { from: 2 * SECOND, to: 15 * SECOND }],
         };
         let nearby = loss.nearby_faults(&faults).into_iter().map(|fault| &fault.fault);

@@ -11,6 +11,7 @@ mod assessment;
 mod caveats;
 mod checker_result;
 mod checks;
+mod circumstances;
 mod column;
 pub mod comparison;
 mod counts;
@@ -51,6 +52,7 @@ pub use assessment::{Assessment, FailedInjections, GuaranteeResult, GuaranteeSta
 pub use caveats::Caveat;
 pub use checker_result::Check;
 pub use checks::checkers;
+pub use circumstances::Healing;
 pub use counts::{Counts, Tally};
 pub use crashes::{Crash, Crashes, SHUTDOWN_NS};
 pub use excuses::{Excuses, Symptom};

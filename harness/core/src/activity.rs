@@ -1,11 +1,13 @@
 //! The progress of the clients, for steps that hold a fault until the store has taken writes.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::sync::watch;
+
+use crate::scenario::{Duty, Shortfall};
 
 /// The number of writes that a slow observer can fall behind before it misses some.
 const BACKLOG: usize = 1024;
@@ -49,6 +51,19 @@ struct Shared {
     /// Has one more owner for each pause of the clients.
     pauses: Arc<()>,
     nodes_with_position: watch::Sender<BTreeSet<String>>,
+    answers: Mutex<WriteAnswers>,
+}
+
+/// The last write that was served, and those that have failed since.
+#[derive(Debug, Default)]
+struct WriteAnswers {
+    served: Option<Instant>,
+    /// For each node through which clients have written, the latest invocation that failed.
+    by_node: BTreeMap<Arc<str>, Option<Instant>>,
+    /// The invocation of the first failure, and the end of the last.
+    failing: Option<(Instant, Instant)>,
+    failures: u64,
+    error: String,
 }
 
 /// A request to keep the clients working beyond the time limit. Dropping it withdraws it.
@@ -71,6 +86,7 @@ impl Activity {
             prolongations,
             pauses,
             nodes_with_position,
+            answers: Mutex::default(),
         })))
     }
 
@@ -111,6 +127,51 @@ impl Activity {
             // An error means that nobody is waiting.
             let _ = shared.writes.send(write);
         }
+    }
+
+    /// Reports the end of a write through `node`. It has an `error` if the store did not serve it.
+    pub fn write_ended(
+        &self,
+        node: &Arc<str>,
+        invoked: Instant,
+        ended: Instant,
+        error: Option<&str>,
+    ) {
+        let Some(mut answers) = self.answers() else { return };
+        let latest = answers.by_node.entry(Arc::clone(node)).or_default();
+        let Some(error) = error else {
+            (answers.served, answers.failing, answers.failures) = (Some(ended), None, 0);
+            return;
+        };
+        *latest = Some(invoked).max(*latest);
+        answers.failing.get_or_insert((invoked, ended)).1 = ended;
+        answers.failures += 1;
+        error.clone_into(&mut answers.error);
+    }
+
+    fn answers(&self) -> Option<MutexGuard<'_, WriteAnswers>> {
+        Some(self.0.as_ref()?.answers.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns whether the store has served a write since a time, if only by denying its precondition.
+    pub fn has_served_write_since(&self, time: Instant) -> bool {
+        self.answers().is_some_and(|answers| answers.served >= Some(time))
+    }
+
+    /// Returns the present outage, if all writes have failed for the time `least`, counted from `since` at the
+    /// earliest. Standbys refuse writes by design, and a client may hang on an old connection. So a write must have
+    /// failed through every node that was invoked in that time, and not before `asked`.
+    pub fn outage(&self, since: Instant, least: Duration, asked: Instant) -> Option<Shortfall> {
+        let answers = self.answers()?;
+        let (first, last) = answers.failing?;
+        let from = first.max(since).max(answers.served.unwrap_or(since));
+        let lasted = last.saturating_duration_since(from);
+        let is_everywhere = answers.by_node.values().all(|&failed| failed >= Some(from.max(asked)));
+        (lasted >= least && is_everywhere).then(|| Shortfall {
+            attempts: answers.failures,
+            lasted_ns: lasted.as_nanos() as u64,
+            ..Shortfall::new(Duty::Write { node: None, workload: None }, &answers.error)
+        })
     }
 
     pub(crate) fn position_given(&self, node: &str) {
@@ -184,8 +245,6 @@ impl Activity {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures_util::FutureExt;
 
     use super::*;
@@ -201,6 +260,29 @@ mod tests {
         assert!(!activity.is_prolonged(now + second * 3));
         drop(long);
         assert!(activity.is_prolonged(now) && !activity.is_prolonged(now + second * 2));
+    }
+
+    #[test]
+    fn an_outage_takes_fresh_failures_through_every_node_and_no_service() {
+        let activity = Activity::of_clients();
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let is_out =
+            |since, asked| activity.outage(at(since), Duration::from_secs(4), at(asked)).is_some();
+        for (node, invoked, ended, error, expected) in [
+            ("n1", 0, 1, None, false),
+            ("n2", 1, 6, Some("standby"), false),
+            ("n1", 0, 6, Some("an old connection"), false),
+            ("n1", 6, 7, Some("no quorum"), true),
+            ("n1", 7, 8, None, false),
+            ("n1", 20, 21, Some("no quorum"), false),
+            ("n2", 21, 22, Some("standby"), false),
+            ("n2", 23, 24, Some("standby"), true),
+        ] {
+            activity.write_ended(&node.into(), at(invoked), at(ended), error);
+            assert_eq!(is_out(0, 0), expected, "{node} at {ended}");
+        }
+        assert!(!is_out(21, 0) && !is_out(0, 21));
     }
 
     #[test]

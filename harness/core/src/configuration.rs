@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// The ends of the keys of commands, in the order of their use, each with the time of that use.
-const OCCASIONS: [(&str, &str); 8] = [
+const OCCASIONS: [(&str, &str); 9] = [
     ("install.run", "before the first start, as root"),
     (".env", "the environment of the service's commands"),
     (".bootstrap", "the first start, instead of `start`"),
     (".start", "every start"),
-    (".ready", "succeeds once the service is ready"),
+    (".ready", "succeeds once the service is up"),
     ("init.run", "once on one node during setup, as root"),
+    (".joined", "succeeds once the service has joined the cluster with its data"),
     (".rejoin", "a start with an empty data directory"),
     (".stop", "a graceful stop"),
 ];

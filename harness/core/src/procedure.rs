@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_history::FaultFamily;
+use deposed_history::disturbance::Links;
+use deposed_history::{Disturbance, Effect, FaultFamily, Injection};
 use serde::{Deserialize, Serialize};
+
+use crate::scenario::Repair;
+use crate::{Cluster, Command, SystemError, majority, run_step};
 
 /// The procedure that a store's manual prescribes when the store does not recover by itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,6 +21,26 @@ pub struct RecoveryProcedure {
     pub after: Option<Vec<ProcedureOccasion>>,
 }
 
+impl RecoveryProcedure {
+    /// Runs the scripts. The caller starts the services that they have stopped.
+    ///
+    /// # Errors
+    /// That of the first script that fails or exceeds its time.
+    pub async fn run(&self, cluster: &Cluster) -> Result<(), SystemError> {
+        for remote in cluster.remotes() {
+            if let Some(script) = self.scripts.get(&*remote.node().name) {
+                run_step(&**remote, "recover", Command::new(script).deadline(self.timeout)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the occasions on which the store may need it.
+    pub fn occasions(&self) -> &[ProcedureOccasion] {
+        self.after.as_deref().unwrap_or(&[ProcedureOccasion::LostMajority])
+    }
+}
+
 /// An event after which a store may need its [`RecoveryProcedure`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -25,6 +49,39 @@ pub enum ProcedureOccasion {
     LostMajority,
     /// A fault of this family has struck any node.
     Fault(FaultFamily),
+}
+
+impl ProcedureOccasion {
+    /// Returns whether some injections have brought it about in a store with these replicas. Repairs do not count.
+    pub fn has_come<'a>(
+        self,
+        faults: impl IntoIterator<Item = &'a Injection>,
+        replicas: &[String],
+    ) -> bool {
+        let mut faults = Vec::from_iter(faults);
+        faults.retain(|fault| fault.effect() != Effect::Skipped && !Repair::is_repair(fault));
+        faults.iter().any(|fault| match self {
+            Self::LostMajority => lacks_majority(replicas, &faults, fault.begin.time),
+            Self::Fault(family) => fault.has(|effect| family.is_part_of(effect)),
+        })
+    }
+}
+
+fn lacks_majority(replicas: &[String], faults: &[&Injection], at_ns: u64) -> bool {
+    let is_away = |node: &str| {
+        faults.iter().any(|fault| {
+            let is_over = fault.healed.is_some_and(|healed| healed.time <= at_ns)
+                && fault.failed_restarts().iter().all(|(failed, _)| *failed != node);
+            fault.begin.time <= at_ns && !is_over && may_take_node_away(fault.disturbance_on(node))
+        })
+    };
+    replicas.iter().filter(|node| !is_away(node)).count() < majority(replicas.len())
+}
+
+const fn may_take_node_away(effect: Disturbance) -> bool {
+    effect.disables_node()
+        || effect.restarts_store()
+        || matches!(effect.links, Links::Cut | Links::Stormy)
 }
 
 impl From<ProcedureOccasion> for String {

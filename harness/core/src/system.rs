@@ -97,9 +97,9 @@ pub trait System: Send + Sync {
         crate::Package::install_missing(&self.info().packages, remote).await
     }
 
-    /// Calls [`prepare_nodes`](Self::prepare_nodes), [`start_services`](Self::start_services) and
-    /// [`initialize`](Self::initialize). A run with a fault in the first start calls those three
-    /// itself, so override them instead.
+    /// Calls [`prepare_nodes`](Self::prepare_nodes), [`start_services`](Self::start_services),
+    /// [`initialize`](Self::initialize) and [`all_joined`](Self::all_joined). A run with a fault in the first
+    /// start calls those itself, so override them instead.
     ///
     /// # Errors
     /// [`SystemError::NotReady`] if a service exits or is not ready in time, or the error of any
@@ -107,7 +107,8 @@ pub trait System: Send + Sync {
     async fn setup(&self, cluster: &Cluster) -> Result<(), SystemError> {
         self.prepare_nodes(cluster).await?;
         self.start_services(cluster).await?;
-        self.initialize(cluster).await
+        self.initialize(cluster).await?;
+        self.all_joined(cluster).await
     }
 
     /// Removes the leftovers of earlier runs, creates the directories and calls
@@ -125,7 +126,7 @@ pub trait System: Send + Sync {
     }
 
     /// Starts, stage by stage, the services that have never been started, and waits until all are
-    /// ready.
+    /// up. A [sequential](Service::sequential) one must also join before the next node starts.
     ///
     /// # Errors
     /// [`SystemError::NotReady`] if a service exits or is not ready in time.
@@ -143,6 +144,11 @@ pub trait System: Send + Sync {
             // The first to fail has exited, and the others may be waiting for it.
             let waits = batch.iter().map(|(remote, service)| self.service_ready(*remote, service));
             try_join_all(Vec::from_iter(waits)).await?;
+            for (remote, service) in &batch {
+                if service.sequential {
+                    self.service_joined(*remote, service).await?;
+                }
+            }
         }
         Ok(())
     }
@@ -165,7 +171,7 @@ pub trait System: Send + Sync {
         Ok(())
     }
 
-    /// Runs once after the whole cluster is ready, for example to create a table.
+    /// Runs once after the whole cluster is up, for example to create a table.
     ///
     /// # Errors
     /// If the store rejects the initialization. The setup then stops.
@@ -184,10 +190,10 @@ pub trait System: Send + Sync {
         Ok(())
     }
 
-    /// Waits until one service is ready.
+    /// Waits until one service is up.
     ///
     /// # Errors
-    /// [`SystemError::NotReady`] as soon as it has no processes, or after
+    /// [`SystemError::NotReady`] as soon as it has died, or after
     /// [`Service::ready_timeout`].
     async fn service_ready(
         &self,
@@ -197,15 +203,48 @@ pub trait System: Send + Sync {
         service.wait_ready(remote, || self.probe(remote.node())).await
     }
 
-    /// Waits until all services of a node are ready.
+    /// Waits until a service that is up passes its check [`Service::joined`], if it has one.
     ///
     /// # Errors
-    /// That of [`Self::service_ready`] for the first service that is not ready.
+    /// [`SystemError::NotReady`] as soon as it has died, or after the time of that check.
+    async fn service_joined(
+        &self,
+        remote: &dyn Remote,
+        service: &Service,
+    ) -> Result<(), SystemError> {
+        let Some((check, limit)) = &service.joined else { return Ok(()) };
+        let timed_out = "it is up, but has not joined";
+        service.wait_for(check, *limit, timed_out, remote, || self.probe(remote.node())).await
+    }
+
+    /// Waits until all services of a node, which are up, have joined.
+    ///
+    /// # Errors
+    /// The first of [`Self::service_joined`].
+    async fn joined(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        let services = self.services(remote.node());
+        let waits = services.iter().map(|service| self.service_joined(remote, service));
+        try_join_all(Vec::from_iter(waits)).await.map(drop)
+    }
+
+    /// Waits until all nodes, which are up, have joined.
+    ///
+    /// # Errors
+    /// The first of [`Self::service_joined`].
+    async fn all_joined(&self, cluster: &Cluster) -> Result<(), SystemError> {
+        let waits = cluster.remotes().iter().map(|remote| self.joined(&**remote));
+        try_join_all(Vec::from_iter(waits)).await.map(drop)
+    }
+
+    /// Waits until a node is ready: all its services are up and have joined.
+    ///
+    /// # Errors
+    /// The first of [`Self::service_ready`] and [`Self::service_joined`].
     async fn ready(&self, remote: &dyn Remote) -> Result<(), SystemError> {
         for service in self.services(remote.node()) {
             self.service_ready(remote, &service).await?;
         }
-        Ok(())
+        self.joined(remote).await
     }
 
     /// The version of the store on a node, after setup.

@@ -657,11 +657,18 @@ impl Interpreter {
         if Function::named(&op.f) == Some(Function::Read) && answer != Answer::Unserved {
             self.tasks.activity.read_served();
         }
+        let ended = Instant::now();
+        let invoked =
+            ended - Duration::from_nanos(self.clock.now().saturating_sub(flight.invoked_at));
+        if is_write && op.error.as_str() != Some(deposed_core::WITHHELD) {
+            let error =
+                (answer == Answer::Unserved).then(|| op.error.as_str().unwrap_or("no reply"));
+            self.tasks.activity.write_ended(&slot.node.name, invoked, ended, error);
+        }
         if is_write && answer == Answer::Progress {
-            let age = Duration::from_nanos(self.clock.now().saturating_sub(flight.invoked_at));
             let primary = Server::of_op(&op).filter(|server| server.leader);
             let write = AcknowledgedWrite {
-                invoked: Instant::now() - age,
+                invoked,
                 client_node: Arc::clone(&slot.node.name),
                 primary: primary.map(|server| server.node.into()),
             };

@@ -250,12 +250,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.failover_time = system.info().failover_time;
     plan.system.has_client_retries = system.info().has_client_retries;
     plan.system.declined_faults = declined_faults(&*system, registry);
-    plan.system.recover_after = system.recovery_procedure().map(|procedure| {
-        procedure
-            .after
-            .clone()
-            .unwrap_or_else(|| vec![deposed_core::ProcedureOccasion::LostMajority])
-    });
+    plan.system.recover_after =
+        system.recovery_procedure().map(|procedure| procedure.occasions().to_vec());
     let kinds = registry.nemeses.kinds_for(&*system);
     for protection in &mut plan.system.protections {
         let named = kinds

@@ -413,7 +413,8 @@ impl Runner<'_> {
         }
         self.first_start_victim = victim;
         result.map_err(infrastructure)?;
-        system.initialize(&cluster).await.map_err(infrastructure)
+        system.initialize(&cluster).await.map_err(infrastructure)?;
+        system.all_joined(&cluster).await.map_err(infrastructure)
     }
 
     /// Turns a failed setup into a finding if the store crashed. An exit at the first start does not
@@ -467,7 +468,7 @@ impl Runner<'_> {
         let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
         // A wait for readiness that is cut short would blame the harness for a node that stays down.
         let services = plan.cluster.nodes.iter().flat_map(|node| self.test.system.services(node));
-        let ready_time: Duration = services.map(|service| service.ready_timeout).sum();
+        let ready_time: Duration = services.map(|service| service.start_timeout()).sum();
         let silences = self.follower.silences.take().expect("a run has one workload");
         let deployment = self.deployment.clone();
         let limits = plan.limits;

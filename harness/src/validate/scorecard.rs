@@ -127,19 +127,14 @@ impl Validation<'_> {
         let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
+        let seen = finding.violation_in(record).unwrap_or(finding.main);
         let described = scorecard::ScorecardFinding {
             signature: finding.signature(),
             title: String::new(),
             impact: finding.impact(self.store),
             takes: finding.faults_needed(self.store),
             symptoms,
-            occurrence: record
-                .outcome
-                .iter()
-                .map(|outcome| {
-                    example(finding.violation_in(record).unwrap_or(finding.main), &outcome.run)
-                })
-                .collect(),
+            occurrence: record.outcome.iter().map(|outcome| example(seen, &outcome.run)).collect(),
             sightings: 1 + distinct(finding.later_occurrences().map(|(record, _)| &record.number))
                 .len(),
             first_trial: finding.key().trial,
@@ -158,7 +153,10 @@ impl Validation<'_> {
             report: Some(format!("{run}/report.html")),
             command: format!("deposed run {}", Vec::from_iter(flags).join(" ")),
         };
-        scorecard::ScorecardFinding { title: described.word_title(&played, family), ..described }
+        scorecard::ScorecardFinding {
+            title: described.word_title(&played, seen, family),
+            ..described
+        }
     }
 
     fn waived_anomalies(&self) -> BTreeMap<String, BTreeMap<String, u64>> {

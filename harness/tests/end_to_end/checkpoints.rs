@@ -57,12 +57,16 @@ service.ready = { port = "client", within = "30s" }
 
 const REFUSES_WRITES: &str = r#"open("stuck", "w").close()"#;
 
-/// Runs an experiment with a pause, and then one with a kill.
-fn run(sandbox: &Sandbox, defect: &str, more_description: &str) -> Finished {
+fn write_store(sandbox: &Sandbox, defect: &str, description: &str) {
     std::fs::create_dir(sandbox.dir.path().join("toy")).unwrap();
     sandbox.write("toy/server.py", &SERVER.replace("DEFECT", defect));
     sandbox.write("toy/client.py", CLIENT);
-    sandbox.write("toy/system.toml", &format!("{SYSTEM}{more_description}"));
+    sandbox.write("toy/system.toml", description);
+}
+
+/// Runs an experiment with a pause, and then one with a kill.
+fn run(sandbox: &Sandbox, defect: &str, more_description: &str) -> Finished {
+    write_store(sandbox, defect, &format!("{SYSTEM}{more_description}"));
     let experiment = |fault| json!({ "setup": [{ "wait": "writes:30" }], "strike": [{ "inject": fault }, { "wait": "200ms" }] });
     let scenario = json!({ "experiments": [experiment("pause:n1"), experiment("kill:n1")] });
     sandbox.run(&format!("run toy --scenario {scenario} --time 5m --recovery-time 3s"))
@@ -117,6 +121,64 @@ fn a_store_that_needs_its_operator_after_a_restart_gets_one() {
     let helps_later = "recover.run = 'cd /var/lib/deposed/toy; mkdir tried || rm locked'";
     run(&sandbox, outlasts_restarts, helps_later);
     assert_eq!(repairs(&sandbox), json!([null, "operator", "restart", "operator"]));
+}
+
+/// Kills the store, which runs `on_restart` before it is up again. Returns the attempts at the checkpoint.
+fn kill_once(
+    sandbox: &Sandbox,
+    on_restart: &str,
+    more_description: &str,
+    flags: &str,
+) -> (Finished, Value) {
+    let restart = format!(
+        "service.start = '{on_restart}; exec /usr/bin/python3 -Su /usr/local/bin/toy.py'\n"
+    );
+    write_store(
+        sandbox,
+        "None",
+        &(SYSTEM.replace("service.start", "service.bootstrap") + &restart + more_description),
+    );
+    let experiment =
+        json!({ "setup": [{ "wait": "writes:30" }], "strike": [{ "inject": "kill:n1" }] });
+    let scenario = json!({ "experiments": [experiment] });
+    let run = sandbox.run(&format!("run toy --scenario {scenario} --time 5m {flags}"));
+    (run, sandbox.json("results.json")["experiments"][0]["checkpoints"][0]["attempts"].clone())
+}
+
+#[test]
+fn a_procedure_that_is_due_waits_neither_for_a_join_nor_for_the_recovery_time() {
+    let sandbox = Sandbox::new();
+    let description = "failover_time = '1s'
+        service.joined = { run = 'test ! -e {{ data }}/locked', within = '1h' }
+        recover.run = 'rm {{ data }}/locked'";
+    // The procedure would fail on a node that is not yet up.
+    let (run, attempts) =
+        kill_once(&sandbox, "sleep 3; touch locked", description, "--recovery-time 1h");
+    run.exits(0).prints(&["n1 is up, but has not joined", "needed an operator"]);
+    assert_eq!(
+        (&attempts[1]["after"], &attempts[1]["shortfalls"]),
+        (&json!("operator"), &json!([]))
+    );
+}
+
+#[test]
+fn a_procedure_is_not_run_on_a_store_that_serves() {
+    let sandbox = Sandbox::new();
+    let description = "service.joined = { run = 'test ! -e {{ data }}/apart', within = '1s' }
+        recover.run = 'rm {{ data }}/apart'";
+    let (run, attempts) = kill_once(&sandbox, "touch apart", description, "");
+    run.exits(1).prints(&["1 failed restart"]);
+    assert_eq!(attempts.as_array().unwrap().len(), 1, "{attempts}");
+}
+
+#[test]
+fn a_loss_names_the_procedure_that_came_before_it() {
+    let sandbox = Sandbox::new();
+    let description = "failover_time = '1s'
+        recover.run = 'cd {{ data }}; deposed_service toy stop; rm locked journal'";
+    let (run, _) = kill_once(&sandbox, "test ! -e journal || touch locked", description, "");
+    run.exits(1).prints(&["n1 was killed; deposed also ran [recover]"]);
+    assert_eq!(sandbox.json("results.json")["findings"][0]["repairs"], json!(["recover"]));
 }
 
 #[test]

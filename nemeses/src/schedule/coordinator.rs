@@ -7,6 +7,7 @@ use deposed_core::{FaultContext, FaultError, FaultSpec, Node};
 
 use super::fault::Fault;
 use super::locks::TargetLocks;
+use super::operator::Operator;
 use super::timing::Timing;
 use crate::Result;
 use crate::kind::{FaultArgs, NemesisKind};
@@ -19,6 +20,7 @@ pub(crate) struct Coordinator {
     pub(super) shared: SharedState,
     pub(super) timing: Timing,
     pub(super) locks: TargetLocks,
+    pub(super) operator: Operator,
     standing_delays: OnceLock<StandingDelays>,
     /// The first loss of those that a reboot has since covered up.
     lapse: OnceLock<String>,
@@ -29,6 +31,7 @@ impl Coordinator {
     pub(crate) fn new(cx: FaultContext, shared: SharedState, timing: Timing) -> Self {
         let locks = TargetLocks::default();
         Self {
+            operator: Operator::new(&cx),
             cx,
             shared,
             timing,
@@ -85,11 +88,11 @@ impl Coordinator {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns the name of a service that is known to have no process on a node, if there is one.
+    /// Returns the name of a service that is known to have died on a node, if there is one.
     pub(super) async fn exited_service(&self, node: &str) -> Option<String> {
         let remote = &**self.cx.cluster.remote(node)?;
         for service in self.cx.system.services(remote.node()) {
-            if service.processes(remote).await.is_ok_and(|found| found.is_empty()) {
+            if matches!(service.is_alive(remote).await, Ok(false)) {
                 return Some(service.name);
             }
         }

@@ -272,7 +272,7 @@ impl<'a> Driver<'a> {
         nodes: &[String],
         evidence: &mut Evidence,
     ) -> Vec<String> {
-        let Coordinator { cx, locks, .. } = self.run;
+        let locks = &self.run.locks;
         locks.begin_recovery(self.index);
         let mut restarts = Vec::new();
         let mut failed = Vec::new();
@@ -280,7 +280,8 @@ impl<'a> Driver<'a> {
         let is_series = self.fault.nemesis.series().is_some();
         for node in nodes {
             restarts.push(async move {
-                let outcome = restart(cx, node, locks, self.stop.clone()).await;
+                let outcome =
+                    restart(self.run, node, self.events.activity(), self.stop.clone()).await;
                 locks.note_restart(node, matches!(outcome, Restart::Ready | Restart::TakenOver));
                 if !is_series {
                     locks.unlock_node(self.index, node);
@@ -293,6 +294,13 @@ impl<'a> Driver<'a> {
                 Restart::Ready => "is ready",
                 Restart::Undecided => "was not ready when the run ended",
                 Restart::TakenOver => "is left to the next fault",
+                Restart::AwaitsOperator => {
+                    failed.push(node.clone());
+                    let state = "is up, but has not joined a store that needs its operator";
+                    let figures = json!({ "failed_restart": format!("{node} {state}"), "awaits_operator": true });
+                    set_field(&mut evidence.figures, node, figures);
+                    state
+                }
                 Restart::Failed(reason) => {
                     failed.push(node.clone());
                     set_field(&mut evidence.figures, node, json!({ "failed_restart": reason }));
@@ -342,8 +350,9 @@ impl<'a> Driver<'a> {
             deposed_history::Evidence { effect, summary, figures: figures.into() }
         });
         if !self.history_closed {
-            let op = FaultEvent { action, evidence, ..template.clone() }.to_op();
-            self.history_closed = self.events.record(op).await.is_err();
+            let event = FaultEvent { action, evidence, ..template.clone() };
+            self.run.operator.observe(&event);
+            self.history_closed = self.events.record(event.to_op()).await.is_err();
         }
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod executor;
 pub(crate) mod fault;
 mod groups;
 mod locks;
+mod operator;
 pub(crate) mod own_outages;
 
 mod restart;

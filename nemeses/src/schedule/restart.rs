@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use deposed_core::ServiceAction;
-use deposed_core::{FaultContext, FaultError, RemoteError, Stop, SystemError};
+use deposed_core::{Activity, FaultContext, FaultError, RemoteError, Stop, SystemError};
 use tokio::time::sleep;
 
-use super::locks::TargetLocks;
+use super::coordinator::Coordinator;
 use crate::Result;
 
 /// The time that a start gets besides its waits once the workload has ended, in which the other faults are healed.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
-/// The number of times that a service gets its `ready.within`, as long as its process lives.
+/// The number of times that a service gets the time of its checks, as long as its process lives.
 const START_WAITS: u32 = 4;
 
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -22,23 +22,26 @@ pub(super) enum Restart {
     Ready,
     /// A service exited or stayed unready although no fault was active.
     Failed(String),
+    /// The node is up and has not joined, in a store that needs its operator. The checkpoint decides.
+    AwaitsOperator,
     /// The run ended first. The checkpoint decides.
     Undecided,
     /// A later fault may stop the node again, and will restart it.
     TakenOver,
 }
 
-/// Starts the services of `node` and waits until they are ready.
+/// Starts the services of `node` and waits until they are up and have joined.
 ///
 /// A failure counts against the store only if the whole attempt was free of faults, because a node
 /// may well be unable to start while it is partitioned. For the same reason, a process that was started during
 /// the fault may exit once.
 pub(super) async fn restart(
-    cx: &FaultContext,
+    run: &Coordinator,
     node: &str,
-    locks: &TargetLocks,
+    activity: &Activity,
     mut stop: Stop,
 ) -> Restart {
+    let Coordinator { cx, locks, .. } = run;
     // A store that waits for its operator lives on for ever, and the checkpoint calls one.
     let waits_max = if cx.system.recovery_procedure().is_some() { 1 } else { START_WAITS };
     let attempts = async {
@@ -53,7 +56,8 @@ pub(super) async fn restart(
                     sleep(LOCK_POLL_INTERVAL).await;
                 }
             };
-            let Some(started) = start_services(cx, node, calmed).await.transpose() else {
+            let Some(started) = start_services(run, node, activity, calmed).await.transpose()
+            else {
                 continue;
             };
             if let Err(FaultError::System(SystemError::NotReady { service, .. })) = &started
@@ -75,7 +79,7 @@ pub(super) async fn restart(
                 continue;
             }
             match started {
-                Ok(()) => return Restart::Ready,
+                Ok(outcome) => return outcome,
                 Err(FaultError::System(
                     error @ (SystemError::NotReady { .. }
                     | SystemError::Remote(RemoteError::Failed { .. })),
@@ -94,7 +98,7 @@ pub(super) async fn restart(
     };
     // A start that the end of the run overtakes gets as long as any other.
     let services = cx.remote(node).map(|remote| cx.system.services(remote.node()));
-    let allowed: Duration = services.iter().flatten().map(|service| service.ready_timeout).sum();
+    let allowed: Duration = services.iter().flatten().map(|service| service.start_timeout()).sum();
     let grace = allowed * waits_max + GRACE_PERIOD;
     tokio::select! {
         biased;
@@ -104,24 +108,28 @@ pub(super) async fn restart(
     }
 }
 
-/// Returns the names of the services that are known to have a process on `node`.
+/// Returns the names of the services that are known to be alive on `node`.
 async fn running_services(cx: &FaultContext, node: &str) -> BTreeSet<String> {
     let mut running = BTreeSet::new();
     let Ok(remote) = cx.remote(node) else { return running };
     for service in cx.system.services(remote.node()) {
-        if service.processes(&**remote).await.is_ok_and(|processes| !processes.is_empty()) {
+        if matches!(service.is_alive(&**remote).await, Ok(true)) {
             running.insert(service.name);
         }
     }
     running
 }
 
-/// Starts each service once the one before is ready. Returns `None` if `cancelled` ends a wait for that.
+/// Starts each service once the one before is up, and waits until all have joined or the store needs its operator.
+/// Returns `None` if `cancelled` ends a wait.
 async fn start_services(
-    cx: &FaultContext,
+    run: &Coordinator,
     node: &str,
+    activity: &Activity,
     cancelled: impl Future<Output = ()>,
-) -> Result<Option<()>> {
+) -> Result<Option<Restart>> {
+    let Coordinator { cx, locks, operator, .. } = run;
+    let starting = operator.begin_start();
     tokio::pin!(cancelled);
     let remote = &**cx.remote(node)?;
     let mut services = cx.system.services(remote.node());
@@ -133,5 +141,11 @@ async fn start_services(
             () = &mut cancelled => return Ok(None),
         }
     }
-    Ok(Some(()))
+    drop(starting);
+    tokio::select! {
+        biased;
+        joined = cx.system.joined(remote) => Ok(joined.map(|()| Some(Restart::Ready))?),
+        () = cancelled => Ok(None),
+        _ = operator.until_needed(locks, activity) => Ok(Some(Restart::AwaitsOperator)),
+    }
 }

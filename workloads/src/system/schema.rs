@@ -283,8 +283,10 @@ pub(super) struct ServiceSection {
     pub(super) files: Vec<FileSection>,
     /// Glob patterns of logs to follow besides its standard output and error.
     pub(super) logs: Vec<Template>,
-    /// The readiness check: one of `port`, `run` and `client`.
+    /// The check that the service is up: one of `port`, `run` and `client`. Without `joined`, it means that too.
     pub(super) ready: Option<Spanned<ReadySection>>,
+    /// The check that it has joined the cluster with its data, in the same form. Its time begins once it is up.
+    pub(super) joined: Option<Spanned<ReadySection>>,
     /// Patterns of the paths in `data` that have no checksum, and that `corrupt` leaves alone.
     pub(super) unverified: Vec<String>,
     /// Whether setup starts it on one node at a time.
@@ -295,12 +297,21 @@ pub(super) struct ServiceSection {
     pub(super) auxiliary: bool,
 }
 
+impl ServiceSection {
+    /// Iterates over the checks that ask the client, each after its key.
+    pub(super) fn client_checks(&self) -> impl Iterator<Item = (&str, &Spanned<ReadySection>)> {
+        let ready = self.ready.iter().map(|check| ("ready", check));
+        let joined = self.joined.iter().map(|check| ("joined", check));
+        ready.chain(joined).filter(|(_, check)| check.get_ref().client)
+    }
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReadySection {
-    /// A command that succeeds when the service is ready.
+    /// A command that must succeed.
     pub(super) run: Option<Template>,
-    /// The name of a port on which it then listens.
+    /// The name of a port on which the service must listen.
     pub(super) port: Option<String>,
     /// Whether to ask the client.
     #[serde(default)]
@@ -318,7 +329,7 @@ pub(super) struct InitSection {
     pub(super) run: Template,
     /// The role whose first node runs it.
     pub(super) role: Option<Spanned<String>>,
-    /// The service that it precedes. By default it runs when all are ready.
+    /// The service that it precedes. By default it runs when all are up.
     pub(super) before: Option<Spanned<String>>,
     /// The environment variables of the command.
     #[serde(default)]
@@ -409,7 +420,7 @@ pub(super) struct StateSection {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RecoverSection {
-    /// A command that runs on one replica after another, once the healed store has failed a checkpoint.
+    /// A command that runs on one replica after another, if the healed store does not serve.
     pub(super) run: Template,
     /// The events after which the manual calls for it: `lost-majority`, which is the default, or families of faults
     /// such as `power-loss`. To need it after anything else is a failure to recover.

@@ -6,8 +6,8 @@
 
 use async_trait::async_trait;
 use deposed_core::{
-    Build, Command, NodeState, Readiness, Remote, ServiceAction, StoreBuild, System, SystemError,
-    Upgradable, run_step,
+    Build, Command, NodeState, Remote, ServiceAction, StoreBuild, System, SystemError, Upgradable,
+    run_step,
 };
 
 use super::described::DescribedSystem;
@@ -21,9 +21,8 @@ impl NodeConfig {
             differing.map(|(key, text)| (format!("{key} in the new build"), text.clone()));
         self.commands.extend(Vec::from_iter(differing));
         let merge = |old: &mut String, new: &str| *old = state.by_build(old, new);
-        for (old, new) in self.services.iter_mut().zip(new.services) {
-            if let (Readiness::Command(old), Readiness::Command(new)) = (&mut old.ready, &new.ready)
-            {
+        for (old, mut new) in self.services.iter_mut().zip(new.services) {
+            for (old, new) in old.check_commands().zip(new.check_commands()) {
                 merge(old, new);
             }
             // In an image, the same log may have another path on the node.

@@ -212,6 +212,15 @@ impl Injection {
         self.nodes.iter().filter_map(|node| Some((node.as_str(), reason(node)?))).collect()
     }
 
+    /// Returns whether the [failed restart](Self::failed_restarts) of a node did not get its full time, because the
+    /// store needed its operator.
+    pub fn awaits_operator(&self, node: &str) -> bool {
+        self.healing
+            .as_ref()
+            .and_then(|healing| healing.figures.get(node)?.get("awaits_operator"))
+            .is_some()
+    }
+
     /// Returns who brought about an outage that no plan asked for: the node whose store fenced a peer or
     /// exited on purpose, or `deposed` for a repair. `None` for a planned fault.
     pub fn caused_by(&self) -> Option<&str> {

@@ -278,6 +278,7 @@ impl Judge<'_> {
         let mut crashes = self.result.found.iter().filter(|crash| crash.node == node);
         if crashes.any(|crash| crash.time_ns.is_none_or(is_in_its_experiment))
             || injection.disturbance_on(node).excuses_crashes()
+            || injection.awaits_operator(node)
             || self.awaited_operator(node, injection)
         {
             return;

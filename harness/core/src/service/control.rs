@@ -63,13 +63,15 @@ pub struct Service {
     pub logs: Vec<String>,
     /// The ports and IP protocols that the service listens on.
     pub ports: Vec<ServicePort>,
-    /// The readiness check.
+    /// The check that the service is up. Without [`Self::joined`], it also means that it has joined.
     pub ready: Readiness,
     /// The time the service may take to become ready.
     pub ready_timeout: Duration,
+    /// The check that it has joined the cluster with its data, and the time that this may take once it is up.
+    pub joined: Option<(Readiness, Duration)>,
     /// The position in the start order. Setup starts a stage when all lower ones are ready.
     pub stage: usize,
-    /// Whether setup starts the service on one node at a time, waiting for each to be ready.
+    /// Whether setup starts the service on one node at a time, waiting for each to join.
     pub sequential: bool,
     /// Whether the main process only supervises the others, which enables supervisor faults.
     pub supervised: bool,
@@ -84,7 +86,7 @@ pub struct Service {
     pub upgraded: Option<Box<Self>>,
 }
 
-/// The condition under which a running service is ready.
+/// The condition under which a running service is up, or has joined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Readiness {
     /// A socket listens on this port.
@@ -119,6 +121,7 @@ impl Service {
             ports: Vec::new(),
             ready: Readiness::Command("true".into()),
             ready_timeout: Duration::from_secs(30),
+            joined: None,
             stage: 0,
             sequential: false,
             supervised: false,
@@ -334,33 +337,75 @@ impl Service {
         self.control(remote, ServiceAction::Bootstrap).await
     }
 
-    /// Waits until the service passes its readiness check. `probe` is the check of `ready.client`.
+    /// Returns the time that the service may take to come up and to join.
+    pub fn start_timeout(&self) -> Duration {
+        self.ready_timeout + self.joined.as_ref().map_or(Duration::ZERO, |(_, limit)| *limit)
+    }
+
+    /// Iterates over the shell commands of [`Self::ready`] and [`Self::joined`].
+    pub fn check_commands(&mut self) -> impl Iterator<Item = &mut String> {
+        let joined = self.joined.as_mut().map(|(check, _)| check);
+        [&mut self.ready].into_iter().chain(joined).filter_map(|check| match check {
+            Readiness::Command(script) => Some(script),
+            Readiness::Port(_) | Readiness::Client => None,
+        })
+    }
+
+    /// Returns whether the service has a process, other than those that a failed main process has left behind.
     ///
     /// # Errors
-    /// [`SystemError::NotReady`] if it does not pass in time, or if the service exits.
+    /// [`SystemError::Remote`] if the node is unreachable.
+    pub async fn is_alive(&self, remote: &dyn Remote) -> Result<bool, SystemError> {
+        Ok(!self.processes(remote).await?.is_empty()
+            && !matches!(self.look(remote).await?, ReadyState::Exited(_)))
+    }
+
+    async fn look(&self, remote: &dyn Remote) -> Result<ReadyState, RemoteError> {
+        remote
+            .ask(AwaitReady {
+                service: self.id(),
+                check: ReadyCheck::Running,
+                within: Duration::ZERO,
+            })
+            .await
+    }
+
+    /// Waits until the service is up. `probe` is the check of [`Readiness::Client`].
+    ///
+    /// # Errors
+    /// [`SystemError::NotReady`] if it is not in time, or as soon as it has died.
     pub async fn wait_ready<F: Future<Output = Result<(), ProbeError>>>(
         &self,
         remote: &dyn Remote,
         probe: impl Fn() -> F,
     ) -> Result<(), SystemError> {
-        let deadline = Instant::now() + self.ready_timeout;
+        self.wait_for(&self.ready, self.ready_timeout, "gave up", remote, probe).await
+    }
+
+    /// Waits until a check passes. `timed_out` begins the error if it does not within `limit`.
+    pub(crate) async fn wait_for<F: Future<Output = Result<(), ProbeError>>>(
+        &self,
+        check: &Readiness,
+        limit: Duration,
+        timed_out: &str,
+        remote: &dyn Remote,
+        probe: impl Fn() -> F,
+    ) -> Result<(), SystemError> {
+        let deadline = Instant::now() + limit;
         let reason = loop {
             let within = READY_WAIT.min(deadline.saturating_duration_since(Instant::now()));
             let wait = |check| remote.ask(AwaitReady { service: self.id(), check, within });
-            let state = match &self.ready {
+            let state = match check {
                 Readiness::Port(port) => wait(ReadyCheck::Port(*port)).await?,
                 Readiness::Command(script) => wait(ReadyCheck::Command(script.clone())).await?,
                 Readiness::Client => self.check_with_client(remote, probe()).await?,
             };
             match state {
                 ReadyState::Ready => return Ok(()),
-                ReadyState::Exited => break "it exited".to_owned(),
+                ReadyState::Exited(None) => break "it exited".to_owned(),
+                ReadyState::Exited(Some(status)) => break format!("it exited with {status}"),
                 ReadyState::NotYet(last) if Instant::now() >= deadline => {
-                    break format!(
-                        "gave up after {:?}: {}",
-                        self.ready_timeout,
-                        shorten_lines(&last)
-                    );
+                    break format!("{timed_out} after {limit:?}: {}", shorten_lines(&last));
                 }
                 ReadyState::NotYet(_) => {}
             }
@@ -385,10 +430,8 @@ impl Service {
         let began = Instant::now();
         let probed = timeout(READY_PROBE_TIMEOUT, probe).await;
         let probed = probed.unwrap_or_else(|_| Err(ProbeError::failed("the client got no reply")));
-        let look =
-            AwaitReady { service: self.id(), check: ReadyCheck::Running, within: Duration::ZERO };
-        let state = match (remote.ask(look).await?, probed) {
-            (ReadyState::Exited, _) => return Ok(ReadyState::Exited),
+        let state = match (self.look(remote).await?, probed) {
+            (exited @ ReadyState::Exited(_), _) => return Ok(exited),
             (ReadyState::Ready, Ok(())) => return Ok(ReadyState::Ready),
             (_, Err(error)) => ReadyState::NotYet(error.to_string()),
             (state, Ok(())) => state,

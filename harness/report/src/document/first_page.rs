@@ -266,7 +266,20 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
     sentences.join(" ")
 }
 
+/// Says what deposed had done: the faults, the healing that the finding follows, and the repairs.
 pub(super) fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
+    let mut words = faults_around(report, finding);
+    if let Some(healing) = report.healing_before(finding) {
+        words += &format!(" It was seen after {}.", fault::healing(&healing));
+    }
+    if let repairs @ [first, ..] = &report.repairs_before(finding)[..] {
+        let time = duration(first.begin.time);
+        words += &format!(" From {time}, deposed {} as a repair.", fault::repairs(repairs));
+    }
+    words
+}
+
+fn faults_around(report: &Report<'_>, finding: &Finding<'_>) -> String {
     let nearby = finding.nearby_faults(&report.faults);
     let all = report.faults.len() as u64;
     let crash = report.run.crashes.found.iter().find(|crash| crash.kind == *finding.kind);
@@ -284,6 +297,11 @@ pub(super) fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> Strin
             "Unknown: the evidence comes from logs. See the timeline.".into()
         }
         None => format!("No fault was active within {} of a witness.", duration(NEARBY)),
+        Some(first) if report.has_several_suspects(finding) => format!(
+            "Unknown: it showed only when the replicas were compared. Any fault since {} at {} may be the cause.",
+            fault::name(first),
+            duration(first.begin.time)
+        ),
         Some(only) if all == 1 => format!(
             "The only injection: {} on {} at {}.",
             fault::spec_without_nodes(only),

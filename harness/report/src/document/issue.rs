@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_analysis::{Finding, HitRate, Interval, Status};
-use deposed_core::scenario::Load;
+use deposed_core::scenario::{Load, Repair};
 use deposed_history::{Effect, Injection, Process, leadership};
 
 use super::anomalies::crash_details;
@@ -121,8 +121,10 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
     let end = finding.spans.first().map_or(u64::MAX, |span| span.to);
     let mut timed = Vec::new();
     // A trace only observes the store, and the store's own outages are nothing that a reader has to do.
-    let is_step =
-        |injection: &&Injection| injection.fault != "trace" && injection.caused_by().is_none();
+    let is_step = |injection: &&Injection| {
+        injection.fault != "trace" && injection.caused_by().is_none()
+            || Repair::is_repair(injection)
+    };
     for injection in report.faults.iter().filter(is_step) {
         let observed = injection.evidence.as_ref().map(|evidence| match evidence.effect {
             Effect::Proven => evidence.summary.clone(),
@@ -175,6 +177,14 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
 
 /// Words an injection as an instruction: `On n1 (the leader): suspend the store with SIGSTOP.`
 fn action(report: &Report<'_>, injection: &Injection, issue: &Issue) -> String {
+    if Repair::is_repair(injection) {
+        let what = if Repair::is_procedure(injection) {
+            "run the recovery procedure (recover.run in setup/), and start whatever is down"
+        } else {
+            "restart the store"
+        };
+        return format!("On {}: {what}.", text::list(&injection.nodes));
+    }
     let about = issue.faults.get(&injection.fault).filter(|about| !about.is_empty());
     // A parenthesis gives the syntax of the command line.
     let about = about.and_then(|about| about.split(" (").next()).unwrap_or(&injection.fault);

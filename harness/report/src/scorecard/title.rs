@@ -1,12 +1,12 @@
 //! The sentence that says what a finding breaks and what that takes.
 
-use deposed_analysis::Signature;
+use deposed_analysis::{FindingRecord, Signature};
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::scenario::{Role, Scenario, Step, Victim};
 use deposed_core::{FaultFamily, FaultSpec, Target};
 
 use super::ScorecardFinding;
-use crate::text::{counted, list};
+use crate::text::{counted, fault, list};
 
 /// The most faults that a title names one by one.
 const FAULTS_MAX: usize = 3;
@@ -14,10 +14,11 @@ const FAULTS_MAX: usize = 3;
 impl ScorecardFinding {
     /// Words the title from the other fields: `toy loses acknowledged writes when all nodes lose power,
     /// on 3 nodes`. `scenario` is the one that shows the finding, and `family` looks up a fault by its
-    /// name. Steps whose fault has none, such as a bulk load, are not named.
+    /// name. Steps whose fault has none, such as a bulk load, are not named. `seen` is the finding in that run.
     pub fn word_title(
         &self,
         scenario: &Scenario,
+        seen: &FindingRecord,
         family: impl Fn(&str) -> Option<FaultFamily>,
     ) -> String {
         let mut rule = scenario.victim;
@@ -52,6 +53,15 @@ impl ScorecardFinding {
         if self.reduced && !self.settings.is_empty() {
             let set = self.settings.iter().map(|(name, value)| format!("{name}={value}"));
             title += &format!(" with {}", list(&Vec::from_iter(set)));
+        }
+        if let Some(healing) =
+            seen.follows.as_ref().filter(|healing| family(&healing.fault).is_some())
+        {
+            title += &format!("; it showed after {}", fault::healing(healing));
+        }
+        if !seen.repairs.is_empty() {
+            title +=
+                &format!("; deposed also {}", fault::repairs_by_name(&seen.repairs, "the store"));
         }
         title
     }

@@ -4,6 +4,7 @@ use deposed_analysis::{Ending, Finding, Status, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, corruption_of};
+use deposed_history::Injection;
 
 use super::Report;
 use super::{glossary, settings};
@@ -73,7 +74,7 @@ impl Report<'_> {
 
     /// Describes the size of a finding and the faults around it.
     pub(crate) fn describe(&self, finding: &Finding<'_>) -> String {
-        let nearby = finding.nearby_faults(&self.faults);
+        let nearby = self.faults_behind(finding);
         let mut words = phrase(finding);
         words.extend(finding.workload.map(|name| format!(" in the {name} workload")));
         let damage = self.faults.iter().find(|fault| Some(fault.id) == finding.damage);
@@ -96,26 +97,54 @@ impl Report<'_> {
             words += " without any fault";
         } else if finding.precedes(&self.faults) {
             words += ", starting before the first fault";
+        } else if self.has_several_suspects(finding) {
+            let kinds = text::fault::kinds(&nearby);
+            words +=
+                &format!(" after {} faults ({kinds}), any of which may be the cause", nearby.len());
         } else if !nearby.is_empty() {
             // A node does not crash while it is down, but when it starts again.
             let is_restart = *finding.kind == AnomalyKind::CannotRestart
                 || finding.guarantees == [Guarantee::NoCrash]
                     && nearby.iter().all(|fault| acts_as(fault, FaultFamily::Crash));
             let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
-            let active = finding.is_loss() || overlaps && !is_restart;
+            // The faults that led to a repair were over by then.
+            let direct = finding.nearby_faults(&self.faults);
+            let is_direct = nearby.iter().any(|fault| direct.contains(fault));
+            let active = is_direct && (finding.is_loss() || overlaps && !is_restart);
             words += &format!(" {}", text::fault::circumstance(&nearby, active));
-            let has_repair = nearby.iter().any(|fault| Repair::is_repair(fault));
-            if finding.is_loss()
-                && has_repair
-                && nearby.iter().any(|fault| fault.caused_by().is_none())
-            {
-                words += ", or when deposed restarted the store";
-            }
+        }
+        if let Some(healing) = self.healing_before(finding) {
+            words += &format!(", seen after {}", text::fault::healing(&healing));
+        }
+        if let repairs @ [_, ..] = &self.repairs_before(finding)[..] {
+            words += &format!("; deposed also {}", text::fault::repairs(repairs));
         }
         if let Some(waiver) = finding.status.waiver() {
             words += &format!("; {waiver}");
         }
         words
+    }
+
+    /// Returns the faults near a finding, without repairs. If only repairs are near, it is the faults of the
+    /// experiment that led to the first.
+    pub(crate) fn faults_behind(&self, finding: &Finding<'_>) -> Vec<&Injection> {
+        let (repairs, faults): (Vec<_>, Vec<_>) = finding
+            .nearby_faults(&self.faults)
+            .into_iter()
+            .partition(|fault| Repair::is_repair(fault));
+        let Some(repair) = repairs.first().filter(|_| faults.is_empty()) else { return faults };
+        let mut starts = self.experiments.iter().map(|experiment| experiment.began_ns);
+        let before =
+            starts.rfind(|&start| start < repair.begin.time).unwrap_or(0)..repair.begin.time;
+        let led_to_it =
+            |fault: &&Injection| before.contains(&fault.begin.time) && !Repair::is_repair(fault);
+        self.faults.iter().filter(led_to_it).collect()
+    }
+
+    /// Returns whether replicas were found to differ only after several faults.
+    pub(crate) fn has_several_suspects(&self, finding: &Finding<'_>) -> bool {
+        let suspects = finding.faults_before_comparison(&self.faults);
+        suspects.iter().filter(|fault| !Repair::is_repair(fault)).count() > 1
     }
 
     /// Returns a sentence for each kind of anomaly that occurred but is waived.

@@ -5,6 +5,7 @@
 
 use deposed_analysis::{FailoverCost, Interval, Milestone, NEARBY, SECOND, Term};
 use deposed_core::Span;
+use deposed_core::scenario::Repair;
 use deposed_history::disturbance::Links;
 use deposed_history::{Effect, Injection, leadership};
 
@@ -15,6 +16,8 @@ use crate::text::{self, counted, duration, fault};
 /// The time by which a poll can lag behind the log line of the same step, or precede it.
 const LOG_DISTANCE: u64 = 5 * SECOND;
 const QUOTE_CHARS_MAX: usize = 160;
+/// The number of repairs that get a sentence each.
+const REPAIRS_MAX: usize = 3;
 
 /// The subject of a story.
 pub(crate) struct Episode<'r> {
@@ -57,7 +60,9 @@ impl Report<'_> {
     pub(crate) fn episode(&self) -> Option<Episode<'_>> {
         let finding = self.main_finding();
         let failovers = &self.timeline.failovers;
+        let is_undated = finding.is_some_and(|finding| self.has_several_suspects(finding));
         let failover = match finding {
+            _ if is_undated => None,
             Some(finding) if finding.is_loss() && !self.timeline.lost.is_empty() => {
                 let with_losses = failovers.iter().filter(|failover| !failover.lost.is_empty());
                 let at_loss = finding.faults_at_loss(&self.faults);
@@ -72,8 +77,9 @@ impl Report<'_> {
             None => failovers.iter().max_by_key(|failover| failover.outage.map(Interval::length)),
         };
         let fault = match (failover, finding) {
+            _ if is_undated => None,
             (Some(failover), _) => failover.fault.map(|position| &self.faults[position]),
-            (None, Some(finding)) => finding.nearby_faults(&self.faults).first().copied(),
+            (None, Some(finding)) => self.faults_behind(finding).first().copied(),
             (None, None) => self.faults.first(),
         };
         if fault.is_none() && failover.is_none() && finding.is_none() {
@@ -102,17 +108,13 @@ impl Report<'_> {
         })
     }
 
-    /// Returns at most ten sentences, in order of time.
+    /// Returns about ten sentences at most, in order of time.
     pub(crate) fn story(&self, episode: &Episode<'_>) -> Vec<StoryLine> {
         let mut lines = Vec::new();
         if let Some(failover) = episode.failover {
             lines.extend(self.first_term(failover));
         }
-        if let Some(fault) = episode.fault {
-            lines.push(StoryLine::new(fault.begin.time, self.strike(fault)));
-            let healed = fault.healed.filter(|_| fault.is_healed());
-            lines.extend(healed.map(|healed| StoryLine::new(healed.time, "The fault is healed.")));
-        }
+        lines.extend(self.interventions(episode));
         lines.extend(self.outage(episode));
         if let Some(failover) = episode.failover {
             lines.push(self.takeover(episode, failover));
@@ -139,6 +141,50 @@ impl Report<'_> {
         lines
     }
 
+    /// Tells what deposed did: the episode's fault, the one whose healing the main finding follows, and the repairs.
+    fn interventions(&self, episode: &Episode<'_>) -> Vec<StoryLine> {
+        let finding = self.main_finding();
+        let healing = finding.and_then(|finding| self.healing_before(finding));
+        let repairs = finding.map(|finding| self.repairs_before(finding)).unwrap_or_default();
+        let mut lines = Vec::new();
+        for fault in self.faults.iter().filter(|fault| !repairs.contains(fault)) {
+            let followed =
+                healing.as_ref().filter(|healing| healing.id == fault.id).zip(fault.heal);
+            if followed.is_none() && episode.fault != Some(fault) {
+                continue;
+            }
+            lines.push(StoryLine::new(fault.begin.time, self.strike(fault)));
+            if let Some((healing, heal)) = followed {
+                let what = if healing.is_clock_jump {
+                    "The clock jumps back to the right time"
+                } else {
+                    "The fault is healed"
+                };
+                lines.push(StoryLine::new(heal.time, format!("{what}, and the anomaly follows.")));
+            } else if let Some(healed) = fault.healed.filter(|_| fault.is_healed()) {
+                lines.push(StoryLine::new(healed.time, "The fault is healed."));
+            }
+        }
+        if let Some(finding) = finding.filter(|finding| self.has_several_suspects(finding)) {
+            let suspects = self.faults_behind(finding);
+            let (count, kinds) = (suspects.len(), fault::kinds(&suspects));
+            let text = format!(
+                "The first of {count} faults ({kinds}) begins. Any of them may be the cause."
+            );
+            lines.push(StoryLine::new(suspects[0].begin.time, text));
+        }
+        let (earlier, latest) = repairs.split_at(repairs.len().saturating_sub(REPAIRS_MAX));
+        if let Some(first) = earlier.first() {
+            let text =
+                format!("deposed makes {} from here on.", counted(repairs.len() as u64, "repair"));
+            lines.push(StoryLine::new(first.begin.time, text));
+        }
+        lines.extend(
+            latest.iter().map(|repair| StoryLine::new(repair.begin.time, self.strike(repair))),
+        );
+        lines
+    }
+
     /// Returns the terms of a failover's old leader.
     fn old_terms(&self, failover: &FailoverCost) -> impl DoubleEndedIterator<Item = &Term> {
         let old = &failover.change.from;
@@ -159,7 +205,9 @@ impl Report<'_> {
             let disturbance = injection.disturbance_on(node);
             disturbance.links == Links::CutOff && !disturbance.is_partial
         };
-        let what = if hit.is_empty() {
+        let what = if Repair::is_procedure(injection) {
+            format!("deposed runs [recover] on {nodes}")
+        } else if hit.is_empty() {
             format!("The fault {} begins", injection.fault)
         } else if hit.iter().all(is_cut_off) {
             format!("{nodes} {verb} cut off from the other nodes")

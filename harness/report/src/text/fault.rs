@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::acts_as;
+use deposed_analysis::{Healing, acts_as};
+use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, FaultSpec, Target};
 use deposed_history::{Build, Evidence, Injection};
 
@@ -66,7 +67,41 @@ pub(crate) fn circumstance(injections: &[&Injection], active: bool) -> String {
     Vec::from_iter(faults.into_iter().chain(operations)).join(" and ")
 }
 
-fn kinds(injections: &[&Injection]) -> String {
+/// Says what deposed did in some repairs, in the order of its first doing so: `ran [recover] and restarted n1`.
+pub(crate) fn repairs(repairs: &[&Injection]) -> String {
+    let restarts = repairs.iter().filter(|repair| !Repair::is_procedure(repair));
+    let nodes = BTreeSet::from_iter(restarts.flat_map(|repair| repair.nodes.clone()));
+    repairs_by_name(repairs.iter().map(|repair| &repair.fault), &list(&Vec::from_iter(nodes)))
+}
+
+/// Like [`repairs`], from their names and the words for what was restarted.
+pub(crate) fn repairs_by_name<'a>(
+    names: impl IntoIterator<Item = &'a String>,
+    restarted: &str,
+) -> String {
+    let mut deeds = Vec::new();
+    for name in names {
+        let is_procedure = name == Repair::Operator.fault_name();
+        let deed =
+            if is_procedure { "ran [recover]".into() } else { format!("restarted {restarted}") };
+        if !deeds.contains(&deed) {
+            deeds.push(deed);
+        }
+    }
+    list(&deeds)
+}
+
+/// Describes the end of a fault as a clause: `the partition fault was healed`.
+pub(crate) fn healing(healing: &Healing) -> String {
+    if healing.is_clock_jump {
+        "the clock jumped back to the right time".into()
+    } else {
+        format!("the {} fault was healed", healing.fault)
+    }
+}
+
+/// Lists the names of the faults of some injections: `kill and pause`.
+pub(crate) fn kinds(injections: &[&Injection]) -> String {
     list(&Vec::from_iter(BTreeSet::from_iter(
         injections.iter().map(|injection| injection.fault.clone()),
     )))

@@ -3,6 +3,7 @@
 
 mod browser;
 mod chromium;
+mod circumstances;
 mod content;
 mod dashboard;
 mod diagnosis;

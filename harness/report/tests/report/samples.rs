@@ -80,17 +80,21 @@ impl Script {
 
     pub(crate) fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {
         let disturbance = match name {
-            "kill" => json!({ "processes": "stopped" }),
+            "kill" | "repair" | "recover" => json!({ "processes": "stopped" }),
             "disk-power-loss" => json!({ "processes": "stopped", "disk": "loses-unsynced" }),
             "pause" => json!({ "processes": "paused" }),
             "partition" => json!({ "links": "cut" }),
             "clock" => json!({ "clock": "wrong" }),
+            "jump" => json!({ "clock": { "jump-ms": 5000 } }),
             "operation" => json!({ "processes": "operated" }),
             _ => json!({ "processes": "unknown" }),
         };
         for (action, at) in [("inject", from), ("heal", to)] {
             let mut event = json!({ "id": from, "spec": name, "action": action, "nodes": [node] });
             event["choice"] = json!({ "target": "primaries" });
+            if matches!(name, "repair" | "recover") {
+                event["choice"] = json!({ "by": "deposed" });
+            }
             event["disturbances"][node] = disturbance.clone();
             self.nemesis(at, OpType::Invoke, name, event.clone());
             event["effect"] = "proven".into();

@@ -3,7 +3,7 @@
 //! Every service must run and be ready, the clients' [probe](ServiceProbe) must pass, and where convergence is
 //! promised the replicas must catch up and agree. Each gets twice the recovery time, so that the analysis can tell a
 //! store that is stuck from one that a busy machine slows down, and more for as long as it makes progress. A store
-//! that fails is repaired and checked again.
+//! that fails is repaired and checked again. One that needs its [operator](crate::schedule::operator) is not waited for.
 //!
 //! Every run ends with one more checkpoint, and with the final reads. Data that cannot be read is treated alike.
 
@@ -119,6 +119,9 @@ impl<'a> Checker<'a> {
     pub(super) async fn check(&mut self, part: ExperimentPart, needs_tracer: bool) -> Result<bool> {
         let attempt = self.prove(Proof::RecoveryFrom(part), needs_tracer).await?;
         self.executor.load.calm_down();
+        if attempt.has_left_store_serving() {
+            self.executor.run.operator.reset();
+        }
         Ok(!attempt.needs_repair())
     }
 
@@ -213,11 +216,42 @@ impl<'a> Checker<'a> {
             if !matches!(proof, Proof::ReadBack(_)) && demands.forecast.may_end_durability(effect) {
                 self.read_back_before_probe(ReadBackOccasion::BeforeRepair).await;
             }
+            if repair == Repair::Operator && self.serves(proof, &attempt).await {
+                // It may have come back since the attempt.
+                if refuses_all_writes(&attempt) {
+                    attempt = self.attempt(proof, None).await;
+                }
+                continue;
+            }
             repair::perform(repair, nodes, run, &self.events, &self.stop).await?;
             self.note_strike(effect);
             attempt = self.attempt(proof, Some(repair)).await;
         }
         Ok(attempt)
+    }
+
+    /// Returns whether the store serves in spite of a failed attempt. Its procedure could then found a second cluster.
+    async fn serves(&self, proof: Proof, attempt: &Attempt) -> bool {
+        let Executor { run, load, demands, .. } = self.executor;
+        // Nothing may be written between the final reads.
+        if matches!(proof, Proof::ReadBack(_)) {
+            let ask = |remote| timeout(LATE_START_CHECK, run.cx.system.ready(remote));
+            let answers = join_all(Vec::from_iter(self.members().into_iter().map(ask))).await;
+            return answers.iter().any(|answer| matches!(answer, Ok(Ok(()))));
+        }
+        let is_current =
+            self.latest.as_ref().is_some_and(|(_, ended)| ended.elapsed() < STILL_CURRENT);
+        // One shard can lose its majority while the others take writes.
+        let lacks_shard = run.operator.is_due() && still_fails(attempt, &Duty::Read { node: None });
+        if lacks_shard || is_current && refuses_all_writes(attempt) {
+            return false;
+        }
+        load.set(Load::Normal, None);
+        tokio::select! {
+            biased;
+            () = load.clients_stopped() => true,
+            serves = run.operator.sees_service(self.events.activity(), demands.recovery_time) => serves,
+        }
     }
 
     /// Returns the nodes on which a repair may help after an attempt.
@@ -256,7 +290,7 @@ impl<'a> Checker<'a> {
         let examination = async {
             match proof {
                 Proof::ReadBack(occasion) => self.read_back(occasion, &mut attempt).await,
-                _ => self.examine(&mut attempt).await,
+                _ => self.examine_until_operator(&mut attempt).await,
             }
         };
         tokio::select! {
@@ -301,6 +335,31 @@ impl<'a> Checker<'a> {
             }
         }
         nodes
+    }
+
+    /// Examines the store, but only until it needs its operator.
+    async fn examine_until_operator(&mut self, attempt: &mut Attempt) {
+        let Executor { run, load, .. } = self.executor;
+        let activity = &self.events.activity().clone();
+        let examination = async {
+            if run.operator.has_ended_wait() {
+                // If the store comes back after all, its nodes get their time to join. The duties find any that fails.
+                load.set(Load::Normal, None);
+                let _ = run.cx.system.all_joined(&run.cx.cluster).await;
+            } else if run.operator.is_due() && load.order().load == Load::Normal {
+                // The probe would hold back the writes that show an outage, for as long as its reads fail.
+                let _ =
+                    timeout(run.timing.failover_limit, activity.writes_through(None, &[], 1)).await;
+            }
+            self.examine(attempt).await;
+        };
+        let outage = tokio::select! {
+            biased;
+            () = examination => return,
+            outage = run.operator.until_needed(&run.locks, activity) => outage,
+        };
+        load.set(Load::Normal, None);
+        attempt.shortfalls.push(outage);
     }
 
     async fn examine(&mut self, attempt: &mut Attempt) {
@@ -395,7 +454,7 @@ impl<'a> Checker<'a> {
                     }
                     run.locks.note_restart(&node, true);
                 }
-                down(format!("{} has no process", run.exited_service(&node).await?))
+                down(format!("{} has died", run.exited_service(&node).await?))
             });
         }
         join_all(asking).await.into_iter().flatten().collect()
@@ -513,6 +572,14 @@ impl<'a> Checker<'a> {
 fn is_decided(attempt: &Attempt) -> bool {
     let mut open = attempt.shortfalls.iter().filter(|shortfall| shortfall.needs_repair());
     open.any(|shortfall| !matches!(shortfall.duty, Duty::Deliver { .. }))
+}
+
+fn still_fails(attempt: &Attempt, duty: &Duty) -> bool {
+    attempt.shortfalls.iter().any(|shortfall| shortfall.duty == *duty && shortfall.needs_repair())
+}
+
+fn refuses_all_writes(attempt: &Attempt) -> bool {
+    still_fails(attempt, &Duty::Write { node: None, workload: None })
 }
 
 /// The samples in which a replica that is behind gave the same position.

@@ -7,8 +7,7 @@ use async_trait::async_trait;
 use deposed_agent::clock::service_timekeeper;
 use deposed_agent::{Observation, Process};
 use deposed_core::scenario::Repair;
-use deposed_core::{Choice, Command, Effect, EventSender, Evidence, Service, Stop, run_step};
-use deposed_core::{ServiceAction, Steps};
+use deposed_core::{Choice, Effect, EventSender, Evidence, Service, ServiceAction, Steps, Stop};
 use deposed_history::FaultAction;
 use deposed_history::disturbance::Processes;
 use serde::Deserialize;
@@ -93,13 +92,8 @@ async fn perform_at_once(
 
 async fn follow_procedure(run: &Coordinator) -> Result<()> {
     let Some(procedure) = run.cx.system.recovery_procedure() else { return Ok(()) };
-    for remote in run.cx.cluster.remotes() {
-        if let Some(script) = procedure.scripts.get(&*remote.node().name) {
-            run_step(&**remote, "recover", Command::new(script).deadline(procedure.timeout))
-                .await?;
-        }
-    }
-    Ok(())
+    run.operator.reset();
+    Ok(procedure.run(&run.cx.cluster).await?)
 }
 
 /// Returns the nodes on which a process still has the timekeeper that a drift or a suspend has left.

@@ -169,10 +169,8 @@ pub(super) fn render(
         let message =
             "`client = true` needs a client with a status probe, which this one lacks; use `run`";
         for (_, field, service) in file.services() {
-            if let Some(ready) =
-                service.get_ref().ready.as_ref().filter(|ready| ready.get_ref().client)
-            {
-                r.error(&format!("{field}.ready"), ready, message);
+            for (key, check) in service.get_ref().client_checks() {
+                r.error(&format!("{field}.{key}"), check, message);
             }
         }
         if let Some(primaries) = file.primaries.as_ref().filter(|section| section.get_ref().client)
@@ -186,8 +184,8 @@ pub(super) fn render(
 /// The status probes that the file leaves to the client.
 fn probes(file: &SystemFile) -> impl Iterator<Item = &'static str> {
     let services = file.services();
-    let mut checks = services.iter().filter_map(|(.., service)| service.get_ref().ready.as_ref());
-    let ready = checks.any(|check| check.get_ref().client);
+    let ready =
+        services.iter().any(|(.., service)| service.get_ref().client_checks().next().is_some());
     let primaries = file.primaries.as_ref().is_some_and(|section| section.get_ref().client);
     ready.then_some(READY).into_iter().chain(primaries.then_some(PRIMARIES))
 }

@@ -10,7 +10,8 @@ use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::system::node_config::{Contents, NodeFile};
 use crate::system::schema::{
-    FileSection, IDENTIFIER_RULE, Scalar, ServiceSection, SystemFile, Template, is_identifier,
+    FileSection, IDENTIFIER_RULE, ReadySection, Scalar, ServiceSection, SystemFile, Template,
+    is_identifier,
 };
 use crate::system::spanned::Spanned;
 
@@ -70,10 +71,8 @@ pub(super) fn render(
             let exports = commands(&mut service, field, section, r);
             readiness(&mut service, field, section, &ports, r);
             // Like a container's health check, that in an image has the service's environment.
-            if let (Readiness::Command(check), Some(_)) =
-                (&mut service.ready, &section.get_ref().image)
-            {
-                check.insert_str(0, &exports);
+            if section.get_ref().image.is_some() {
+                service.check_commands().for_each(|check| check.insert_str(0, &exports));
             }
             r.use_build(options.store.as_ref());
             let logs =
@@ -249,18 +248,25 @@ fn readiness(
     let Some(at) = &section.get_ref().ready else {
         return r.error(field, section, "needs `ready`, such as { port = \"NAME\" }");
     };
-    let field = format!("{field}.ready");
-    let ready = at.get_ref();
-    service.ready_timeout = ready.within.unwrap_or(service.ready_timeout);
-    service.ready = match (&ready.run, &ready.port, ready.client) {
-        (Some(run), None, false) => Readiness::Command(r.command(&field, run)),
-        (None, Some(port), false) if ports.contains_key(port) => Readiness::Port(ports[port]),
-        (None, Some(port), false) => {
-            return r.error(&field, at, format!("`{port}` is not listed in `ports`"));
-        }
-        (None, None, true) => Readiness::Client,
-        _ => return r.error(&field, at, "needs exactly one of `run`, `port` and `client`"),
+    let default = service.ready_timeout;
+    let mut load = |key: &str, at: &Spanned<ReadySection>| {
+        let field = format!("{field}.{key}");
+        let ReadySection { run, port, client, within } = at.get_ref();
+        let check = match (run, port, client) {
+            (Some(run), None, false) => Ok(Readiness::Command(r.command(&field, run))),
+            (None, Some(port), false) if ports.contains_key(port) => {
+                Ok(Readiness::Port(ports[port]))
+            }
+            (None, Some(port), false) => Err(format!("`{port}` is not listed in `ports`")),
+            (None, None, true) => Ok(Readiness::Client),
+            _ => Err("needs exactly one of `run`, `port` and `client`".to_owned()),
+        };
+        Some((r.check(&field, at, check)?, within.unwrap_or(default)))
     };
+    if let Some(ready) = load("ready", at) {
+        (service.ready, service.ready_timeout) = ready;
+    }
+    service.joined = section.get_ref().joined.as_ref().and_then(|at| load("joined", at));
 }
 
 /// Renders a file that is listed under `field`. `None` if this node does not get it.

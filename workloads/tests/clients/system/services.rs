@@ -211,6 +211,14 @@ async fn a_service_that_is_not_ready_is_explained() {
     for (keys, expected) in [
         ("start = 'echo bad flag'\nready.run = 'false'", ["it exited", "bad flag"]),
         (
+            "start = 'sleep 600 & echo bad flag; exit 3'\nready.run = 'false'",
+            ["exit code 3", "bad flag"],
+        ),
+        (
+            "start = 'sleep 600'\nready.run = 'true'\njoined = { run = 'echo alone; false', within = '1ms' }",
+            ["is up, but has not joined", "alone"],
+        ),
+        (
             "start = 'sleep 600'\nports.a = 1\nready = { port = 'a', within = '1ms' }",
             ["gave up", "nothing listens on port 1"],
         ),
@@ -219,6 +227,24 @@ async fn a_service_that_is_not_ready_is_explained() {
         let error = system.setup(&f.cluster).await.unwrap_err().to_string();
         assert!(expected.iter().all(|part| error.contains(part)), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_service_joins_after_init_and_is_started_again_in_spite_of_its_helpers() {
+    let f = Fixture::new(1);
+    let description = r#"init.run = "touch @/joined"
+        [service]
+        data = "@/data"
+        bootstrap = "sleep 600 & until test -e @/die; do sleep 0.1; done; exit 3"
+        start = "touch @/joined; exec sleep 600"
+        ready.run = "true"
+        joined.run = "test -e @/joined""#;
+    let (system, service) = f.start(description).await;
+    f.sh("mv joined die").await;
+    let error = system.ready(f.remote()).await.unwrap_err().to_string();
+    assert!(error.contains("exit code 3"), "{error}");
+    f.sh(&service.shell_command("start")).await;
+    system.ready(f.remote()).await.unwrap();
 }
 
 #[tokio::test]

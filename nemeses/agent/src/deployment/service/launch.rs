@@ -112,7 +112,7 @@ pub(in crate::deployment) fn act_as_parent(service: &Service, start: &str) -> Re
     let status = ExitStatus::from_shell(shell_status(main.wait().map_err(failed)?));
     // A command that starts a daemon has merely finished.
     if status != ExitStatus::Code(0) || !service.is_running()? {
-        service.record_exit(status)?;
+        service.record_exit(main.id(), status)?;
     }
     let moved =
         if status.is_program_error() { core_dumps::move_out_of_data(service) } else { Ok(()) };

@@ -205,6 +205,9 @@ impl Service {
             return unit.start();
         }
         let _lock = self.lock()?;
+        if self.has_main_failed() {
+            self.kill_members()?;
+        }
         if self.is_running()? {
             return Ok(());
         }

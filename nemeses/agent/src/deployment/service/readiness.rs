@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::Service;
+use super::{ExitStatus, Service};
 use crate::command::{RunScript, ScriptEnd};
 use crate::deployment::id::ServiceId;
 use crate::session::Session;
@@ -51,8 +51,8 @@ pub enum ReadyState {
     Ready,
     /// It failed for this reason.
     NotYet(String),
-    /// The service has no process, and nothing will restart it.
-    Exited,
+    /// The service has died, and nothing will restart it. The status of its main process may be known.
+    Exited(Option<ExitStatus>),
 }
 
 impl Request for AwaitReady {
@@ -63,7 +63,9 @@ impl Request for AwaitReady {
     }
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<ReadyState> {
-        let Some(service) = Service::load(&self.service) else { return Ok(ReadyState::Exited) };
+        let Some(service) = Service::load(&self.service) else {
+            return Ok(ReadyState::Exited(None));
+        };
         let deadline = Instant::now() + self.within;
         loop {
             let began = Instant::now();
@@ -84,8 +86,9 @@ impl AwaitReady {
         let failure = self.check.failure(session);
         // A check can pass without the service, for example by reaching another node.
         let processes = service.processes()?;
-        if processes.is_empty() && !service.is_attached() {
-            return Ok(ReadyState::Exited);
+        let is_gone = processes.is_empty() && service.unit().is_none_or(|unit| unit.has_failed());
+        if is_gone || service.has_main_failed() {
+            return Ok(ReadyState::Exited(service.main_exit()));
         }
         // A description could name an image and yet start the node's own copy of the store.
         let is_outside_image = service.spec.image.as_ref().is_some_and(|image| {

@@ -74,6 +74,8 @@ pub struct Exit {
 pub(super) struct RecordedExit {
     pub(super) status: ExitStatus,
     pub(super) uptime: Option<Duration>,
+    /// The main process, if deposed has started it.
+    pub(super) pid: Option<u32>,
 }
 
 /// The state of a service.
@@ -96,7 +98,7 @@ impl Service {
         self.export_log()?;
         let recorded = self.exits();
         let now = uptime()?;
-        let exit = |RecordedExit { status, uptime }| Exit {
+        let exit = |RecordedExit { status, uptime, .. }| Exit {
             status,
             age: uptime.map(|then| now.saturating_sub(then)),
         };
@@ -137,8 +139,21 @@ impl Service {
     }
 
     /// Records that the main process has ended just now.
-    pub(super) fn record_exit(&self, status: ExitStatus) -> Result<()> {
-        self.append_exit(&RecordedExit { status, uptime: Some(uptime()?) })
+    pub(super) fn record_exit(&self, pid: u32, status: ExitStatus) -> Result<()> {
+        self.append_exit(&RecordedExit { status, uptime: Some(uptime()?), pid: Some(pid) })
+    }
+
+    /// Returns how the main process of the latest start has ended, if that is recorded. Not for a unit.
+    pub(super) fn main_exit(&self) -> Option<ExitStatus> {
+        let last = self.exits().pop()?;
+        let main = super::launch::locate(self).main?;
+        (last.pid == Some(main.pid) && Process::of(main.pid) != Some(main)).then_some(last.status)
+    }
+
+    /// Returns whether that process has ended with an error of its own. The service is then dead, whatever helpers
+    /// remain. One whose supervisor was killed runs on.
+    pub(super) fn has_main_failed(&self) -> bool {
+        self.main_exit().is_some_and(|status| status != ExitStatus::Code(0) && !status.is_kill())
     }
 
     pub(super) fn append_exit(&self, exit: &RecordedExit) -> Result<()> {

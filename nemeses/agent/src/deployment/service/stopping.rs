@@ -95,6 +95,11 @@ impl Service {
     pub(in crate::deployment) fn kill(&self) -> Result<()> {
         self.suppress_restart()?;
         let _lock = self.lock()?;
+        self.kill_members()
+    }
+
+    /// Kills all processes. The lock must be held.
+    pub(super) fn kill_members(&self) -> Result<()> {
         let start = Instant::now();
         loop {
             let members = self.processes()?;

@@ -106,11 +106,15 @@ impl Unit<'_> {
         // A unit of Type=notify may not finish starting until its peers are back.
         systemctl(&["start", "--no-block", self.name])?;
         let deadline = Instant::now() + START_TIME;
-        let has_failed = || systemctl(&["-q", "is-failed", self.name]).is_ok();
-        while !self.service.is_running()? && !has_failed() && Instant::now() < deadline {
+        while !self.service.is_running()? && !self.has_failed() && Instant::now() < deadline {
             std::thread::sleep(START_POLL_INTERVAL);
         }
         Ok(())
+    }
+
+    /// Returns whether systemd has given the unit up.
+    pub(super) fn has_failed(&self) -> bool {
+        systemctl(&["-q", "is-failed", self.name]).is_ok()
     }
 
     pub(super) fn release(&self) -> Result<()> {
@@ -163,7 +167,9 @@ impl Unit<'_> {
             .and_then(|()| fs::rename(unfinished, &file))
             .map_err(AgentError::at("write", &file))?;
         let mut exits = lines.lines().filter_map(|line| exit_in(line, self.name));
-        exits.try_for_each(|status| service.append_exit(&RecordedExit { status, uptime: None }))
+        exits.try_for_each(|status| {
+            service.append_exit(&RecordedExit { status, uptime: None, pid: None })
+        })
     }
 }
 
