@@ -1,4 +1,4 @@
-//! `deposed doctor SYSTEM`: starts a store and tries its client.
+//! `deposed doctor SYSTEM`: starts a store and tries its description.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -18,13 +18,13 @@ use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan, Test};
-use crate::runner::{Conformance, ConformanceCheck, ConformanceScope};
+use crate::runner::{Conformance, ConformanceCheck, ConformanceScope, ConformanceStep};
 use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SystemArgs {
     /// Instead of examining a cluster, start this system (a name or a system.toml) and try its
-    /// client, its declarations and the return of a node, without load. Uses a temporary lab unless a cluster is named
+    /// client and its declarations, and rehearse an outage. Uses a temporary lab unless a cluster is named
     pub(super) system: Option<String>,
     /// Set an option of the system
     #[arg(long, requires = "system", value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
@@ -44,7 +44,7 @@ pub(super) struct SystemArgs {
     /// Fail if packages are missing, instead of installing them
     #[arg(long)]
     pub(super) no_install: bool,
-    /// Allow emptying data directories that deposed did not create
+    /// Allow emptying data directories that deposed did not create and, with --inject, an outage of an attached store
     #[arg(long, requires = "system")]
     allow_data_loss: bool,
     /// Keep the store running, and try the client again whenever a file beside the description changes
@@ -53,6 +53,9 @@ pub(super) struct SystemArgs {
     /// Also kill and pause one node of an attached store, to see that the client and [primaries] respond
     #[arg(long, requires = "system", conflicts_with = "watch")]
     inject: bool,
+    /// Try only this step, after the setup
+    #[arg(long, requires = "system", conflicts_with = "watch")]
+    step: Option<ConformanceStep>,
 }
 
 pub(super) fn main(
@@ -81,7 +84,8 @@ pub(super) fn main(
             "--watch needs the path of a description, not a bundled system"
         )));
     }
-    let variants = variants(&test, registry, consent)?;
+    let mut variants = variants(&test, registry, consent)?;
+    variants.retain(|variant| args.step.is_none_or(|step| step == variant.step));
     let _lab;
     if nodes.is_empty() {
         sudo::ensure_root()?;
@@ -97,10 +101,10 @@ pub(super) fn main(
         Event::Warned { warning } => lock(&spinner).note(&warning),
         _ => {}
     });
-    let show = |conformance: &Conformance| {
-        // This clears the spinner.
-        *lock(&steps) = Steps::default();
-        print(conformance)
+    let show = |check: &ConformanceCheck| {
+        lock(&steps).end();
+        // The store has to be torn down even if nobody reads on.
+        let _ = print_step(check);
     };
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     runtime.block_on(async {
@@ -111,31 +115,28 @@ pub(super) fn main(
             let mut edits = Edits::from_now(directory);
             let next_edit = async || edits.next(|| plan::resolve(plan.clone(), registry, consent, &mut |_| {})).await;
             let show_attempt = |conformance| {
-                let _ = show(&conformance);
+                let _ = print_logs(&conformance);
                 note("waiting for an edit; Ctrl-C removes the store. Without --watch, doctor also tries faults");
             };
-            runner::watch_client(&test, &nodes, &events, &interrupt, next_edit, show_attempt).await?;
+            runner::watch_client(&test, &nodes, &events, &interrupt, next_edit, &show, show_attempt).await?;
             return Ok(exit::INTERRUPTED);
         }
-        let check =
-            |test, scope| runner::check_conformance(test, scope, &nodes, &events, &interrupt);
-        let mut all = check(&test, ConformanceScope::Everything { disturbs_attached: args.inject }).await?;
-        for Variant { name, flags, test } in &variants {
-            if all.failure().is_some() {
-                break;
+        if args.step.is_none() || variants.is_empty() {
+            let scope = ConformanceScope::Doctor { only: args.step, disturbs_attached: args.inject };
+            let tried = runner::check_conformance(&test, scope, &nodes, &events, &interrupt, &show).await?;
+            if tried.failure().is_some() {
+                return print_logs(&tried).map(|()| exit::INFRASTRUCTURE);
             }
-            let tried = check(test, ConformanceScope::Client).await?;
-            let detail = match tried.failure() {
-                Some(check) => format!("with {flags}, `{}` fails: {}", check.step, check.detail),
-                None => format!("the store also works with {flags}"),
-            };
-            let step = (*name).into();
-            let detail = test.redactor.text(&detail);
-            all.checks.push(ConformanceCheck { step, passed: tried.failure().is_none(), detail });
-            all = Conformance { checks: all.checks, ..tried };
         }
-        show(&all)?;
-        Ok(if all.failure().is_none() { exit::VALID } else { exit::INFRASTRUCTURE })
+        for variant in &variants {
+            let scope = ConformanceScope::Client;
+            let tried = runner::check_conformance(&variant.test, scope, &nodes, &events, &interrupt, &|_| {}).await?;
+            show(&variant.summarize(&tried));
+            if tried.failure().is_some() {
+                return print_logs(&tried).map(|()| exit::INFRASTRUCTURE);
+            }
+        }
+        Ok(exit::VALID)
     })
 }
 
@@ -143,15 +144,16 @@ fn lock(steps: &Mutex<Steps>) -> MutexGuard<'_, Steps> {
     steps.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn print(Conformance { checks, logs, error_lines }: &Conformance) -> Result<(), Failure> {
+fn print_step(check: &ConformanceCheck) -> Result<(), Failure> {
+    let status = if check.passed { "ok" } else { "FAIL" };
+    let line = deposed_report::wrap(&format!("{status:<5} {:<14} ", check.step), &check.detail);
+    out(&format!("{}\n", line.trim_end()))
+}
+
+fn print_logs(Conformance { logs, error_lines, .. }: &Conformance) -> Result<(), Failure> {
     if !error_lines.is_empty() {
         let lines = error_lines.iter().map(|line| format!("  {}\n", visible(line)));
-        out(&format!("Errors in the store's logs:\n{}\n", String::from_iter(lines)))?;
-    }
-    for check in checks {
-        let status = if check.passed { "ok" } else { "FAIL" };
-        let line = deposed_report::wrap(&format!("{status:<5} {:<14} ", check.step), &check.detail);
-        out(&format!("{}\n", line.trim_end()))?;
+        out(&format!("\nErrors in the store's logs:\n{}", String::from_iter(lines)))?;
     }
     if !logs.is_empty() {
         match keep(logs) {
@@ -215,26 +217,42 @@ impl Edits {
 
 /// The system with options that a validation sets by itself.
 struct Variant {
-    name: &'static str,
+    step: ConformanceStep,
     /// The options as flags.
     flags: String,
     test: Test,
+}
+
+impl Variant {
+    /// Makes one step of all that were tried with these options.
+    fn summarize(&self, tried: &Conformance) -> ConformanceCheck {
+        let Self { step, flags, test } = self;
+        let detail = match tried.failure() {
+            Some(check) => format!("with {flags}, `{}` fails: {}", check.step, check.detail),
+            None => format!("the store also works with {flags}"),
+        };
+        let detail = test.redactor.text(&detail);
+        ConformanceCheck { step: step.to_string(), passed: tried.failure().is_none(), detail }
+    }
 }
 
 /// Lists the system with its `stress` values, and then with the first, the second and any further
 /// `alternatives` of all options as well.
 fn variants(test: &Test, registry: &Registry, consent: Consent) -> Result<Vec<Variant>, Failure> {
     let info = test.system.info();
-    let mut settings = vec![("stress", info.stress.clone())];
+    let mut settings = vec![(ConformanceStep::Stress, info.stress.clone())];
     for number in 0..info.alternatives.values().map(Vec::len).max().unwrap_or(0) {
         let chosen = |(option, values): (&String, &Vec<String>)| {
             Some((option.clone(), values.get(number)?.clone()))
         };
-        settings.push(("alternative", info.alternatives.iter().filter_map(chosen).collect()));
+        settings.push((
+            ConformanceStep::Alternative,
+            info.alternatives.iter().filter_map(chosen).collect(),
+        ));
     }
     let given = &test.plan.system.set;
     let mut variants = Vec::new();
-    for (name, mut own) in settings {
+    for (step, mut own) in settings {
         own.retain(|option, _| !given.contains_key(option) && !info.attached);
         if own.is_empty() {
             continue;
@@ -244,7 +262,7 @@ fn variants(test: &Test, registry: &Registry, consent: Consent) -> Result<Vec<Va
         let mut plan = test.plan.clone();
         plan.system.set = info.stress.clone().into_iter().chain(own).chain(given.clone()).collect();
         let test = plan::validate(plan, registry, consent)?;
-        variants.push(Variant { name, flags: flags.join(" "), test });
+        variants.push(Variant { step, flags: flags.join(" "), test });
     }
     Ok(variants)
 }

@@ -69,9 +69,14 @@ pub(super) struct Steps(Option<ProgressBar>);
 impl Steps {
     /// Announces a step, which ends the previous one.
     pub(super) fn begin(&mut self, description: &str) {
-        self.0.take().inspect(ProgressBar::finish_and_clear);
+        self.end();
         note(description);
         self.0 = start_spinner("", String::new());
+    }
+
+    /// Removes the spinner of the current step.
+    pub(super) fn end(&mut self) {
+        self.0.take().inspect(ProgressBar::finish_and_clear);
     }
 
     /// Prints a line while the current step goes on.

@@ -19,7 +19,8 @@ mod shutdown;
 
 pub use crate::plan::lab_requirements;
 pub use conformance::{
-    Conformance, ConformanceCheck, ConformanceScope, check_conformance, watch_client,
+    Conformance, ConformanceCheck, ConformanceScope, ConformanceStep, check_conformance,
+    watch_client,
 };
 pub use deployment::connect;
 pub use heal::{HealOptions, Healing, Healings, IfInUse, KeptStores, heal, preview_heal};

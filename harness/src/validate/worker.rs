@@ -178,8 +178,14 @@ impl Worker<'_> {
         };
         let tally = Tally::new(dir.controls_counts_path());
         let events = &tally.listener(self.events.clone());
-        let controls =
-            check_conformance(&test, ConformanceScope::Controls, nodes, events, &own_interrupt);
+        let controls = check_conformance(
+            &test,
+            ConformanceScope::Controls,
+            nodes,
+            events,
+            &own_interrupt,
+            &|_| {},
+        );
         let conformance = tokio::select! {
             never = tally.publish(|| ()) => never,
             result = controls => result?,

@@ -11,7 +11,7 @@ const README: &str = include_str!("../../../README.md");
 const CHECKING: &str = include_str!("../../docs/checking.md");
 
 /// Returns the contents of a document's code blocks in one language.
-fn blocks<'a>(document: &'a str, language: &str) -> Vec<&'a str> {
+pub(crate) fn blocks<'a>(document: &'a str, language: &str) -> Vec<&'a str> {
     let all = document.split("```").skip(1).step_by(2);
     all.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
 }

@@ -68,6 +68,9 @@ fn doctor_passes_the_instruments_of_etcd_and_measures_its_failover() {
         "ok    digest changes",
         "ok    node down",
         "succeeded the paused",
+        "ok    minority down",
+        "ok    majority down",
+        "ok    all down",
         "ok    data emptied",
     ]);
 }

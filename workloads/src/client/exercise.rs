@@ -30,11 +30,13 @@ pub struct Mismatch {
 /// ones have left in the set, the counter, the bank and the queue.
 ///
 /// Returns each step's operation name, with an explanation if the reply was not the expected one.
+/// `on_step` gets the same as each step ends.
 pub async fn exercise(
     client: &mut dyn Client,
     supports: &OpSet,
     op_timeout: Duration,
     round: u16,
+    mut on_step: impl FnMut(&str, &Result<(), Mismatch>),
 ) -> Vec<(&'static str, Result<(), Mismatch>)> {
     let mut results = Vec::new();
     let mut token = 0;
@@ -56,8 +58,9 @@ pub async fn exercise(
         let result = result.unwrap_or_else(|_| Err(format!("got no reply in {limit:?}")));
         let granted = |value| split_key(value)?.1.get("token")?.as_int();
         token = result.as_ref().ok().and_then(granted).unwrap_or(token);
-        results
-            .push((shape.name, result.map(drop).map_err(|problem| Mismatch { request, problem })));
+        let result = result.map(drop).map_err(|problem| Mismatch { request, problem });
+        on_step(shape.name, &result);
+        results.push((shape.name, result));
     }
     results
 }

@@ -80,6 +80,16 @@ impl Marker {
         })
     }
 
+    /// Returns whether the read takes one element from a queue, which may be that of another marker.
+    pub fn is_queued(&self) -> bool {
+        &*self.read.name == "dequeue"
+    }
+
+    /// Returns whether the write of another marker replaces this one.
+    pub fn is_overwritten(&self) -> bool {
+        &*self.write.name == "fenced-write"
+    }
+
     /// Returns whether the result of the read shows the write.
     pub fn is_in(&self, result: &Value) -> bool {
         contains(split_key(result).map_or(result, |(_, found)| found), &self.trace)

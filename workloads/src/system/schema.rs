@@ -23,13 +23,30 @@ const SCHEMA: u32 = 2;
 /// A number or a boolean, or a template that renders to one.
 pub(super) type Scalar = Spanned<ScalarValue>;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Clone, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected a string, a number or a boolean")]
 pub(super) enum ScalarValue {
     Template(String),
     Integer(i64),
     Float(f64),
     Boolean(bool),
+}
+
+/// The value of a setting under `[guarantees]`. A list stands for its words, with commas between.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a string, a number, a boolean or a list of strings")]
+pub(super) enum GuaranteeValue {
+    One(ScalarValue),
+    List(Vec<String>),
+}
+
+impl GuaranteeValue {
+    pub(super) fn to_scalar(&self) -> ScalarValue {
+        match self {
+            Self::One(value) => value.clone(),
+            Self::List(words) => ScalarValue::Template(words.join(", ")),
+        }
+    }
 }
 
 /// The templates of the directories in which an image keeps its data.
@@ -134,7 +151,7 @@ pub(super) struct SystemFile {
     pub(super) declines: BTreeMap<String, String>,
     /// The guarantees that the store gives. Any that is not waived is checked.
     #[serde(default)]
-    pub(super) guarantees: IndexMap<String, Scalar>,
+    pub(super) guarantees: IndexMap<String, Spanned<GuaranteeValue>>,
 }
 
 /// A mechanism that prevents anomalies, such as a quorum, a lease, a fencing token or a sync.

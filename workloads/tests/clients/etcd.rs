@@ -104,7 +104,8 @@ async fn every_operation_works_for_a_user_confined_to_the_prefix() {
     setup.split(',').for_each(|command| etcd.etcdctl(command));
     let spec = etcd.spec(&[("user", "test"), ("password", "secret"), ("prefix", "run/")]);
     for (name, result) in
-        exercise(&mut *connect(&spec).await.unwrap(), &spec.supports, spec.op_timeout, 0).await
+        exercise(&mut *connect(&spec).await.unwrap(), &spec.supports, spec.op_timeout, 0, |_, _| {})
+            .await
     {
         assert_eq!(result, Ok(()), "{name}");
     }

@@ -84,7 +84,8 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
 async fn the_conformance_check_covers_every_operation_and_explains_mismatches() {
     let all = workloads().iter().flat_map(|workload| workload.requires()).collect();
     let buggy = REFERENCE.replace("+= amount", "+= 1");
-    let results = exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5), 0).await;
+    let results =
+        exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5), 0, |_, _| {}).await;
     assert_eq!(all, results.iter().map(|(name, _)| name.to_string()).collect());
     let failures: Vec<_> = results
         .into_iter()

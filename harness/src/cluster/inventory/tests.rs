@@ -180,14 +180,3 @@ fn proxies_and_separate_addresses_are_resolved() {
     assert_eq!(nodes[1].ssh.to_string(), "ada@10.0.0.2:22 via bob@b:22 via ada@a:23");
     assert_eq!(nodes[2].ssh.proxy, Some(Proxy::Command("sh -c \"nc 10.0.0.3 22\" 100%".into())));
 }
-
-#[test]
-fn examples_in_the_guide_are_valid() {
-    let examples: Vec<_> =
-        include_str!("../../../docs/real-hosts.md").split("```toml").skip(1).collect();
-    assert!(!examples.is_empty());
-    for example in examples {
-        let home = Home::new(&[("cluster.toml", example.split("```").next().unwrap())]);
-        home.resolve("--cluster %/cluster.toml").unwrap();
-    }
-}

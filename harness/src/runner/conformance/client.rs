@@ -6,9 +6,9 @@ use std::time::Duration;
 use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node};
 use deposed_history::{Server, Value};
 use deposed_workloads::client::{Marker, exercise};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-use super::{RETRY_PAUSE, Steps, Subject};
+use super::{Checklist, Subject};
 use crate::event::Events;
 use crate::interpreter::RunSpec;
 use crate::runner::clients::StartedClients;
@@ -32,28 +32,13 @@ impl ReplacedClient {
     fn abandon(&mut self) {
         self.client = None;
     }
-
-    /// Repeats an operation until it succeeds, or returns its last error after `limit`.
-    pub(super) async fn insist(
-        &mut self,
-        op: &Invocation,
-        limit: Duration,
-    ) -> Result<Value, ClientError> {
-        let deadline = Instant::now() + limit;
-        loop {
-            let result = self.invoke(op).await;
-            if result.is_ok() || Instant::now() >= deadline {
-                return result;
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-    }
 }
 
 #[async_trait::async_trait]
 impl Client for ReplacedClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        let hint = if self.client.is_none() { SLOW_DRIVER } else { "" };
+        // Later clients replace one that has failed, perhaps in an outage.
+        let hint = if self.process == 0 { SLOW_DRIVER } else { "" };
         let mut client = match self.client.take() {
             Some(client) => client,
             None => {
@@ -95,8 +80,9 @@ pub(super) async fn try_client(
     subject: &Subject,
     nodes: &[Node],
     round: u16,
+    list: &mut Checklist<'_>,
     events: &Events,
-) -> Steps {
+) {
     let system = &subject.deployment.system;
     let op_timeout = subject.op_timeout;
     events.working("trying the client");
@@ -108,25 +94,24 @@ pub(super) async fn try_client(
     .await
     {
         Ok(started) => started,
-        Err(error) => return vec![("client".into(), Err(error))],
+        Err(error) => {
+            list.add("client", Err(error));
+            return;
+        }
     };
     started.slow_start(&**system, &nodes[0]).into_iter().for_each(|warning| events.warn(warning));
-    let mut steps: Steps = vec![(
-        "client".into(),
-        Ok(format!("starts for every node; operations go to {}", nodes[0].name)),
-    )];
+    list.add("client", Ok(format!("starts for every node; operations go to {}", nodes[0].name)));
     let mut client = ReplacedClient::new(Arc::new(started), &nodes[0], op_timeout);
-    let results = exercise(&mut client, system.supports(), op_timeout, round).await;
+    let results = exercise(&mut client, system.supports(), op_timeout, round, |op, result| {
+        list.add(op, result.as_ref().map(|()| String::new()).map_err(ToString::to_string));
+    })
+    .await;
     let untried = system.supports().iter().filter(|op| results.iter().all(|(name, _)| name != op));
     let reason = "not tried: it is not in the client protocol, or builds on an operation that `supports` lacks";
-    steps.extend(untried.map(|op| (op.clone(), Err(reason.to_owned()))));
-    let works = results.iter().all(|(_, result)| result.is_ok());
-    for (op, result) in results {
-        steps.push((
-            op.to_owned(),
-            result.map(|()| String::new()).map_err(|error| error.to_string()),
-        ));
+    for op in untried {
+        list.add(op, Err(reason.to_owned()));
     }
+    let works = results.iter().all(|(_, result)| result.is_ok());
     if works && let Some(marker) = Marker::new(system.supports(), 0) {
         client.abandon();
         let began = Instant::now();
@@ -137,8 +122,7 @@ pub(super) async fn try_client(
             )),
             Err(error) => Err(format!("a client that replaces a killed one fails: {error}")),
         };
-        steps.push(("replacement".into(), result));
+        list.add("replacement", result);
     }
     client.close().await;
-    steps
 }

@@ -3,18 +3,16 @@
 //! A control that does not apply is skipped. One that cannot be carried out, for example because its fault is
 //! not proven, counts as failed: its instrument has not been seen to work.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::recovery::STABLE_READS;
-use deposed_core::{Client, Instrument, Node, Primary, Remote, ServiceAction, StateDetail};
+use deposed_core::{Client, Instrument, Primary, Remote, ServiceAction, StateDetail};
 use deposed_workloads::client::Marker;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::client::ReplacedClient;
-use super::faults::under_fault;
-use super::{RETRY_PAUSE, Subject, election_limit};
+use super::faults::{Absence, under_fault};
+use super::{Outcome, RETRY_PAUSE, Subject, election_limit, insist};
 use crate::event::Events;
 use crate::runner::deployment::{Deployment, all, on_each};
 
@@ -22,13 +20,8 @@ use crate::runner::deployment::{Deployment, all, on_each};
 const UNKNOWN_FAILOVER_LIMIT: Duration = Duration::from_secs(60);
 /// The time for which a store is taken to need to do without a node, in the same case.
 const USUAL_FAILOVER_TIME: Duration = Duration::from_secs(2);
-/// The time that a service gets to stop.
-const STOP_TIME: Duration = Duration::from_secs(5);
 /// The size of the smallest cluster that can tell a paused leader from a cut link.
 const FAILOVER_NODES_MIN: usize = 3;
-
-/// What a control has seen, or why it has failed. `None` if it does not apply.
-type Outcome = Option<Result<String, String>>;
 
 /// A store that is set up and healthy.
 pub(super) struct Controls<'a> {
@@ -57,7 +50,7 @@ impl Controls<'_> {
     /// A write must change the digest.
     async fn digest(&self) -> Outcome {
         let first = self.digests().await;
-        let marker = self.marker(1).filter(|_| !first.is_empty())?;
+        let marker = self.subject.marker().filter(|_| !first.is_empty())?;
         Some(self.write_changes_digest(&marker, first).await)
     }
 
@@ -93,7 +86,7 @@ impl Controls<'_> {
         first: Vec<(u64, String)>,
     ) -> Result<String, String> {
         let before = self.settled_digests(first).await?;
-        self.write(marker).await?;
+        self.subject.write(marker).await?;
         let deadline = Instant::now() + self.limit();
         let is_known =
             |(_, digest): &(u64, String)| before.iter().any(|(_, known)| known == digest);
@@ -125,11 +118,13 @@ impl Controls<'_> {
     /// With a node down, its client must fail or name another server.
     async fn client(&self) -> Outcome {
         let system = &self.deployment().system;
-        let marker = self.marker(2).filter(|_| self.may_inject("kill"))?;
+        let marker = self.subject.marker().filter(|_| self.may_inject)?;
+        let absence = self.subject.absence(1)?;
         // Without a failover, a driver that routes goes on at once.
-        let node = self.leaders_first().await.into_iter().rfind(|node| system.is_replica(node))?;
+        let node =
+            self.subject.client_nodes().await.into_iter().rfind(|node| system.is_replica(node))?;
         let name = &node.name;
-        let mut client = self.client_of(&node);
+        let mut client = self.subject.client_of(&node);
         // Such a driver finds the other nodes while its own still answers.
         let _ = client.invoke(&marker.read).await;
         let is_served_unnamed = async {
@@ -141,7 +136,7 @@ impl Controls<'_> {
             }
             false
         };
-        Some(match self.during(&format!("kill:{name}"), is_served_unnamed).await {
+        Some(match self.during(absence, name, is_served_unnamed).await {
             Ok(false) => {
                 Ok(format!("while {name} is down, its client fails or names another server"))
             }
@@ -157,16 +152,20 @@ impl Controls<'_> {
     async fn primaries(&self) -> Outcome {
         let Deployment { cluster, system } = self.deployment();
         let info = system.info();
-        let replicas = cluster.nodes().filter(|node| system.is_replica(node)).count();
+        let replicas = self.subject.replicas().len();
         // A store that fences has to wait for a power switch, which only a run operates.
         let can_fail_over = replicas > 1
             && cluster.nodes().count() >= FAILOVER_NODES_MIN
             && !info.uses_power_switch;
-        if !can_fail_over || !self.promises_failover || !self.may_inject("pause") {
+        if !can_fail_over
+            || !self.promises_failover
+            || !self.may_inject
+            || self.subject.declines("pause")
+        {
             return None;
         }
         let discovery = system.primaries()?;
-        let Some(leader) = self.leaders().await.into_iter().next() else {
+        let Some(leader) = self.subject.leaders().await.into_iter().next() else {
             return Some(Err("no node reports a primary".into()));
         };
         let name = &leader.node.name;
@@ -189,7 +188,7 @@ impl Controls<'_> {
             }
             None
         };
-        Some(match self.during(&format!("pause:{name}"), failover).await {
+        Some(match self.during(Absence::Pause, name, failover).await {
             Ok(Some((successor, took))) => Ok(format!(
                 "{successor} succeeded the paused {name} after {:.1} s{}",
                 took.as_secs_f64(),
@@ -208,7 +207,7 @@ impl Controls<'_> {
         if self.deployment().system.info().attached {
             return None;
         }
-        let Some(marker) = self.marker(3) else {
+        let Some(marker) = self.subject.marker() else {
             let why = "the client has no write that can be looked for, so disk faults may miss the data: add `write` and `read`";
             return Some(Err(why.into()));
         };
@@ -217,7 +216,7 @@ impl Controls<'_> {
 
     async fn emptying_loses(&self, marker: &Marker) -> Result<String, String> {
         let Deployment { cluster, system } = self.deployment();
-        let node = self.write(marker).await?;
+        let node = self.subject.write(marker).await?;
         let emptied = on_each(cluster, |remote| self.stop_and_empty(remote)).await;
         all(emptied.into_values()).map_err(|error| error.to_string())?;
         let start = async |remote: &dyn Remote| {
@@ -230,23 +229,23 @@ impl Controls<'_> {
         // A store that still had its data would serve it by then.
         let limit =
             self.setup_time * 2 + system.info().failover_time.unwrap_or(USUAL_FAILOVER_TIME);
-        match self.client_of(&node).insist(&marker.read, limit).await {
-            Ok(result) if marker.is_in(&result) => Err(
+        let mut client = self.subject.client_of(&node);
+        let mut missing = vec![marker.clone()];
+        match insist(limit, async || self.subject.look_for(&mut missing, &mut client).await).await {
+            Ok(()) if missing.is_empty() => Err(
                 "the data was still there after every `data` directory had been emptied, so disk faults would \
                  miss it: make the store keep its data in {{ data }}, or set `data` or `image_data`"
                     .into(),
             ),
-            Ok(_) => Ok("with every `data` directory emptied, the data is gone".into()),
+            Ok(()) => Ok("with every `data` directory emptied, the data is gone".into()),
             Err(_) => Ok("with every `data` directory emptied, the store no longer answers reads".into()),
         }
     }
 
     async fn stop_and_empty(&self, remote: &dyn Remote) -> Result<(), deposed_core::SystemError> {
         let services = self.deployment().system.services(remote.node());
-        for service in services.iter().rev() {
-            // A kill could lose the last write, wherever the store keeps it.
-            service.terminate(remote, STOP_TIME).await?;
-        }
+        // A kill could lose the last write, wherever the store keeps it.
+        self.subject.stop(remote).await?;
         for service in services.iter().filter(|service| service.data.is_some()) {
             service.control(remote, ServiceAction::Wipe).await?;
         }
@@ -256,53 +255,18 @@ impl Controls<'_> {
     /// Observes something under a fault, and waits until the store has recovered from that.
     async fn during<T>(
         &self,
-        fault: &str,
+        absence: Absence,
+        node: &str,
         observation: impl Future<Output = T>,
     ) -> Result<T, String> {
+        let fault = &format!("{}:{node}", absence.kind());
         let observed = under_fault(fault, self.deployment(), observation).await;
         let (seen, _) = observed.map_err(|error| format!("{fault}: {error}"))?;
-        match self.deployment().await_recovery().await.into_values().next() {
-            Some(error) => Err(format!("after {fault}, {error}")),
-            None => Ok(seen),
-        }
-    }
-
-    /// Writes a marker through any node that takes it, and returns that node.
-    async fn write(&self, marker: &Marker) -> Result<Node, String> {
-        let deadline = Instant::now() + self.limit();
-        loop {
-            for node in self.leaders_first().await {
-                match self.client_of(&node).invoke(&marker.write).await {
-                    Ok(_) => return Ok(node),
-                    Err(error) if Instant::now() >= deadline => {
-                        return Err(format!("cannot write: {error}"));
-                    }
-                    Err(_) => sleep(RETRY_PAUSE).await,
-                }
-            }
-        }
-    }
-
-    async fn leaders(&self) -> Vec<Primary> {
-        let Deployment { cluster, system } = self.deployment();
-        let Some(discovery) = system.primaries() else { return Vec::new() };
-        super::await_election(discovery, cluster, self.limit()).await.unwrap_or_default()
-    }
-
-    async fn leaders_first(&self) -> Vec<Node> {
-        super::leaders_first(self.deployment(), &self.leaders().await)
-    }
-
-    fn may_inject(&self, kind: &str) -> bool {
-        self.may_inject && !self.deployment().system.info().declined_faults.contains_key(kind)
-    }
-
-    fn marker(&self, number: u16) -> Option<Marker> {
-        Marker::new(self.deployment().system.supports(), number)
-    }
-
-    fn client_of(&self, node: &Node) -> ReplacedClient {
-        ReplacedClient::new(Arc::clone(&self.subject.clients), node, self.subject.op_timeout)
+        self.subject
+            .bring_back(absence, 1)
+            .await
+            .map_err(|error| format!("after {fault}, {error}"))?;
+        Ok(seen)
     }
 
     const fn deployment(&self) -> &Deployment {

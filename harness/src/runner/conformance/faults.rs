@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use deposed_core::{ClusterView, Effect, Evidence, FaultContext, FaultError};
+use deposed_history::Disturbance;
+use deposed_history::disturbance::Processes;
 use deposed_nemeses::{Nemeses, SharedState};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -11,6 +13,29 @@ use crate::runner::deployment::Deployment;
 
 /// The attempts, of about 15 s each, to bring a removed node back.
 const HEAL_ATTEMPTS: usize = 3;
+
+/// A way to take nodes away.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Absence {
+    Kill,
+    Pause,
+}
+
+impl Absence {
+    pub(super) const fn kind(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::Pause => "pause",
+        }
+    }
+
+    pub(super) fn effect(self) -> Disturbance {
+        match self {
+            Self::Kill => Processes::Stopped.into(),
+            Self::Pause => Processes::Paused.into(),
+        }
+    }
+}
 
 /// The evidence of a fault that was proven, and of its healing.
 pub(super) struct Proven {

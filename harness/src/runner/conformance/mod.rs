@@ -1,26 +1,37 @@
-//! A trial of a system's description and client without load, for `deposed doctor SYSTEM`.
+//! A trial of a system's description and client, for `deposed doctor SYSTEM`.
 
 mod client;
 mod controls;
 mod faults;
+mod load;
 mod logs;
+mod markers;
+mod operator;
+mod outage;
 mod returns;
+mod steps;
 mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU16;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use deposed_checkers::Guarantees;
 use deposed_core::{
-    ClientFactory, Cluster, CustomFault, Instrument, Node, Primaries, Primary, StateDetail,
+    ClientFactory, Cluster, CustomFault, Instrument, Node, Primaries, Primary, Remote, StateDetail,
     StateProbe, System, SystemError,
 };
 use deposed_nemeses::{heal_all, perform_action, release_nodes};
+pub use steps::{ConformanceScope, ConformanceStep};
 use tokio::time::{Instant, sleep};
 pub use watch::watch_client;
 
 use self::controls::Controls;
+use self::faults::Absence;
+use self::outage::Rehearsal;
+use self::steps::Checklist;
 use super::deployment::{Deployment, all, connect, on_each};
 use crate::Failure;
 use crate::cluster::claim::{Claim, claimant};
@@ -47,10 +58,7 @@ impl Conformance {
     }
 
     /// Collects the steps, with the logs of the store if any has failed.
-    async fn of(steps: Steps, test: &Test, deployment: &Deployment) -> Self {
-        let checks =
-            steps.into_iter().map(|(step, result)| ConformanceCheck::new(step, result, test));
-        let checks = Vec::from_iter(checks);
+    async fn of(checks: Vec<ConformanceCheck>, test: &Test, deployment: &Deployment) -> Self {
         let mut logs = BTreeMap::new();
         if checks.iter().any(|check| !check.passed) {
             logs = logs::read(deployment).await;
@@ -80,38 +88,27 @@ impl ConformanceCheck {
 
     /// Returns the instrument whose control this is, if it is one.
     pub fn instrument(&self) -> Option<Instrument> {
-        let control = CONTROLS.iter().find(|(step, _)| *step == self.step);
+        let control = CONTROLS.iter().find(|(step, _)| step.to_string() == self.step);
         control.map(|&(_, instrument)| instrument)
     }
 }
 
 /// The step of each control. The last destroys the store.
-const CONTROLS: [(&str, Instrument); 4] = [
-    ("digest changes", Instrument::Digest),
-    ("node down", Instrument::Client),
-    ("failover", Instrument::Primaries),
-    ("data emptied", Instrument::Data),
+const CONTROLS: [(ConformanceStep, Instrument); 4] = [
+    (ConformanceStep::DigestChanges, Instrument::Digest),
+    (ConformanceStep::NodeDown, Instrument::Client),
+    (ConformanceStep::Failover, Instrument::Primaries),
+    (ConformanceStep::DataEmptied, Instrument::Data),
 ];
 
-/// The steps that [`check_conformance`] tries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ConformanceScope {
-    /// The setup, and the operations of the client.
-    Client,
-    /// The setup, and the controls of the instruments.
-    Controls,
-    /// All of that, the probes, the administrative operations, and the ways in which a node returns.
-    Everything {
-        /// Whether the controls may kill and pause the nodes of an attached store.
-        disturbs_attached: bool,
-    },
-}
-
+/// The time that a service gets to stop.
+const STOP_TIME: Duration = Duration::from_secs(5);
 /// The least time that a store gets for its first election.
 const ELECTION_LIMIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
 
-type Steps = Vec<(String, Result<String, String>)>;
+/// What a step has seen, or why it has failed. `None` if it does not apply.
+type Outcome = Option<Result<String, String>>;
 
 /// A system on claimed nodes, and the way to its clients.
 struct Subject {
@@ -119,6 +116,10 @@ struct Subject {
     /// Clients that act only while the claim stands.
     clients: Arc<dyn ClientFactory>,
     op_timeout: Duration,
+    guarantees: Guarantees,
+    declined_faults: BTreeMap<String, String>,
+    /// The number of the next marker. The trial of the client has 0.
+    next_marker: AtomicU16,
 }
 
 impl Subject {
@@ -126,11 +127,54 @@ impl Subject {
         let deployment =
             Deployment { cluster: claim.cluster().clone(), system: Arc::clone(&test.system) };
         let clients = claim.guard(Arc::new(deployment.clone()));
-        Self { deployment, clients, op_timeout: test.plan.limits.op_timeout }
+        Self {
+            deployment,
+            clients,
+            op_timeout: test.plan.limits.op_timeout,
+            guarantees: test.plan.system.guarantees.clone(),
+            declined_faults: test.plan.system.declined_faults.clone(),
+            next_marker: AtomicU16::new(1),
+        }
+    }
+
+    fn replicas(&self) -> Vec<Node> {
+        let Deployment { cluster, system } = &self.deployment;
+        cluster.nodes().filter(|node| system.is_replica(node)).cloned().collect()
+    }
+
+    /// Waits for an election, and returns the primaries. A store without leaders has none.
+    async fn leaders(&self) -> Vec<Primary> {
+        let Deployment { cluster, system } = &self.deployment;
+        let Some(discovery) = system.primaries() else { return Vec::new() };
+        await_election(discovery, cluster, election_limit(&**system)).await.unwrap_or_default()
+    }
+
+    /// Stops the services of a node gracefully.
+    async fn stop(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        for service in self.deployment.system.services(remote.node()).iter().rev() {
+            service.terminate(remote, STOP_TIME).await?;
+        }
+        Ok(())
+    }
+
+    fn declines(&self, kind: &str) -> bool {
+        self.declined_faults.contains_key(kind)
+    }
+
+    fn tolerates_crashes(&self, count: usize) -> bool {
+        count <= self.guarantees.tolerates_crashes.among(self.replicas().len())
+    }
+
+    /// Returns the harshest fault that may take `count` replicas away at once.
+    fn absence(&self, count: usize) -> Option<Absence> {
+        if self.tolerates_crashes(count) && !self.declines(Absence::Kill.kind()) {
+            return Some(Absence::Kill);
+        }
+        (!self.declines(Absence::Pause.kind())).then_some(Absence::Pause)
     }
 }
 
-/// Sets the system up, tries the steps of `scope`, and tears it down.
+/// Sets the system up, tries the steps of `scope`, and tears it down. Each step goes to `show` as it ends.
 ///
 /// # Errors
 /// If the nodes cannot be reached, are in use, or fail the preflight.
@@ -140,17 +184,20 @@ pub async fn check_conformance(
     nodes: &[NodeSpec],
     events: &Events,
     interrupt: &Interrupt,
+    show: &(dyn Fn(&ConformanceCheck) + Sync),
 ) -> Result<Conformance, Failure> {
     with_claim(test, nodes, events, async |claim| {
         let subject = Subject::new(test, claim);
         let deployment = subject.deployment.clone();
         preflight(&deployment, events).await?;
-        let steps =
-            interrupt.unless(InterruptLevel::Stop, try_steps(test, scope, &subject, events)).await;
-        let steps = steps.unwrap_or_else(|| vec![("trial".into(), Err("interrupted".into()))]);
-        let mut conformance = Conformance::of(steps, test, &deployment).await;
-        let teardown = tear_down(&deployment, events).await.map(|()| String::new());
-        conformance.checks.push(ConformanceCheck::new("teardown".into(), teardown, test));
+        let mut list = Checklist::new(test, scope, show);
+        let trial = try_steps(test, &subject, &mut list, events);
+        if interrupt.unless(InterruptLevel::Stop, trial).await.is_none() {
+            list.add("trial", Err("interrupted".into()));
+        }
+        let mut conformance = Conformance::of(list.take(), test, &deployment).await;
+        list.add("teardown", tear_down(&deployment, events).await.map(|()| String::new()));
+        conformance.checks.extend(list.take());
         Ok(conformance)
     })
     .await
@@ -198,62 +245,74 @@ async fn tear_down(
     healed.and(removed).map(drop).map_err(|error| error.to_string())
 }
 
-async fn try_steps(
-    test: &Test,
-    scope: ConformanceScope,
-    subject: &Subject,
-    events: &Events,
-) -> Steps {
-    let deployment = &subject.deployment;
+async fn try_steps(test: &Test, subject: &Subject, list: &mut Checklist<'_>, events: &Events) {
     let began = Instant::now();
-    let mut steps = try_setup(deployment, events).await;
-    if has_failed(&steps) {
-        return steps;
+    if !try_setup(&subject.deployment, list, events).await {
+        return;
     }
     let system = &test.plan.system;
-    let is_attached = test.system.info().attached;
     let controls = Controls {
         subject,
         setup_time: began.elapsed(),
-        may_inject: !is_attached
-            || scope != ConformanceScope::Everything { disturbs_attached: false },
+        may_inject: !test.system.info().attached || list.scope.disturbs_attached(),
         promises_failover: system.guarantees.progress || system.failover_time.is_some(),
         events,
     };
-    if scope != ConformanceScope::Controls {
-        steps.extend(try_probes_and_client(subject, 0, events).await);
+    if list.wants(ConformanceStep::Client) {
+        try_probes_and_client(subject, 0, list, events).await;
     }
-    let has_client = !has_failed(&steps);
-    if matches!(scope, ConformanceScope::Everything { .. }) {
-        steps.extend(try_declarations(deployment, events).await);
-        // These kill nodes, and nothing that they show would matter before the client works.
-        if !has_client {
-            return steps;
-        }
-        let returns = returns::try_all(deployment, system.guarantees.damage, events).await;
-        let is_whole = !has_failed(&returns);
-        steps.extend(returns);
-        if !is_whole {
-            return steps;
-        }
+    let has_client = !list.has_failed();
+    try_declarations(&subject.deployment, list, events).await;
+    // Nothing that a fault shows would matter before the client works.
+    if has_client {
+        try_faults(test, &controls, list).await;
     }
-    if scope == ConformanceScope::Client {
-        return steps;
-    }
-    if !controls.may_inject {
-        events.warn(
-            "doctor stops no service of a store that may be in use, unless you pass --inject"
-                .to_owned(),
-        );
-    }
-    for (step, instrument) in CONTROLS {
-        steps.extend(controls.run(instrument).await.map(|result| (step.to_owned(), result)));
-    }
-    steps
+    list.fail_if_nothing_applied();
 }
 
-fn has_failed(steps: &Steps) -> bool {
-    steps.iter().any(|(_, result)| result.is_err())
+/// Tries the steps that disturb the store, until one leaves it broken.
+async fn try_faults(test: &Test, controls: &Controls<'_>, list: &mut Checklist<'_>) {
+    let Controls { subject, events, may_inject, .. } = *controls;
+    if !may_inject {
+        events.warn(
+            "doctor stops no service of a store that may be in use, unless you pass --inject",
+        );
+    }
+    let mut rehearsal = Rehearsal::prepare(test, controls, list).await;
+    if !returns::try_all(subject, list, events).await {
+        return;
+    }
+    let [harmless @ .., (last_step, last_instrument)] = CONTROLS;
+    for (step, instrument) in harmless {
+        list.attempt(step, controls.run(instrument)).await;
+    }
+    if let Some(rehearsal) = &mut rehearsal
+        && !rehearsal.try_outages(list).await
+    {
+        return;
+    }
+    // These go beyond what the store tolerates. So they come last, and demand nothing of it.
+    list.attempt(last_step, controls.run(last_instrument)).await;
+    // A new setup would remove the logs that explain a failure.
+    if let Some(rehearsal) = rehearsal.filter(|_| !list.has_failed()) {
+        let is_destroyed = list.wants(last_step);
+        list.attempt(ConformanceStep::Recover, rehearsal.try_unused_procedure(is_destroyed)).await;
+    }
+}
+
+/// Repeats an attempt until it succeeds, or returns its last error after `limit`.
+async fn insist<T, E>(
+    limit: Duration,
+    mut attempt: impl AsyncFnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let deadline = Instant::now() + limit;
+    loop {
+        let result = attempt().await;
+        if result.is_ok() || Instant::now() >= deadline {
+            return result;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
 }
 
 fn election_limit(system: &dyn System) -> Duration {
@@ -322,21 +381,26 @@ async fn await_election(
     }
 }
 
-async fn try_setup(deployment: &Deployment, events: &Events) -> Steps {
+/// Returns whether the store is set up.
+async fn try_setup(deployment: &Deployment, list: &mut Checklist<'_>, events: &Events) -> bool {
     events.working(format!("starting {}", deployment.system.name()));
     let result = deployment.setup(events).await.map_err(|error| error.to_string());
-    vec![("setup".into(), result.map(|()| "all services are ready".into()))]
+    list.add("setup", result.map(|()| "all services are ready".into()))
 }
 
 /// Tries `version` and `[primaries]`, and then the client. `round` counts the earlier tries on this store.
-async fn try_probes_and_client(subject: &Subject, round: u16, events: &Events) -> Steps {
+async fn try_probes_and_client(
+    subject: &Subject,
+    round: u16,
+    list: &mut Checklist<'_>,
+    events: &Events,
+) {
     let deployment = &subject.deployment;
     let Deployment { cluster, system } = deployment;
-    let mut steps = Steps::new();
     if let Some(remote) = cluster.remote(&deployment.client_nodes()[0].name)
         && let Some(version) = system.version(&**remote).await.transpose()
     {
-        steps.push(("version".into(), version.map_err(|error| error.to_string())));
+        list.add("version", version.map_err(|error| error.to_string()));
     }
     let mut leaders = Vec::new();
     if let Some(discovery) = system.primaries() {
@@ -352,27 +416,29 @@ async fn try_probes_and_client(subject: &Subject, round: u16, events: &Events) -
             }
             Ok(_) => Ok(names),
         };
-        steps.push(("primaries".into(), result));
+        list.add("primaries", result);
     }
-    let nodes = leaders_first(deployment, &leaders);
-    steps.extend(client::try_client(subject, &nodes, round, events).await);
-    steps
+    let nodes = leaders_first(deployment.client_nodes(), &leaders);
+    client::try_client(subject, &nodes, round, list, events).await;
 }
 
-/// Returns the nodes that serve clients. Some stores accept writes only on a leader, so those come first.
-fn leaders_first(deployment: &Deployment, leaders: &[Primary]) -> Vec<Node> {
-    let mut nodes = deployment.client_nodes();
+/// Moves the leaders to the front, since some stores accept writes only there.
+fn leaders_first(mut nodes: Vec<Node>, leaders: &[Primary]) -> Vec<Node> {
     nodes.sort_by_key(|node| leaders.iter().all(|leader| leader.node != *node));
     nodes
 }
 
 /// Tries `[state]` and the administrative operations.
-async fn try_declarations(deployment: &Deployment, events: &Events) -> Steps {
+async fn try_declarations(deployment: &Deployment, list: &mut Checklist<'_>, events: &Events) {
     let system = &deployment.system;
-    let mut steps = Steps::new();
-    if let Some(probe) = system.state_probe() {
+    if let Some(probe) = system.state_probe()
+        && list.wants(ConformanceStep::State)
+    {
         events.working("trying [state]");
-        steps.push(("state".into(), try_state(probe, deployment).await));
+        list.add("state", try_state(probe, deployment).await);
+    }
+    if !list.wants(ConformanceStep::Operations) {
+        return;
     }
     let mut faults = Vec::from_iter(system.custom_faults());
     faults.retain(|fault| !fault.scripts.is_empty());
@@ -383,7 +449,7 @@ async fn try_declarations(deployment: &Deployment, events: &Events) -> Steps {
         // A store that deposed only attaches to may be in use.
         if fault.operation.is_some() && fault.is_instantaneous() && !system.info().attached {
             events.working(format!("trying the operation {}", fault.name));
-            steps.push((fault.name.clone(), try_operation(fault, deployment).await));
+            list.add(&fault.name, try_operation(fault, deployment).await);
         } else {
             untried.push(&*fault.name);
         }
@@ -394,5 +460,4 @@ async fn try_declarations(deployment: &Deployment, events: &Events) -> Steps {
             untried.join(",")
         ));
     }
-    steps
 }

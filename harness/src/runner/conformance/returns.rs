@@ -11,8 +11,8 @@ use deposed_nemeses::MemberList;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use super::faults::{Proven, context, under_fault};
-use super::{RETRY_PAUSE, Steps, election_limit};
+use super::faults::{Absence, Proven, context, under_fault};
+use super::{Checklist, ConformanceStep, RETRY_PAUSE, Subject, election_limit};
 use crate::event::Events;
 use crate::runner::deployment::Deployment;
 
@@ -26,65 +26,77 @@ enum Return {
     Membership,
 }
 
-/// Tries each way that a validation would use, until one fails.
-pub(super) async fn try_all(deployment: &Deployment, may_wipe: bool, events: &Events) -> Steps {
-    let Deployment { cluster, system } = deployment.clone();
-    if system.info().attached {
-        return Steps::new();
-    }
-    let allows = |kind: &str| !system.info().declined_faults.contains_key(kind);
-    let may_wipe = may_wipe && allows("wipe");
-    let primaries = match system.primaries() {
-        Some(discovery) => discovery.primaries(&cluster).await.unwrap_or_default(),
-        None => Vec::new(),
-    };
-    let mut replicas = cluster.remotes().to_vec();
-    replicas.retain(|remote| system.is_replica(remote.node()));
-    // Without a failover, the result depends on the description alone.
-    replicas.sort_by_key(|remote| primaries.iter().all(|primary| primary.node != *remote.node()));
-    let Some(remote) = replicas.last() else { return Steps::new() };
+const WAYS: [(ConformanceStep, Return); 3] = [
+    (ConformanceStep::Restart, Return::Restart),
+    (ConformanceStep::Wipe, Return::Wipe),
+    (ConformanceStep::Membership, Return::Membership),
+];
 
-    let has_rejoin = |one: &Service| one.rejoin.is_some() || !one.rejoin_on_peer.is_empty();
-    let declares_return =
-        system.membership().is_some() || system.services(remote.node()).iter().any(has_rejoin);
-    let mut ways = Vec::new();
-    if allows("kill") {
-        ways.push(("restart", Return::Restart));
-    }
-    if declares_return && replicas.len() < REPLICAS_MIN {
-        events
-            .warn("`rejoin` and [membership] were not tried: that needs three replicas".to_owned());
-    } else if declares_return {
-        ways.extend(may_wipe.then_some(("wipe", Return::Wipe)));
-        match system.membership() {
-            Some(membership) if membership.can_remove() && allows(MEMBERSHIP_FAULT) => ways.push(("membership", Return::Membership)),
-            None if may_wipe => events.warn(
-                "doctor cannot see whether `rejoin` leaves a dead member behind: add [membership] with `list`".to_owned(),
-            ),
-            _ => {}
-        }
+/// Tries each way that a validation would use. Returns false as soon as one fails.
+pub(super) async fn try_all(subject: &Subject, list: &mut Checklist<'_>, events: &Events) -> bool {
+    let deployment = &subject.deployment;
+    if deployment.system.info().attached {
+        return true;
     }
     let cx = context(deployment);
-    let mut steps = Steps::new();
-    for (name, way) in ways {
-        events.working(format!("trying the step `{name}` on {}", remote.node().name));
-        let result = try_return(way, &**remote, deployment, &cx).await;
-        let has_failed = result.is_err();
-        steps.push((name.into(), result.map_err(|error| error.to_string())));
-        if has_failed {
-            break;
+    for (step, way) in WAYS {
+        let trial = async {
+            // Without a failover, the result depends on the description alone.
+            let node = super::leaders_first(subject.replicas(), &subject.leaders().await).pop()?;
+            let remote = &**deployment.cluster.remote(&node.name)?;
+            if !applies(way, remote, subject, events) {
+                return None;
+            }
+            events.working(format!("trying the step `{step}` on {}", node.name));
+            Some(try_return(way, remote, subject, &cx).await.map_err(|error| error.to_string()))
+        };
+        if !list.attempt(step, trial).await {
+            return false;
         }
     }
-    steps
+    true
+}
+
+/// Returns whether the description declares a way and tolerates it. Warns of what stays unseen.
+fn applies(way: Return, remote: &dyn Remote, subject: &Subject, events: &Events) -> bool {
+    let system = &subject.deployment.system;
+    let membership = system.membership();
+    let replicas = subject.replicas().len();
+    let may_lose_disk = subject.guarantees.tolerates_lost_disks.count.among(replicas) > 0;
+    let (kind, is_declared) = match way {
+        Return::Restart => return subject.absence(1) == Some(Absence::Kill),
+        Return::Wipe => {
+            let has_rejoin = |one: &Service| one.rejoin.is_some() || !one.rejoin_on_peer.is_empty();
+            let returns =
+                membership.is_some() || system.services(remote.node()).iter().any(has_rejoin);
+            ("wipe", returns && may_lose_disk && subject.guarantees.damage)
+        }
+        Return::Membership => (
+            MEMBERSHIP_FAULT,
+            membership.is_some_and(|own| own.can_remove() && (may_lose_disk || !own.wipe)),
+        ),
+    };
+    if !is_declared || subject.declines(kind) || !subject.tolerates_crashes(1) {
+        return false;
+    }
+    if replicas < REPLICAS_MIN {
+        events.warn(format!("the return after `{kind}` was not tried: that needs three replicas"));
+        return false;
+    }
+    if membership.is_none() {
+        events.warn("doctor cannot see whether `rejoin` leaves a dead member behind: add [membership] with `list`");
+    }
+    true
 }
 
 /// Takes a node out and brings it back. The cluster must then be as it was.
 async fn try_return(
     way: Return,
     remote: &dyn Remote,
-    deployment: &Deployment,
+    subject: &Subject,
     cx: &FaultContext,
 ) -> Result<String, FaultError> {
+    let deployment = &subject.deployment;
     let node = &remote.node().name;
     let before = members(cx, None).await?;
     let story = match way {
@@ -96,7 +108,7 @@ async fn try_return(
             format!("{}; then {}", injection.summary, healing.summary)
         }
     };
-    if let Some(error) = deployment.await_recovery().await.into_values().next() {
+    if let Err(error) = subject.bring_back(Absence::Kill, 1).await {
         return Err(FaultError::Contradicted(format!("{story}, but {error}")));
     }
     match members(cx, before.as_ref()).await? {

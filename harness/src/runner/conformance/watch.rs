@@ -3,8 +3,8 @@
 use deposed_core::{Cluster, Configuration};
 
 use super::{
-    Conformance, Subject, has_failed, preflight, tear_down, try_probes_and_client, try_setup,
-    with_claim,
+    Checklist, Conformance, ConformanceCheck, ConformanceScope, Subject, preflight, tear_down,
+    try_probes_and_client, try_setup, with_claim,
 };
 use crate::Failure;
 use crate::cluster::inventory::NodeSpec;
@@ -13,7 +13,8 @@ use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::Test;
 
 /// Tries the client of `first`, and then that of each test that `next_edit` returns, until it is interrupted.
-/// The store is set up anew only if an edit concerns it. Each result goes to `show`.
+/// The store is set up anew only if an edit concerns it. Each step goes to `show` as it ends, and each whole try
+/// to `conclude`.
 ///
 /// # Errors
 /// If the nodes cannot be reached, are in use, or fail the preflight, or if the teardown fails.
@@ -23,7 +24,8 @@ pub async fn watch_client(
     events: &Events,
     interrupt: &Interrupt,
     mut next_edit: impl AsyncFnMut() -> Test,
-    mut show: impl FnMut(Conformance),
+    show: &(dyn Fn(&ConformanceCheck) + Sync),
+    mut conclude: impl FnMut(Conformance),
 ) -> Result<(), Failure> {
     with_claim(first, nodes, events, async |claim| {
         let cluster = claim.cluster();
@@ -36,16 +38,15 @@ pub async fn watch_client(
             loop {
                 let subject = Subject::new(&test, claim);
                 let deployment = &subject.deployment;
-                let mut steps = Vec::new();
+                let mut list = Checklist::new(&test, ConformanceScope::Client, show);
                 if round.is_none() {
-                    steps = try_setup(deployment, events).await;
-                    round = (!has_failed(&steps)).then_some(0);
+                    round = try_setup(deployment, &mut list, events).await.then_some(0);
                 }
                 if let Some(number) = round {
-                    steps.extend(try_probes_and_client(&subject, number, events).await);
+                    try_probes_and_client(&subject, number, &mut list, events).await;
                     round = number.checked_add(1);
                 }
-                show(Conformance::of(steps, &test, deployment).await);
+                conclude(Conformance::of(list.take(), &test, deployment).await);
                 let edited = next_edit().await;
                 if round.is_none() || store_of(&edited, cluster) != store_of(&test, cluster) {
                     round = None;

@@ -19,6 +19,7 @@ use super::described::{DescribedSystem, SystemSummary};
 use super::node_config::{Contents, HostNames, NodeConfig, PrimaryQuery, StateCommands};
 use super::schema::{IDENTIFIER_RULE, SystemFile, Template, is_identifier, locate};
 use super::source::LoadError;
+use super::spanned::Spanned;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
 pub use services::exportable;
@@ -236,7 +237,7 @@ fn render_shared(
     }
     for (name, value) in &file.guarantees {
         let field = format!("guarantees.{name}");
-        let text = r.scalar(&field, value);
+        let text = r.scalar(&field, &Spanned::new(value.span(), value.get_ref().to_scalar()));
         // Jinja capitalizes booleans.
         let text = match text.trim() {
             "True" => "true",
