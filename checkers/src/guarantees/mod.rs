@@ -420,8 +420,8 @@ impl Guarantees {
             }
             // Descriptions and plans of earlier versions have this.
             "survives_amnesia" => {
-                self.tolerates_lost_disks =
-                    LostDisks { count: ReplicaCount::Minority, at_any_time: flag? };
+                let any_minority = LostDisks { count: ReplicaCount::Minority, at_any_time: true };
+                self.tolerates_lost_disks = if flag? { any_minority } else { LostDisks::DEFAULT };
             }
             "one_leader_per_epoch" => self.one_leader_per_epoch = flag?,
             "validated_tokens" => self.validated_tokens = flag?,

@@ -13,6 +13,7 @@ use deposed_core::{Answer, Function, Invocation};
 use deposed_history::Value;
 
 use super::read_back::keys_of;
+use super::streak::FAILURES_MIN;
 use super::{Call, Seat, WorkloadName, is_watch};
 
 /// The turns that a node must take with others to be no standby. A failover gives it one.
@@ -65,7 +66,8 @@ impl Tally {
             && self.served >= BASELINE_WRITES_MIN as u64
             && self.is_mostly_served();
         if is_before_faults {
-            self.was_refused_at_first = !self.is_mostly_served();
+            let is_chance = self.served > 0 && self.failed < FAILURES_MIN;
+            self.was_refused_at_first = !self.is_mostly_served() && !is_chance;
         }
     }
 
@@ -96,6 +98,8 @@ pub(super) struct Experience {
     pub(super) writers: BTreeMap<WorkloadName, BTreeSet<String>>,
     /// The workloads whose consumers or watchers have got something, each with the highest value from each source.
     pub(super) consumers: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
+    /// The last value that each workload has published in calm times.
+    published: BTreeMap<WorkloadName, i64>,
     /// The latest reads that succeeded, and those as of the last strike.
     pub(super) latest_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
     pub(super) old_reads: BTreeMap<WorkloadName, VecDeque<Invocation>>,
@@ -163,6 +167,9 @@ impl Experience {
         if !is_typical {
             return;
         }
+        if let Some(value) = call.published() {
+            self.published.insert(workload.clone(), value);
+        }
         let of_node = self.by_node.entry((access, Arc::clone(node))).or_default();
         let of_workload = self.by_workload.entry((access, workload.clone())).or_default();
         of_node.count(is_served, !self.was_disturbed);
@@ -172,6 +179,17 @@ impl Experience {
             of_node.turns += u64::from(previous.is_some_and(|previous| previous != *node));
             of_workload.nodes.insert(Arc::clone(node));
         }
+    }
+
+    /// Returns for each workload and source the value above which a delivery is new. What was published before the
+    /// strike may have waited in a client's buffer since.
+    pub(super) fn old_deliveries(&self) -> BTreeMap<WorkloadName, BTreeMap<Value, i64>> {
+        let mut old = self.consumers.clone();
+        for (workload, sources) in &mut old {
+            let published = self.published.get(workload).copied().unwrap_or_default();
+            sources.values_mut().for_each(|highest| *highest = published.max(*highest));
+        }
+        old
     }
 
     /// Returns the functions that were served as a rule, each with its workload.

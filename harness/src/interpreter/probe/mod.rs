@@ -101,6 +101,19 @@ impl Call<'_> {
             || self.completion.kind == OpType::Fail && took >= REFUSAL_MAX_NS
     }
 
+    /// Returns the highest value that it writes to a key or sends to a stream.
+    fn published(&self) -> Option<i64> {
+        let argument = self.request.value.as_list()?;
+        if Function::named(&self.request.f) == Some(Function::Write) {
+            return argument.last()?.as_int();
+        }
+        let sent = |step: &Value| match step.as_list()? {
+            [name, _, value] if name.as_str() == Some("send") => value.as_int(),
+            _ => None,
+        };
+        argument.iter().filter_map(sent).max()
+    }
+
     /// Returns each source from which it has got something, with the highest value. Values grow as they are written.
     /// The source of a record is its partition, and that of a change event the watcher's node.
     fn deliveries(&self) -> Vec<(Value, i64)> {

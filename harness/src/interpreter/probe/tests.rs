@@ -237,6 +237,25 @@ fn a_node_whose_watchers_get_nothing_new_has_not_recovered() {
 }
 
 #[test]
+fn neither_a_refusal_nor_an_event_from_before_the_strike_passes_for_a_delivery() {
+    let primary = |primary: usize, value: i64| {
+        move |node, request: &Invocation| match &*request.f {
+            _ if node != primary => Err("standby"),
+            "watch" => Ok(json!(["k", { "events": [[1, value]] }]).into()),
+            _ => healthy(node, request),
+        }
+    };
+    for (value, failures) in [(1, 1), (5, 1), (6, 0)] {
+        let mut clients = Clients { functions: &["read", "write", "watch"], ..Clients::new() };
+        let write = Invocation::new("write", json!(["k", 5]).into());
+        clients.prober.workload_invokes(0, &write);
+        clients.perform(0, &write, healthy(1, &write));
+        clients.meet_fault(primary(1, 1));
+        assert_eq!(clients.probe(SERVICE, primary(2, value)).shortfalls.len(), failures);
+    }
+}
+
+#[test]
 fn each_node_owes_what_all_nodes_did_before() {
     let is_write = |request: &Invocation| &*request.f == "write";
     let is_old = |request: &Invocation| request.value.as_list().unwrap()[0] == Value::Int(0);

@@ -32,6 +32,11 @@ pub(super) struct WriteProbe {
     /// The workloads that have had a write acknowledged before, and those among them whose writes every node takes.
     writers: BTreeSet<WorkloadName>,
     through_all_nodes: BTreeSet<WorkloadName>,
+    /// The workloads whose writes some nodes are known not to take, and the nodes that have refused their last watch.
+    with_standbys: BTreeSet<WorkloadName>,
+    standbys: BTreeSet<Value>,
+    /// The workloads that have got something new.
+    delivering: BTreeSet<WorkloadName>,
     /// The sources of each workload that have yet to deliver a value above this one.
     undelivered: BTreeMap<WorkloadName, BTreeMap<Value, i64>>,
     /// Whether each function that was invoked has failed every time, without having done so before the faults.
@@ -54,6 +59,8 @@ impl WriteProbe {
         let workloads = BTreeSet::from_iter(seats.iter().map(|seat| seat.workload.clone()));
         let mut through_all_nodes = workloads.clone();
         through_all_nodes.retain(|workload| experience.do_all_nodes_serve(Access::Write, workload));
+        let mut with_standbys = &workloads - &through_all_nodes;
+        with_standbys.retain(|workload| !experience.may_all_nodes_serve(Access::Write, workload));
         let mut duties = vec![ANY_WRITE];
         for seat in seats {
             let may_be_owed = experience.may_all_nodes_serve(Access::Write, &seat.workload)
@@ -80,7 +87,10 @@ impl WriteProbe {
             duties: duties.into_iter().map(|duty| (duty, Progress::default())).collect(),
             writers: experience.writers.keys().cloned().collect(),
             through_all_nodes,
-            undelivered: experience.consumers.clone(),
+            undelivered: experience.old_deliveries(),
+            delivering: BTreeSet::new(),
+            standbys: BTreeSet::new(),
+            with_standbys,
             newly_failing: experience
                 .refused_functions()
                 .map(|(workload, function)| (of_function(workload, function), false))
@@ -109,15 +119,8 @@ impl WriteProbe {
             let duty = of_function(&call.seat.workload, &call.request.f);
             *self.newly_failing.entry(duty).or_insert(true) &= answer == Answer::Unserved;
         }
-        let undelivered = self.undelivered.entry(call.seat.workload.clone()).or_default();
-        for (source, value) in call.deliveries() {
-            undelivered.retain(|other, known| *other != source || value <= *known);
-        }
+        let has_all_delivered = self.note_deliveries(call, answer);
         let is_owed_by_node = self.through_all_nodes.contains(&call.seat.workload);
-        // It may have become a standby.
-        if is_watch(call.request) && answer == Answer::Unserved && !is_owed_by_node {
-            undelivered.remove(&Value::from(&*call.seat.node));
-        }
         for (duty, progress) in self
             .duties
             .iter_mut()
@@ -129,7 +132,7 @@ impl WriteProbe {
             }
             progress.was_asked = true;
             match answer {
-                _ if matches!(duty, Duty::Deliver { .. }) && !undelivered.is_empty() => {
+                _ if matches!(duty, Duty::Deliver { .. }) && !has_all_delivered => {
                     progress.failures.add(call)
                 }
                 Answer::Unserved if duty.is_partial() && is_conflict(call.completion) => {}
@@ -147,6 +150,27 @@ impl WriteProbe {
                 }
             }
         }
+    }
+
+    /// Returns whether its workload has now got something new from each source but the standbys, and from one at least.
+    fn note_deliveries(&mut self, call: &Call<'_>, answer: Answer) -> bool {
+        let workload = &call.seat.workload;
+        let undelivered = self.undelivered.entry(workload.clone()).or_default();
+        for (source, value) in call.deliveries() {
+            // A new primary has delivered nothing before.
+            let old = undelivered.get(&source).or(undelivered.values().max());
+            if old.is_none_or(|&old| value > old) {
+                undelivered.remove(&source);
+                self.delivering.insert(workload.clone());
+            }
+        }
+        if is_watch(call.request) && self.with_standbys.contains(workload) {
+            let node = Value::from(&*call.seat.node);
+            self.standbys.remove(&node);
+            self.standbys.extend((answer == Answer::Unserved).then_some(node));
+        }
+        self.delivering.contains(workload)
+            && undelivered.keys().all(|source| self.standbys.contains(source))
     }
 
     /// Returns whether nothing is left to wait for. The workload has been writing since `writes_from`, and
@@ -169,9 +193,10 @@ impl WriteProbe {
                 && served_until >= since.saturating_add(STEADY_WRITES_NS);
             let is_answered = progress.was_asked && !progress.is_failing;
             let patience = if is_answered { DECLINED_NS } else { UNANSWERED_NS };
+            let may_be_standby = duty.node().is_some() && self.through_all_nodes.is_empty();
             // Consumers rest for a while now and then, but they come back.
             let is_dropped = !matches!(duty, Duty::Deliver { .. })
-                && pending_since.is_none()
+                && (pending_since.is_none() || may_be_standby)
                 && now >= since.saturating_add(patience);
             progress.is_met =
                 is_steady || is_dropped && !(progress.is_failing && *duty == ANY_WRITE);

@@ -91,7 +91,7 @@ const OVERHEAD: Duration = Duration::from_secs(4);
 /// The length of a trial in setups. Those are to take a tenth of the time, although some trials have to be short.
 const SETUPS_PER_TRIAL: u32 = 15;
 /// The number of such trials that the budget has room for at least, so that each kind gets its turn.
-const TRIALS_PER_BUDGET_MIN: u32 = 8;
+const TRIALS_PER_BUDGET_MIN: u32 = 6;
 
 impl Purpose {
     const fn kind(self) -> Kind {

@@ -206,8 +206,8 @@ impl<'a> Checker<'a> {
                 nodes.sort();
                 nodes.dedup();
             }
-            if repair == Repair::Restart {
-                nodes = repair::restartable(nodes, &self.nodes_up(), run);
+            if repair == Repair::Restart && !nodes.is_empty() {
+                nodes = repair::restartable(nodes, run).await;
             }
             if nodes.is_empty() || !demands.may_repair || attempt.after == Some(repair) {
                 continue;

@@ -241,7 +241,12 @@ impl Task<'_> {
         let mut fault = fault.lock().await;
         let mut driver = Driver::new(&mut fault, run, lock, events, stop);
         driver.place = Some(place);
-        let choice = match choose(&mut driver, &view, &mut rng, may_probe).await {
+        let chosen = tokio::select! {
+            biased;
+            chosen = choose(&mut driver, &view, &mut rng, may_probe) => chosen,
+            () = link.ended() => Err(FaultError::NoTarget("its time was over before the replicas had rejoined".into())),
+        };
+        let choice = match chosen {
             Ok(choice) => choice,
             Err(error) => {
                 link.conclude(Effect::Skipped, &error.to_string());

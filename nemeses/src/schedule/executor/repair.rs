@@ -13,7 +13,7 @@ use deposed_history::disturbance::Processes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::losses::tolerates_crash_of;
+use super::losses::{down_by_themselves, tolerates_crash_of};
 use crate::Result;
 use crate::evidence::observed;
 use crate::kind::{FaultArgs, NemesisKind};
@@ -26,10 +26,9 @@ const LOCK: u32 = 0;
 /// The time after which a service that is stuck gets SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Returns those of some nodes that a repair may restart while only the nodes `up` are known to have their data.
-pub(super) fn restartable(mut nodes: Vec<String>, up: &[String], run: &Coordinator) -> Vec<String> {
-    let mut down = run.cx.node_names();
-    down.retain(|node| !up.contains(node));
+/// Returns those of some nodes that a repair may restart.
+pub(super) async fn restartable(mut nodes: Vec<String>, run: &Coordinator) -> Vec<String> {
+    let down = down_by_themselves(run).await;
     // The stop of a store that is stuck may end in SIGKILL.
     let may_kill = !run.cx.system.info().declined_faults.contains_key("kill");
     nodes.retain(|node| may_kill && tolerates_crash_of(run, down.iter().chain([node])));

@@ -65,6 +65,11 @@ pub(super) fn recovery(
     }
     let history = accesses.history;
     let start = final_phase(history).ok_or("the run did not reach its final phase")?;
+    let mut unasked = assessment.last_attempt().into_iter().flat_map(|attempt| attempt.unasked);
+    require(
+        unasked.all(|duty| duty.node().is_none()),
+        "a node did not serve at the end, and too little ran before the first fault to tell whether it is a standby",
+    )?;
     let has_served = assessment.last_attempt().is_some_and(|attempt| attempt.has_served);
     let mut finals =
         accesses.all.iter().rev().take_while(|access| access.call.invocation() > start);
