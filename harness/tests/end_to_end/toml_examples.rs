@@ -35,7 +35,7 @@ fn place(guide: &str, key: &str) -> (File, &'static str) {
         ("nightly.md", "issues") => (File::KnownIssues, ""),
         ("nightly.md", "faults") => (
             File::KnownIssues,
-            "[[issues]]\nsystem = 'etcd'\nanomalies = ['stale-read']\nreason = 'known'",
+            "[[issues]]\nsystem = 'etcd'\nanomalies = ['stale-read']\nlink = 'https://example.com'\nreason = 'known'",
         ),
         ("nightly.md", _) => (File::Suite, ""),
         ("scenarios.md", "optional" | "within") => {
@@ -96,6 +96,9 @@ fn load_system(mut file: Table) -> anyhow::Result<()> {
     match file.get("client") {
         Some(client) if client.get("kind").is_some() => drop(file.remove("supports")),
         _ => complete(&mut file, CLIENT.parse()?),
+    }
+    if file["client"].get("kind").and_then(Value::as_str) == Some("nats") {
+        complete(&mut file, "client.settings = { stream = 'log' }".parse()?);
     }
     let source = SystemSource { label: "example".into(), text: file.to_string(), dir: None };
     let nodes = [1, 2, 3].map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into()));
