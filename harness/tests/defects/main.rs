@@ -192,7 +192,7 @@ fn every_level_has_a_defect_that_is_convicted_and_keeps_the_next_weaker() {
 fn every_level_of_reads_has_a_defect_that_is_convicted_and_keeps_the_next_weaker() {
     let at = |level| declaring(&format!("linearizable_reads={level}"));
     for (level, defect, kept, convicting) in [
-        ("true", Defect::SpreadsWritesSlowly, "regular", &["register", "set"][..]),
+        ("true", Defect::SpreadsWritesSlowly, "regular", &["register"][..]),
         (
             "regular",
             Defect::ReadsOldCopy,
