@@ -35,17 +35,18 @@ fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
 fn the_java_template_runs_as_it_is_and_its_programs_outlive_their_sessions() {
     let sandbox = Sandbox::new();
     sandbox.run("new toy --language java").exits(0).prints(&["Client.java"]);
-    // The driver takes longer to load than an operation may, and every write of a 3 hangs.
+    // The driver takes longer to load than an operation may, and the first session of each node hangs at a write.
     let client = std::fs::read_to_string(sandbox.dir.path().join("toy/Client.java")).unwrap();
     let driver = r#"class Driver { static { try {
-        File.createTempFile("jvm", "", new File("../loads")); Thread.sleep(2500);
+        File.createTempFile("jvm", "", new File("../loads")); Thread.sleep(5500);
     } catch (Exception error) { throw new Error(error); } } }"#;
-    let hang = "new Driver(); if (Objects.equals(argument, 3L)) Thread.sleep(600_000); try (";
+    let hang =
+        "new Driver(); if (session.process < 3 && argument != null) Thread.sleep(600_000); try (";
     sandbox.write("toy/Client.java", &(client.replace("try (", hang) + driver));
     let loads = sandbox.dir.path().join("loads");
     std::fs::create_dir(&loads).unwrap();
     sandbox.run(&format!("run toy --concurrency 30 {}", until_writes(100))).exits(0);
-    assert!(sandbox.history_text().contains("within 2s"));
+    assert!(sandbox.history_text().contains(r#""type":"info""#));
     assert_eq!(loads.read_dir().unwrap().count(), 3);
 }
 

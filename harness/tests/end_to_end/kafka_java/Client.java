@@ -9,7 +9,7 @@ import org.apache.kafka.common.serialization.*;
 /** The `stream` workload on Apache Kafka's own driver. A stream is a topic, and its consumers are a group of that name. */
 public final class Client implements Deposed.Client, ConsumerRebalanceListener {
     private static final String PREFIX = "deposed-";
-    private static final int TIMEOUT_MS = 1600;
+    private static final int TIMEOUT_MS = 4000;
     private static final Duration POLL = Duration.ofMillis(50);
 
     private final Deposed.Session session;
@@ -81,7 +81,8 @@ public final class Client implements Deposed.Client, ConsumerRebalanceListener {
     private Object read(Object name) throws Exception {
         if (reader == null) reader = consumer(Map.of());
         TopicPartition partition = located(name);
-        long end = reader.endOffsets(List.of(partition), remaining()).get(partition);
+        Long end = reader.endOffsets(List.of(partition), remaining()).get(partition);
+        if (end == null) throw new Deposed.Fail("timed out");
         reader.assign(List.of(partition));
         reader.seek(partition, 0);
         var records = new ArrayList<Object>();

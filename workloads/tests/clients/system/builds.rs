@@ -120,7 +120,8 @@ fn a_version_from_another_release_of_debian_runs() {
 #[ignore = "it needs Maven and micromamba, and `.ci/soak` runs it"]
 fn a_build_from_maven_runs_on_the_jdk_that_it_names_and_templates_know_its_version() {
     let text = "schema = 2\nname = 's'\nsupports = ['read']\nclient.run = ['client-{{ store.version }}']\n\
-        service.start = 'h2'\nbuilds = { program = 'h2', maven = ['com.h2database:h2'], jdk = 21 }";
+        service = { start = 'h2', ready.run = 'true' }\n\
+        builds = { program = 'h2', maven = ['com.h2database:h2'], jdk = 21 }";
     let source =
         deposed_core::SystemSource { label: "s.toml".into(), text: text.into(), dir: None };
     let build = fetch_store(&source, "2.2.224", &mut |_| {}).unwrap();
