@@ -75,6 +75,7 @@ impl Report<'_> {
     /// Describes the size of a finding and the faults around it.
     pub(crate) fn describe(&self, finding: &Finding<'_>) -> String {
         let nearby = self.faults_behind(finding);
+        let mut repairs = self.repairs_before(finding);
         let mut words = phrase(finding);
         words.extend(finding.workload.map(|name| format!(" in the {name} workload")));
         let damage = self.faults.iter().find(|fault| Some(fault.id) == finding.damage);
@@ -101,23 +102,29 @@ impl Report<'_> {
             let kinds = text::fault::kinds(&nearby);
             words +=
                 &format!(" after {} faults ({kinds}), any of which may be the cause", nearby.len());
+        } else if !nearby.is_empty()
+            && finding.nearby_faults(&self.faults).into_iter().all(Repair::is_repair)
+        {
+            // The repair is the likelier cause, so it comes first.
+            let deeds = text::fault::repairs(&std::mem::take(&mut repairs));
+            words += &format!(
+                " after deposed {deeds}, as a repair {}",
+                text::fault::circumstance(&nearby, false)
+            );
         } else if !nearby.is_empty() {
             // A node does not crash while it is down, but when it starts again.
             let is_restart = *finding.kind == AnomalyKind::CannotRestart
                 || finding.guarantees == [Guarantee::NoCrash]
                     && nearby.iter().all(|fault| acts_as(fault, FaultFamily::Crash));
             let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
-            // The faults that led to a repair were over by then.
-            let direct = finding.nearby_faults(&self.faults);
-            let is_direct = nearby.iter().any(|fault| direct.contains(fault));
-            let active = is_direct && (finding.is_loss() || overlaps && !is_restart);
+            let active = finding.is_loss() || overlaps && !is_restart;
             words += &format!(" {}", text::fault::circumstance(&nearby, active));
         }
         if let Some(healing) = self.healing_before(finding) {
             words += &format!(", seen after {}", text::fault::healing(&healing));
         }
-        if let repairs @ [_, ..] = &self.repairs_before(finding)[..] {
-            words += &format!("; deposed also {}", text::fault::repairs(repairs));
+        if !repairs.is_empty() {
+            words += &format!("; deposed also {}", text::fault::repairs(&repairs));
         }
         if let Some(waiver) = finding.status.waiver() {
             words += &format!("; {waiver}");

@@ -42,12 +42,14 @@ fn the_repairs_before_a_finding_are_named_with_the_fault_that_led_to_them() {
     assert_told(
         &stale_read(&faults, 7_000),
         [
-            "after the leader was paused; deposed also ran [recover] and restarted n1",
+            "after deposed ran [recover] and restarted n1, as a repair after the leader was paused",
             "deposed runs [recover] on n1.",
             "On n1: restart the store.",
             "; deposed also ran [recover] and restarted the store",
         ],
     );
+    let later = stale_read(&[("repair", 1_000), ("pause", 3_000)], 3_500).report().title();
+    assert!(later.ends_with("when the leader was paused; deposed also restarted n1"), "{later}");
     assert!(stale_read(&faults, 1_500).report().title().ends_with("when the leader was paused"));
 }
 
