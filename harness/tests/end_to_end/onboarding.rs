@@ -43,6 +43,7 @@ fn the_java_template_runs_as_it_is_and_its_programs_outlive_their_sessions() {
     let hang =
         "new Driver(); if (session.process < 3 && argument != null) Thread.sleep(600_000); try (";
     sandbox.write("toy/Client.java", &(client.replace("try (", hang) + driver));
+    sandbox.compile_java_client("toy");
     let loads = sandbox.dir.path().join("loads");
     std::fs::create_dir(&loads).unwrap();
     sandbox.run(&format!("run toy --concurrency 30 {}", until_writes(100))).exits(0);

@@ -50,6 +50,12 @@ impl Sandbox {
         Finished::of(self.deposed(words).output().unwrap())
     }
 
+    /// On a busy machine, compiling would use up the time in which a client must start.
+    pub(crate) fn compile_java_client(&self, dir: &str) {
+        let mut client = self.command("sh".as_ref(), "client.sh");
+        Finished::of(client.current_dir(self.dir.path().join(dir)).output().unwrap()).exits(0);
+    }
+
     pub(crate) fn latest(&self) -> PathBuf {
         self.results().join("latest").canonicalize().unwrap()
     }

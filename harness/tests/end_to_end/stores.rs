@@ -161,6 +161,7 @@ fn the_java_driver_of_kafka_serves_thirty_sessions_at_the_default_timeouts() {
     let build = fetch_store(&kafka, &default_version(&kafka).unwrap(), &mut |_| {}).unwrap();
     std::os::unix::fs::symlink(build.dir.join("libs"), sandbox.dir.path().join("mine/libs"))
         .unwrap();
+    sandbox.compile_java_client("mine");
     let mut description: toml::Table = kafka.text.parse().unwrap();
     description.retain(|key, _| !["primaries", "protections", "defaults"].contains(&key));
     description.extend(toml::toml! {
