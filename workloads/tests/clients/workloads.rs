@@ -33,7 +33,7 @@ async fn run_program(name: &str, source: &str) -> Vec<Op> {
 fn function_count(name: &str) -> usize {
     let required = workload(name).unwrap().requires().len();
     match name {
-        "lock" | "overwrite" | "watch" => required + 1,
+        "lock" | "overwrite" | "register" | "watch" => required + 1,
         "predicates" | "replica-reads" | "stream-txn" => required - 1,
         _ => required,
     }
@@ -82,7 +82,8 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
 
 #[tokio::test]
 async fn the_conformance_check_covers_every_operation_and_explains_mismatches() {
-    let all = workloads().iter().flat_map(|workload| workload.requires()).collect();
+    let required = workloads().into_iter().flat_map(|workload| workload.requires());
+    let all = required.chain(["cas".into()]).collect();
     let buggy = REFERENCE.replace("+= amount", "+= 1");
     let results =
         exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5), 0, |_, _| {}).await;
