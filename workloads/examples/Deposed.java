@@ -152,7 +152,13 @@ public final class Deposed {
             } catch (Exception error) {
                 return failure("fail", error);
             } finally {
-                close();
+                try {
+                    close();
+                } catch (Exception error) {
+                    // It holds nothing yet that it could renew.
+                    error.printStackTrace();
+                    client = null;
+                }
             }
         }
 

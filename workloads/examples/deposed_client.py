@@ -80,7 +80,7 @@ class Session:
         self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
         self.host = self.node.get("client_addr", self.node["addr"])
         self.process = hello.get("process")
-        self._has_connected, self._connection, self.patience = False, None, 0
+        self._has_connected, self._connection, self.patience, self.is_read_back = False, None, 0, False
         # Whatever else the program prints goes to the log, where it cannot be taken for a reply.
         self._replies, sys.stdout = sys.stdout, sys.stderr
         self._send({"hello": 1, "supports": supports, "forks": forks})
@@ -89,6 +89,7 @@ class Session:
         for line in sys.stdin:
             request = json.loads(line)
             self._has_connected, self._connection, self.patience = False, None, request.get("patience_ms", 0) / 1000
+            self.is_read_back = request.get("read_back", False)
             yield request
 
     def serve(self, perform):

@@ -21,7 +21,8 @@ use crate::analysis::{counted, introduction};
 use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Occurrences, Undecided};
 
 /// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil. A
-/// `cas` of `[key, [old, new]]` counts as a write of `new`.
+/// `cas` of `[key, [old, new]]` counts as a write of `new`. If only one change has left `old`, it replaces that
+/// one, even if they overlap.
 ///
 /// A key that ends outdated has a `lost-acked-write`, or a `resurrected-value` if the change that it
 /// lacks is a delete. An outdated read of any other key is a `stale-read`, and a value that nobody
@@ -52,7 +53,7 @@ struct Read<'h> {
     invocation: Position,
     key: ValueRef<'h>,
     value: ValueRef<'h>,
-    /// The change that began last, among those acknowledged before the read began.
+    /// The change that began last, among those acknowledged before the read began, or else a `cas` that it lacks.
     latest: Option<Change<'h>>,
     state: State,
 }
@@ -69,6 +70,8 @@ enum State {
 fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
     // For each key and value, when its changes began, each with the last acknowledgement so far.
     let mut sources = FxHashMap::<_, Vec<(Position, Position)>>::default();
+    // For each key and value, the first `cas` that was acknowledged to have changed it, and when.
+    let mut swaps = FxHashMap::<_, (Position, Change<'_>)>::default();
     let mut unacknowledged = BTreeMap::new();
     let mut latest = FxHashMap::<_, Change<'_>>::default();
     let mut reads = Vec::new();
@@ -100,7 +103,13 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
                 let end = earlier.last().map_or(end, |last| last.1.max(end));
                 earlier.push((invocation, end));
                 if let Some(at) = acknowledged {
-                    unacknowledged.insert(at, (key, Change { invocation, value }));
+                    let change = Change { invocation, value };
+                    unacknowledged.insert(at, (key, change));
+                    if let ("cas", Some((old, _))) = (f, argument.as_pair())
+                        && swaps.get(&(key, old)).is_none_or(|first| at < first.0)
+                    {
+                        swaps.insert((key, old), (at, change));
+                    }
                     changes += 1;
                 }
             }
@@ -120,6 +129,16 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
         let begun = &all[..all.partition_point(|source| source.0 < completion)];
         // `None` is the key's initial absence, which ends before everything.
         let end = begun.last().map(|source| source.1);
+        if let Some(&(at, swap)) = swaps.get(&(read.key, read.value))
+            && at < read.invocation
+            && begun.len() == 1
+            && begun[0].0 < at
+            && !read.value.is_nil()
+            && swap.value != read.value
+        {
+            judged.push(Read { state: State::Outdated, latest: Some(swap), ..read });
+            continue;
+        }
         let state = if end.is_none() && !read.value.is_nil() {
             State::Unwritten
         } else if end < read.latest.map(|change| change.invocation) {
@@ -413,6 +432,30 @@ mod tests {
             only_regular += usize::from(is_regular && !is_linearizable);
         }
         assert!(only_regular > 0);
+    }
+
+    #[test]
+    fn a_cas_replaces_the_write_that_it_has_seen_although_they_overlap() {
+        for (found, expected) in [(1, Verdict::Invalid), (2, Verdict::Valid)] {
+            let op = |kind, client, f, value: Value| {
+                Op::new(kind, Process::Client(client), f, Value::pair("k", value))
+            };
+            let mut ops = Vec::new();
+            for kind in [OpType::Invoke, OpType::Ok] {
+                ops.extend([
+                    op(kind, 0, "write", Value::Int(1)),
+                    op(kind, 1, "cas", Value::pair(1_i64, 2_i64)),
+                ]);
+            }
+            ops.push(LogEvent::FinalPhase.to_op());
+            ops.extend([
+                op(OpType::Invoke, 0, "read", Value::Nil),
+                op(OpType::Ok, 0, "read", Value::Int(found)),
+            ]);
+            (0..).zip(&mut ops).for_each(|(time, op)| op.time = time);
+            let history = History::from_ops(Header::default(), &ops);
+            assert_eq!(LastWrite.check(&history, &Budget::unlimited()).verdict, expected);
+        }
     }
 
     #[test]

@@ -160,14 +160,15 @@ impl Activity {
 
     /// Returns the present outage, if all writes have failed for the time `least`, counted from `since` at the
     /// earliest. Standbys refuse writes by design, and a client may hang on an old connection. So a write must have
-    /// failed through every node that was invoked in that time, and not before `asked`.
+    /// failed through every node that was invoked after that time, and not before `asked`.
     pub fn outage(&self, since: Instant, least: Duration, asked: Instant) -> Option<Shortfall> {
         let answers = self.answers()?;
         let (first, last) = answers.failing?;
         let from = first.max(since).max(answers.served.unwrap_or(since));
         let lasted = last.saturating_duration_since(from);
-        let is_everywhere = answers.by_node.values().all(|&failed| failed >= Some(from.max(asked)));
-        (lasted >= least && is_everywhere).then(|| Shortfall {
+        let is_everywhere =
+            answers.by_node.values().all(|&failed| failed >= Some((from + least).max(asked)));
+        is_everywhere.then(|| Shortfall {
             attempts: answers.failures,
             lasted_ns: lasted.as_nanos() as u64,
             ..Shortfall::new(Duty::Write { node: None, workload: None }, &answers.error)
@@ -273,16 +274,18 @@ mod tests {
             ("n1", 0, 1, None, false),
             ("n2", 1, 6, Some("standby"), false),
             ("n1", 0, 6, Some("an old connection"), false),
-            ("n1", 6, 7, Some("no quorum"), true),
+            ("n1", 6, 7, Some("no quorum"), false),
+            ("n2", 6, 7, Some("standby"), true),
             ("n1", 7, 8, None, false),
             ("n1", 20, 21, Some("no quorum"), false),
             ("n2", 21, 22, Some("standby"), false),
-            ("n2", 23, 24, Some("standby"), true),
+            ("n1", 24, 25, Some("no quorum"), false),
+            ("n2", 24, 25, Some("standby"), true),
         ] {
             activity.write_ended(&node.into(), at(invoked), at(ended), error);
             assert_eq!(is_out(0, 0), expected, "{node} at {ended}");
         }
-        assert!(!is_out(21, 0) && !is_out(0, 21));
+        assert!(!is_out(21, 0) && !is_out(0, 25));
     }
 
     #[test]

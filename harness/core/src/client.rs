@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_history::{Server, Value};
 
-use crate::{Node, Thread};
+use crate::Node;
 
 /// An operation for a client to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +31,8 @@ pub struct Invocation {
     pub padding: usize,
     /// The time for which to wait for an answer, if that is to be longer than usual.
     pub patience: Option<Duration>,
+    /// Whether it is to show what each node holds. A client that reads from replicas then asks its own node, even a primary.
+    pub is_read_back: bool,
 }
 
 impl Invocation {
@@ -49,6 +51,7 @@ impl Invocation {
             then_ack: false,
             padding: 0,
             patience: None,
+            is_read_back: false,
         }
     }
 
@@ -135,7 +138,7 @@ pub trait ClientFactory: Send + Sync {
         &self,
         node: &Node,
         process: u32,
-        _thread: Thread,
+        _thread: usize,
     ) -> Result<Box<dyn Client>, ClientError> {
         self.connect(node, process).await
     }

@@ -125,6 +125,9 @@ pub struct SystemPlan {
     /// Derived: the kinds of fault that the store's manual rules out, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub declined_faults: BTreeMap<String, String>,
+    /// Whether it names no leader, and so has no failover to show.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_leaderless: bool,
     /// Derived: the occasions on which the store may need its `[recover]`, if it has one. Older plans leave out
     /// the default, which is a lost majority.
     #[serde(skip_serializing_if = "Option::is_none")]

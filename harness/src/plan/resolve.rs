@@ -281,6 +281,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     errors.extend(unknown_workload_error(&plan));
     errors.extend(claim_errors(&plan, registry));
     errors.extend(decline_errors(&plan, &*system, registry));
+    errors.extend(tolerance_error(&plan, &*system));
     plan.required.only_handovers = only_handovers(&plan);
 
     let redactor = Redactor::new(&[&system.info().secrets[..], &plan.secrets].concat())
@@ -328,7 +329,7 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
         plan.faults.faults = if defaults.faults.is_empty() {
             let clock = (!info.attached).then_some(DEFAULT_CLOCK_FAULT);
             let usual = DEFAULT_FAULTS.into_iter().chain(clock).map(built_in);
-            usual.filter(|fault| !plan.system.declined_faults.contains_key(&fault.kind)).collect()
+            usual.filter(|fault| !info.declined_faults.contains_key(&fault.kind)).collect()
         } else {
             defaults.faults.clone()
         };
@@ -393,6 +394,23 @@ fn declined_faults(
         }
     }
     declined
+}
+
+/// Reports a store that relies on its replicas' memory, and does not show when one has its data again.
+fn tolerance_error(plan: &Plan, system: &dyn System) -> Option<String> {
+    let replicas = Vec::from_iter(plan.cluster.nodes.iter().filter(|node| system.is_replica(node)));
+    let tolerated = plan.system.guarantees.tolerates_crashes.among(replicas.len());
+    let mut services = replicas.iter().flat_map(|node| system.services(node));
+    let shows_only_ports = services.all(|service| {
+        service.joined.is_none() && matches!(service.ready, deposed_core::Readiness::Port(_))
+    });
+    (shows_only_ports && (1..replicas.len()).contains(&tolerated)).then(|| {
+        format!(
+            "{}: tolerates_crashes counts a replica until it has its data again, which an open port does not show; \
+             give the service a `joined` check",
+            plan.system.locator
+        )
+    })
 }
 
 /// Reports the keys under `[declines]` that are no kind of fault.
@@ -501,10 +519,7 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
         Err(error) => errors.push(error.to_string()),
     }
     plan.workload.tests_failover = workload.tests_failover();
-    if workload.tests_failover() && system.primaries().is_none() {
-        // A store without a leader has no failover to show.
-        plan.required.failovers.get_or_insert(0);
-    }
+    plan.system.is_leaderless = system.primaries().is_none();
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
     errors.extend(queue_error(plan, system, workload));
     errors.extend(large_load_error(plan, system, workload));

@@ -41,6 +41,8 @@ pub(crate) struct Store {
     pub(super) stress: BTreeMap<String, String>,
     /// The alternative values of those options.
     pub(super) alternatives: BTreeMap<String, Vec<String>>,
+    /// The alternatives with which reads may be stale, as far as a workload depends on that.
+    pub(super) stale_alternatives: Vec<(String, String)>,
     /// The protections that its options can switch on, and the values of those options.
     pub(super) protections: Vec<Protection>,
     pub(super) options: BTreeMap<String, String>,
@@ -67,6 +69,7 @@ pub(super) struct StoreWorkload {
     pub(super) mixes: bool,
     /// Whether its writes add values, and never replace one.
     pub(super) keeps_values: bool,
+    needs_fresh_reads: bool,
 }
 
 /// The workloads of a trial, and the options and the size of cluster with which it uses the store.
@@ -118,6 +121,7 @@ impl Store {
                     guarantees,
                     clients_per_node: workload.clients_per_node(),
                     mixes: workload.mixes(),
+                    needs_fresh_reads: workload.needs_fresh_reads(),
                     keeps_values: ADDING_OPS.iter().any(|&op| workload.requires().contains(op)),
                 });
                 continue;
@@ -144,6 +148,10 @@ impl Store {
         let mut alternatives = info.alternatives.clone();
         stress.retain(|name, _| is_free(name));
         alternatives.retain(|name, _| is_free(name));
+        let mut stale_alternatives = Vec::new();
+        if workloads.iter().any(|workload| workload.needs_fresh_reads) {
+            stale_alternatives = with_stale_reads(&alternatives, base, registry, consent);
+        }
         let mut left_out = Vec::new();
         for (noun, reasons) in [("workload", no_workloads), ("fault", no_faults)] {
             left_out
@@ -178,6 +186,7 @@ impl Store {
             probes,
             stress,
             alternatives,
+            stale_alternatives,
             protections,
             options,
             clusters,
@@ -206,8 +215,8 @@ impl Store {
         groups
     }
 
-    /// Returns the variants of the baseline: each group of workloads, and the first once more with the
-    /// first alternative of every option, with the second of those that have one, and so on.
+    /// Returns the variants of the baseline: each group of workloads, and the first again with alternatives. All options that
+    /// have only one change together. Of the others, each value gets a turn, apart from those, lest it waive what they promise.
     pub(super) fn variants(&self) -> Vec<Variant> {
         let setup = |workloads: Vec<String>| Variant {
             name: workloads[0].clone(),
@@ -217,19 +226,18 @@ impl Store {
         };
         let mut variants = Vec::from_iter(self.groups().into_iter().map(setup));
         let Some(main) = variants.first().cloned() else { return variants };
-        for number in 0..self.alternatives.values().map(Vec::len).max().unwrap_or(0) {
-            let name = match number {
-                0 => "alternatives".into(),
-                _ => format!("alternatives-{}", number + 1),
-            };
-            let mut other = Variant { name, ..main.clone() };
-            for (name, values) in &self.alternatives {
-                other
-                    .settings
-                    .extend(values.get(number).map(|value| (name.clone(), value.clone())));
+        let mut others = BTreeMap::new();
+        for (option, values) in &self.alternatives {
+            for (number, value) in (1..).zip(values) {
+                let name = match values.len() {
+                    1 => "alternatives".into(),
+                    _ => format!("alternatives-{number}"),
+                };
+                let other = others.entry(name.clone()).or_insert(Variant { name, ..main.clone() });
+                other.settings.insert(option.clone(), value.clone());
             }
-            variants.push(other);
         }
+        variants.extend(others.into_values());
         variants
     }
 
@@ -286,6 +294,21 @@ impl Store {
         plan
     }
 
+    /// Drops the workloads that take every read to be fresh if a trial's settings waive that, or else those settings.
+    pub(super) fn reconcile(&self, config: &mut TrialConfig) {
+        let is_stale = |name: &String, value: &String| {
+            self.stale_alternatives.contains(&(name.clone(), value.clone()))
+        };
+        let needs_fresh_reads = |name: &String| {
+            self.workloads.iter().any(|own| own.name == *name && own.needs_fresh_reads)
+        };
+        if config.workloads.iter().all(needs_fresh_reads) {
+            config.settings.retain(|name, value| !is_stale(name, value));
+        } else if config.settings.iter().any(|(name, value)| is_stale(name, value)) {
+            config.workloads.retain(|name| !needs_fresh_reads(name));
+        }
+    }
+
     /// Whether a size of cluster has one replica, although the user's has more.
     pub(super) fn is_unreplicated(&self, nodes: usize) -> bool {
         let is_lone =
@@ -314,6 +337,27 @@ impl Store {
             .find(|usable| usable.name == fault)
             .map_or(FaultFamily::Other, |usable| usable.family)
     }
+}
+
+/// Returns each option and alternative with which a store does not promise fresh reads.
+fn with_stale_reads(
+    alternatives: &BTreeMap<String, Vec<String>>,
+    base: &Plan,
+    registry: &crate::Registry,
+    consent: Consent,
+) -> Vec<(String, String)> {
+    let mut stale = Vec::new();
+    for (name, values) in alternatives {
+        for value in values {
+            let mut plan = base.clone();
+            plan.system.set.insert(name.clone(), value.clone());
+            let test = plan::validate(plan, registry, consent);
+            if test.is_ok_and(|test| !test.plan.system.guarantees.linearizable_reads) {
+                stale.push((name.clone(), value.clone()));
+            }
+        }
+    }
+    stale
 }
 
 /// Returns a plan with this many nodes: a lab of that size, or the first nodes of a cluster.

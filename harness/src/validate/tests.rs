@@ -833,7 +833,7 @@ fn a_store_without_a_leader_or_cas_runs_its_workloads_and_owes_no_failover() {
     let mut plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new("toy", 1) };
     plan.workload.name = "register,failover-log".into();
     let test = plan::validate(plan.clone(), &registry, Consent::default()).unwrap();
-    assert_eq!(test.plan.required.failovers, Some(0));
+    assert!(test.plan.system.is_leaderless);
     let left_out = Store::new(&test, &plan, Consent::default(), true).left_out;
     assert!(left_out.iter().all(|omission| !omission.why.contains("[primaries]")), "{left_out:?}");
 }

@@ -24,6 +24,7 @@ fn store(at_restart: &str, declarations: &str) -> Sandbox {
     edit("toy/system.toml", "{{ nodes[0].addr }}", "${primary:-{{ nodes[0].addr }}}");
     let start = format!("if [ -e started ]; then {at_restart}; fi; touch started\nexec ");
     edit("toy/system.toml", "exec ", &start);
+    edit("toy/system.toml", "\nready = {", "\njoined.port = 'client'\nready = {");
     edit(
         "toy/system.toml",
         "[defaults]",
@@ -99,4 +100,19 @@ fn no_step_restarts_a_store_that_rules_it_out() {
         doctor(&sandbox, "--lab-nodes 2").exits(0).prints(&["ok    node down", "pause:n1+n2"]);
         doctor(&sandbox, "--step restart").exits(3).prints(&["does not apply"]);
     }
+}
+
+#[test]
+fn a_tolerance_needs_to_know_when_a_replica_has_rejoined() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new toy").exits(0);
+    let refused = sandbox.run("run toy --dry-run --guarantee tolerates_crashes=1");
+    assert_ne!(refused.prints(&["`joined`"]).code, Some(0));
+}
+
+#[test]
+fn a_procedure_with_a_syntax_error_cannot_run() {
+    doctor(&store("true", "recover.run = 'if true'"), "--step recover")
+        .exits(3)
+        .prints(&["cannot run"]);
 }

@@ -115,14 +115,15 @@ impl Operator {
         Some(state.calm.get_or_insert_with(|| (period, Instant::now())).1)
     }
 
-    /// Returns whether the store serves a write before writes have failed for a failover time, and within `limit`.
+    /// Returns whether the store may be serving: unless writes fail through every node for a failover time, or up to `limit`.
     pub(super) async fn sees_service(&self, activity: &Activity, limit: Duration) -> bool {
         let start = Instant::now();
         while !activity.has_served_write_since(start) {
-            if start.elapsed() >= limit.max(self.failover_time)
-                || activity.outage(start, self.failover_time, start).is_some()
-            {
+            if activity.outage(start, self.failover_time, start).is_some() {
                 return false;
+            }
+            if start.elapsed() >= limit.max(self.failover_time) {
+                return activity.outage(start, Duration::ZERO, start).is_none();
             }
             sleep(POLL_INTERVAL).await;
         }

@@ -37,6 +37,11 @@ pub enum Destination {
 }
 
 impl Destination {
+    /// A read-back must include the primary, or a write that only it has would seem lost.
+    pub(super) fn unless_read_back(self, is_read_back: bool) -> Self {
+        if self == Self::Replica && is_read_back { Self::OwnNode } else { self }
+    }
+
     /// Parses the setting `reads`, which says where [single reads](ClientOperation::is_single_read) go.
     ///
     /// # Errors
@@ -252,6 +257,7 @@ impl Client for DriverClient {
         let mut attempt = Attempt::new(timeout);
         let destination =
             ClientOperation::parse(op).map_or(Destination::Primary, |op| driver.destination(&op));
+        let destination = destination.unless_read_back(op.is_read_back);
         self.destination = destination;
         let slot = self.connections.entry(destination).or_default();
         let perform = async {

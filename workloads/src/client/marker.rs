@@ -22,7 +22,7 @@ pub struct Marker {
 
 impl Marker {
     /// Returns a marker that differs from those of any other `number`, unless the operations allow none.
-    pub fn new(supports: &OpSet, number: u16) -> Option<Self> {
+    pub fn new(supports: &OpSet, number: u32) -> Option<Self> {
         let n = UNUSED + i64::from(number);
         let key = format!("k{n}");
         let log = format!("log-{n}");

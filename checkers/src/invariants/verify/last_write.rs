@@ -33,8 +33,15 @@ pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anom
         possible.map(|(op, _)| *op).collect()
     };
     let lacks = |read: &Operation<'h>, change: &Operation<'h>| {
+        let sources = sources(read);
+        let swap = of_key(change.argument).and_then(ValueRef::as_pair);
+        let has_swapped_it = history.op(change.invocation).f() == "cas"
+            && swap.is_some_and(|(old, new)| {
+                Some(old) == of_key(read.result) && old != new && !old.is_nil()
+            })
+            && matches!(sources[..], [only] if !change.precedes(only.invocation));
         change.precedes(read.invocation)
-            && sources(read).iter().all(|source| source.precedes(change.invocation))
+            && (has_swapped_it || sources.iter().all(|source| source.precedes(change.invocation)))
     };
     let ends_outdated = || {
         let start = final_phase(history).unwrap_or(Position::NEVER);

@@ -181,7 +181,7 @@ fn action(report: &Report<'_>, injection: &Injection, issue: &Issue) -> String {
         let what = if Repair::is_procedure(injection) {
             "run the recovery procedure (recover.run in setup/), and start whatever is down"
         } else {
-            "restart the store"
+            "start the services that are down or, if none is, restart the store"
         };
         return format!("On {}: {what}.", text::list(&injection.nodes));
     }

@@ -44,7 +44,7 @@ fn the_repairs_before_a_finding_are_named_with_the_fault_that_led_to_them() {
         [
             "after deposed ran [recover] and restarted n1, as a repair after the leader was paused",
             "deposed runs [recover] on n1.",
-            "On n1: restart the store.",
+            "if none is, restart the store.",
             "; deposed also ran [recover] and restarted the store",
         ],
     );

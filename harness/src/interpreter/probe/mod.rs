@@ -189,7 +189,7 @@ pub(super) struct Prober {
 }
 
 enum Probe {
-    Service { reads: ReadProbe, writes: WriteProbe, locks: LockProbe, writes_from: u64 },
+    Service { reads: ReadProbe, writes: Box<WriteProbe>, locks: LockProbe, writes_from: u64 },
     Agreement(ReadProbe),
     ReadBack(ReadBackProbe),
 }
@@ -304,7 +304,7 @@ impl Prober {
         match kind {
             ServiceProbe::Service { lock_grace } => Probe::Service {
                 reads: ReadProbe::of_old_keys(&self.experience, &working),
-                writes: WriteProbe::new(&self.experience, &working, now),
+                writes: WriteProbe::new(&self.experience, &working, now).into(),
                 locks: LockProbe::new(&self.grants, &working, nanos(lock_grace), now),
                 // A store whose reads are stuck must still have time to show what its writes do.
                 writes_from: now.saturating_add(self.recovery_ns / 3),
@@ -378,6 +378,7 @@ impl Prober {
             Probe::Agreement(reads) => reads.next(cx, &self.seats)?,
             Probe::ReadBack(read_back) => read_back.next(cx, rng)?,
         };
+        request.is_read_back = !matches!(self.probe, Some(Probe::Service { .. }));
         if is_fragile(&request) {
             request.patience = Some(self.longest_patience());
         } else if read_back::fetches(&request) {

@@ -260,6 +260,10 @@ impl Controls<'_> {
         observation: impl Future<Output = T>,
     ) -> Result<T, String> {
         let fault = &format!("{}:{node}", absence.kind());
+        self.subject
+            .await_health(absence)
+            .await
+            .map_err(|error| format!("before {fault}, {error}"))?;
         let observed = under_fault(fault, self.deployment(), observation).await;
         let (seen, _) = observed.map_err(|error| format!("{fault}: {error}"))?;
         self.subject

@@ -14,7 +14,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU16;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -101,6 +101,8 @@ const CONTROLS: [(ConformanceStep, Instrument); 4] = [
     (ConformanceStep::DataEmptied, Instrument::Data),
 ];
 
+/// The range of the first marker's number. An attached store may still hold those of an earlier trial.
+const MARKERS: u32 = 90_000_000;
 /// The time that a service gets to stop.
 const STOP_TIME: Duration = Duration::from_secs(5);
 /// The least time that a store gets for its first election.
@@ -119,7 +121,7 @@ struct Subject {
     guarantees: Guarantees,
     declined_faults: BTreeMap<String, String>,
     /// The number of the next marker. The trial of the client has 0.
-    next_marker: AtomicU16,
+    next_marker: AtomicU32,
 }
 
 impl Subject {
@@ -133,7 +135,7 @@ impl Subject {
             op_timeout: test.plan.limits.op_timeout,
             guarantees: test.plan.system.guarantees.clone(),
             declined_faults: test.plan.system.declined_faults.clone(),
-            next_marker: AtomicU16::new(1),
+            next_marker: AtomicU32::new(1 + chrono::Utc::now().timestamp_subsec_nanos() % MARKERS),
         }
     }
 

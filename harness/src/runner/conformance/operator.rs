@@ -15,6 +15,16 @@ use super::load::Load;
 use crate::runner::deployment::on_each;
 
 impl Subject {
+    /// Demands a healthy store before one replica is taken away. A node that is already down would make that a
+    /// majority, and a client that does not work would call for `[recover]`.
+    pub(super) async fn await_health(&self, absence: Absence) -> Result<(), String> {
+        self.await_nodes().await?;
+        match self.procedure_after(absence, 1).and_then(|_| self.marker()) {
+            Some(marker) => self.write(&marker).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// Waits until all nodes have joined after `count` replicas were away. Returns whether that took `[recover]`.
     pub(super) async fn bring_back(&self, absence: Absence, count: usize) -> Result<bool, String> {
         let Some(procedure) = self.procedure_after(absence, count) else {

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use deposed_checkers::Guarantee;
 use deposed_core::recovery::STABLE_READS;
-use deposed_core::{Node, Primary, ProcedureOccasion, RemoteError, SystemError, majority};
+use deposed_core::{
+    Command, Node, Primary, ProcedureOccasion, RemoteError, SystemError, majority, quote, run_step,
+};
 use deposed_history::FaultFamily;
 use deposed_workloads::client::Marker;
 use tokio::time::sleep;
@@ -143,7 +145,7 @@ impl<'a> Rehearsal<'a> {
         let but = |error| format!("{story}, but {error}");
         insist(self.recovery_time, async || self.check_primaries().await).await.map_err(but)?;
         let data = self.check_data(outage, load.acknowledged()).await.map_err(but)?;
-        self.check_replication().await.map_err(but)?;
+        self.check_replication(outage).await.map_err(but)?;
         Ok(format!("{story}; {data}"))
     }
 
@@ -230,6 +232,10 @@ impl<'a> Rehearsal<'a> {
                 _ if errors.len() == nodes.len() => {
                     Err(format!("its data cannot be read: {}", errors[0]))
                 }
+                unseen if !errors.is_empty() => Err(format!(
+                    "{unseen} of {total} acknowledged writes were not found, and some nodes cannot be read: {}",
+                    errors[0]
+                )),
                 lost => Err(format!(
                     "{lost} of {total} acknowledged writes are gone. Check that `start` and any [recover] keep the \
                      newest data, and that `tolerates_crashes` and `durability` say what the manual does. If so, \
@@ -242,8 +248,11 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Demands that a new write reaches every node that answers reads. This sees a split brain without `[primaries]`.
-    async fn check_replication(&self) -> Result<(), String> {
-        if !self.subject.guarantees.convergence {
+    async fn check_replication(&self, outage: &Outage) -> Result<(), String> {
+        let promises = &self.subject.guarantees;
+        if !promises.convergence
+            || promises.waived_under(outage.absence.effect()).contains(Guarantee::Convergence)
+        {
             return Ok(());
         }
         for node in self.subject.deployment.client_nodes() {
@@ -261,13 +270,17 @@ impl<'a> Rehearsal<'a> {
         let writer = subject.write(&marker).await?.name;
         let mut missing = vec![marker];
         let mut client = subject.client_of(node);
-        let look = async || match subject.look_for(&mut missing, &mut client).await {
-            Ok(()) if !missing.is_empty() => Err(format!(
-                "{} does not show what is written through {writer}. {ONE_CLUSTER}",
-                node.name
-            )),
-            // A standby may refuse reads.
-            _ => Ok(()),
+        // A standby may refuse reads.
+        let mut has_answered = false;
+        let look = async || {
+            has_answered |= subject.look_for(&mut missing, &mut client).await.is_ok();
+            if has_answered && !missing.is_empty() {
+                return Err(format!(
+                    "{} does not show what is written through {writer}. {ONE_CLUSTER}",
+                    node.name
+                ));
+            }
+            Ok(())
         };
         insist(self.recovery_time, look).await
     }
@@ -278,6 +291,13 @@ impl<'a> Rehearsal<'a> {
         const UNPROVEN: &str = "[recover] was not seen to end an outage";
         let Deployment { cluster, system } = &self.subject.deployment;
         let procedure = system.recovery_procedure().filter(|_| !self.has_needed_operator)?;
+        for remote in cluster.remotes() {
+            let Some(script) = procedure.scripts.get(&*remote.node().name) else { continue };
+            let parsing = Command::new(format!("sh -n -c {}", quote(script)));
+            if let Err(error) = run_step(&**remote, "recover", parsing).await {
+                return Some(Err(format!("[recover] cannot run: {error}")));
+            }
+        }
         if system.info().attached {
             self.events.warn(format!("{UNPROVEN}, and was not run"));
             return None;

@@ -98,6 +98,7 @@ async fn try_return(
 ) -> Result<String, FaultError> {
     let deployment = &subject.deployment;
     let node = &remote.node().name;
+    subject.await_health(Absence::Kill).await.map_err(FaultError::Contradicted)?;
     let before = members(cx, None).await?;
     let story = match way {
         Return::Restart => restart(remote, cx).await?,

@@ -121,7 +121,7 @@ impl<'a> Checklist<'a> {
         if let (ConformanceScope::Doctor { only: Some(step), .. }, [_setup]) =
             (self.scope, &self.checks[..])
         {
-            let why = "not tried: it does not apply to this description, on these nodes and with these flags";
+            let why = "no result: it does not apply to this description, these nodes and these flags, or a warning says why";
             self.add(step, Err(why.into()));
         }
     }

@@ -165,6 +165,7 @@ impl<'a> Search<'a> {
                 return Some(trial);
             }
             if trial.purpose != Purpose::Contention {
+                self.store.reconcile(&mut trial.config);
                 self.adapt_load(&mut trial.config);
             }
             return Some(Trial { goes_on: goes_on || trial.goes_on, ..trial });

@@ -233,16 +233,17 @@ impl<'a> Checker<'a> {
     /// Returns whether the store serves in spite of a failed attempt. Its procedure could then found a second cluster.
     async fn serves(&self, proof: Proof, attempt: &Attempt) -> bool {
         let Executor { run, load, demands, .. } = self.executor;
-        // Nothing may be written between the final reads.
+        // Nothing may be written between the final reads. It has passed the last checkpoint, so only a repair can have stopped it.
         if matches!(proof, Proof::ReadBack(_)) {
-            let ask = |remote| timeout(LATE_START_CHECK, run.cx.system.ready(remote));
-            let answers = join_all(Vec::from_iter(self.members().into_iter().map(ask))).await;
-            return answers.iter().any(|answer| matches!(answer, Ok(Ok(()))));
+            return self.members().iter().any(|member| !run.locks.is_given_up(&member.node().name));
         }
         let is_current =
             self.latest.as_ref().is_some_and(|(_, ended)| ended.elapsed() < STILL_CURRENT);
         // One shard can lose its majority while the others take writes.
-        let lacks_shard = run.operator.is_due() && still_fails(attempt, &Duty::Read { node: None });
+        let lacks_shard = run.operator.is_due()
+            && attempt.shortfalls.iter().any(|read| {
+                read.duty == Duty::Read { node: None } && !read.has_ended && !read.has_timeouts
+            });
         if lacks_shard || is_current && refuses_all_writes(attempt) {
             return false;
         }
@@ -574,12 +575,9 @@ fn is_decided(attempt: &Attempt) -> bool {
     open.any(|shortfall| !matches!(shortfall.duty, Duty::Deliver { .. }))
 }
 
-fn still_fails(attempt: &Attempt, duty: &Duty) -> bool {
-    attempt.shortfalls.iter().any(|shortfall| shortfall.duty == *duty && shortfall.needs_repair())
-}
-
 fn refuses_all_writes(attempt: &Attempt) -> bool {
-    still_fails(attempt, &Duty::Write { node: None, workload: None })
+    let mut open = attempt.shortfalls.iter().filter(|shortfall| shortfall.needs_repair());
+    open.any(|shortfall| shortfall.duty == Duty::Write { node: None, workload: None })
 }
 
 /// The samples in which a replica that is behind gave the same position.

@@ -29,9 +29,9 @@ APPLICATION = "deposed " + setting("database", "deposed")
 WRITERS = setting("write_concern", "majority")
 WRITE_CONCERN = WriteConcern(w=int(WRITERS) if WRITERS.isdigit() else WRITERS, j=flag("journal"))
 READ_CONCERN = ReadConcern(setting("read_concern", "linearizable"))
-READS = setting("reads", "primary")
-if READS not in ("primary", "own-node", "replicas"):
-    give_up(f"setting `reads` is `{READS}`, but must be primary or own-node or replicas")
+READS_GO_TO = setting("reads", "primary")
+if READS_GO_TO not in ("primary", "own-node", "replicas"):
+    give_up(f"setting `reads` is `{READS_GO_TO}`, but must be primary or own-node or replicas")
 SINGLE_READS = ("read", "read-text", "set-read", "counter-read")
 # Only a primary has the level linearizable.
 REPLICA_READ_CONCERN = ReadConcern("majority") if READ_CONCERN.level == "linearizable" else READ_CONCERN
@@ -221,9 +221,9 @@ class Operation:
             return [term] if status["ismaster"] else []
         if name == "replica-txn":
             return self.snapshot(value)
-        self.is_on_replica = name in SINGLE_READS and READS != "primary"
+        self.is_on_replica = name in SINGLE_READS and READS_GO_TO != "primary"
         if self.is_on_replica:
-            db = database(servers.own() if READS == "own-node" else servers.replica())
+            db = database(servers.own() if READS_GO_TO == "own-node" or session.is_read_back else servers.replica())
             db = db.with_options(read_concern=REPLICA_READ_CONCERN, read_preference=pymongo.ReadPreference.NEAREST)
         else:
             db = database(servers.primary())

@@ -47,6 +47,7 @@ pub(super) struct Request<'a> {
     pub(super) commands: Vec<Cmd>,
     pub(super) writes: bool,
     pub(super) is_single_read: bool,
+    pub(super) is_read_back: bool,
     pub(super) timeout: Duration,
 }
 
@@ -70,6 +71,7 @@ pub(super) struct RedisClient<R> {
     reader: Option<Reader>,
     /// Whether the present operation is one for the reader.
     is_single_read: bool,
+    is_read_back: bool,
     usual_timeout: Duration,
     /// The time limit of the present operation.
     timeout: Duration,
@@ -85,6 +87,7 @@ impl<R: Route> Client for RedisClient<R> {
         self.timeout = op.patience.unwrap_or(self.usual_timeout);
         self.has_one_server = true;
         self.is_single_read = ClientOperation::parse(op)?.is_single_read();
+        self.is_read_back = op.is_read_back;
         let result = self.perform(op).await;
         if matches!(result, Err(ClientError::Definite(_))) {
             sleep(FAILURE_DELAY).await;
@@ -110,6 +113,7 @@ impl<R: Route + 'static> RedisClient<R> {
             route,
             reader,
             is_single_read: false,
+            is_read_back: false,
             usual_timeout: timeout,
             timeout,
             counter_part,
@@ -310,8 +314,11 @@ impl<R: Route> RedisClient<R> {
         writes: bool,
     ) -> Result<Vec<redis::Value>, ClientError> {
         let count = commands.len();
-        let Self { is_single_read, timeout, .. } = *self;
-        match self.deliver(Request { key, commands, writes, is_single_read, timeout }).await {
+        let Self { is_single_read, is_read_back, timeout, .. } = *self;
+        match self
+            .deliver(Request { key, commands, writes, is_single_read, is_read_back, timeout })
+            .await
+        {
             Ok(replies) if replies.len() == count => Ok(replies),
             Ok(replies) => Err(ClientError::Indefinite(format!("unexpected replies: {replies:?}"))),
             Err(error) if writes => Err(error),

@@ -29,13 +29,8 @@ impl Reader {
     pub(super) fn new(
         login: Login,
         destination: Destination,
-        mut servers: Vec<(String, SocketAddr)>,
+        servers: Vec<(String, SocketAddr)>,
     ) -> Self {
-        match destination {
-            Destination::Primary => servers.clear(),
-            Destination::OwnNode => servers.truncate(1),
-            Destination::Replica => {}
-        }
         Self {
             login,
             destination,
@@ -52,11 +47,13 @@ impl Reader {
         request: &Request<'_>,
     ) -> Result<Option<Vec<redis::Value>>, ClientError> {
         self.answered = None;
-        if !request.is_single_read {
+        if !request.is_single_read || self.destination == Destination::Primary {
             return Ok(None);
         }
-        let seeks_replica = self.destination == Destination::Replica;
-        for index in 0..self.servers.len() {
+        let seeks_replica =
+            self.destination.unless_read_back(request.is_read_back) == Destination::Replica;
+        let candidates = if seeks_replica { self.servers.len() } else { 1 };
+        for index in 0..candidates {
             let addr = self.servers[index].1;
             // It is put back only after a whole exchange, so that no reply is read late.
             let mut connection = match self.take_connection(addr, request).await {

@@ -92,6 +92,9 @@ pub(super) struct Request {
     /// As [`Invocation::patience`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) patience_ms: Option<u64>,
+    /// As [`Invocation::is_read_back`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) read_back: bool,
 }
 
 #[derive(Deserialize)]
@@ -175,7 +178,7 @@ pub(super) async fn ask(
     value: serde_json::Value,
     limit: Duration,
 ) -> Result<Result<(), ClientError>, NoReply> {
-    let request = json!(Request { id: 0, f: f.into(), value, patience_ms: None });
+    let request = json!(Request { id: 0, f: f.into(), value, patience_ms: None, read_back: false });
     let line = program.exchange(&request.to_string(), limit).await?;
     Ok(match serde_json::from_str(&line) {
         Ok(Reply { r#type: ReplyType::Ok, .. }) => Ok(()),
@@ -271,7 +274,14 @@ impl Client for ProgramClient {
         let id = self.last_id;
         let value = serde_json::json!(op.value);
         let patience_ms = op.patience.map(|time| time.as_millis() as u64);
-        let request = json!(Request { id, f: op.name.to_string(), value, patience_ms }).to_string();
+        let request = json!(Request {
+            id,
+            f: op.name.to_string(),
+            value,
+            patience_ms,
+            read_back: op.is_read_back
+        })
+        .to_string();
         let line = match program.exchange(&request, op.patience.unwrap_or(self.op_timeout)).await {
             Ok(line) => line,
             Err(no_reply) => {

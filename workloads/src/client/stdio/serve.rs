@@ -40,9 +40,10 @@ pub async fn serve_client(
     // Connect lazily, so that a node that is down fails operations instead of ending the program.
     let mut client: Option<Box<dyn Client>> = None;
     while let Some(line) = lines.next_line().await? {
-        let Request { id, f, value, patience_ms } = serde_json::from_str(&line)?;
+        let Request { id, f, value, patience_ms, read_back } = serde_json::from_str(&line)?;
         let patience = patience_ms.map(Duration::from_millis);
-        let op = Invocation { patience, ..Invocation::new(f, value.into()) };
+        let op =
+            Invocation { patience, is_read_back: read_back, ..Invocation::new(f, value.into()) };
         let result = match (&*op.name, endpoint.probe(), &mut client) {
             (READY, Some(probe), _) => probe.ready().await.map(|()| Value::Nil).map_err(refusal),
             (PRIMARIES, Some(probe), _) => {

@@ -43,9 +43,8 @@ pub(super) fn signs_of_two_leaders(assessment: &Assessment<'_>) -> Vec<Gap> {
 
 fn required_failovers(assessment: &Assessment<'_>) -> u64 {
     let plan = assessment.run.plan;
-    plan.required
-        .failovers
-        .unwrap_or((plan.workload.tests_failover && !plan.faults.is_empty()).into())
+    let is_expected = plan.workload.tests_failover && !plan.system.is_leaderless;
+    plan.required.failovers.unwrap_or((is_expected && !plan.faults.is_empty()).into())
 }
 
 /// Reports a probe that never named a leader. Faults then miss the leader, whatever the workload.
