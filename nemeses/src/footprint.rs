@@ -37,6 +37,7 @@ impl Footprint {
     /// Returns whether `next` cannot be injected on a node while this fault is active there.
     pub(crate) fn rules_out(self, next: Self) -> bool {
         self.powers_off()
+            || self.pauses_twice(next)
             || self.disturbs_clock(next)
             || self.disturbs_change_of_members(next)
             || self.disturbs_tracer(next)
@@ -49,6 +50,13 @@ impl Footprint {
     pub(crate) fn crowds(self, next: Self) -> bool {
         let both_hit_store = !self.is_on_links() && !next.is_on_links();
         both_hit_store || self.rules_out(next)
+    }
+
+    /// Signals do not nest: the first SIGCONT would end both pauses, and neither could be healed alone.
+    fn pauses_twice(self, next: Self) -> bool {
+        let effects = [self.effect, next.effect];
+        effects.iter().all(|effect| effect.processes == Processes::Paused)
+            && !effects.iter().all(|effect| effect.is_partial)
     }
 
     /// A clock fault begins by running code in the store. A frozen process runs none, and one that is

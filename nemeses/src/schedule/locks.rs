@@ -373,10 +373,14 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_never_changes_the_clock_of_a_paused_store() {
-        for pair in
-            [["pause", "clock"], ["clock", "suspend"], ["suspend", "pause"], ["pause", "suspend"]]
-        {
+    fn a_paused_store_gets_no_other_clock_and_no_second_pause() {
+        for pair in [
+            ["pause", "clock"],
+            ["clock", "suspend"],
+            ["suspend", "pause"],
+            ["pause", "suspend"],
+            ["pause", "pause"],
+        ] {
             let [first, second] = pair.map(kind);
             let locks = TargetLocks::default();
             assert!(locks.try_nest(0, first, &["n1".into()]));
