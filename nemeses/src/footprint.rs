@@ -11,6 +11,8 @@ pub(crate) struct Footprint {
     pub(crate) traces: bool,
     /// Whether it lets go of the store once a trigger has fired.
     pub(crate) has_trigger: bool,
+    /// Whether it is limited to some services, so that another fault may have others.
+    pub(crate) names_services: bool,
 }
 
 impl Footprint {
@@ -54,9 +56,8 @@ impl Footprint {
 
     /// Signals do not nest: the first SIGCONT would end both pauses, and neither could be healed alone.
     fn pauses_twice(self, next: Self) -> bool {
-        let effects = [self.effect, next.effect];
-        effects.iter().all(|effect| effect.processes == Processes::Paused)
-            && !effects.iter().all(|effect| effect.is_partial)
+        [self, next].iter().all(|fault| fault.effect.processes == Processes::Paused)
+            && !(self.names_services && next.names_services)
     }
 
     /// A clock fault begins by running code in the store. A frozen process runs none, and one that is

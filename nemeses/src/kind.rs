@@ -152,6 +152,7 @@ impl NemesisKind {
             effect: self.disturbance,
             traces: has_trigger || self.abilities.traces,
             has_trigger,
+            names_services: !spec.services.is_empty(),
         }
     }
 

@@ -22,17 +22,20 @@ pub struct RecoveryProcedure {
 }
 
 impl RecoveryProcedure {
-    /// Runs the scripts. The caller starts the services that they have stopped.
+    /// Runs the scripts, and returns what they have printed on each node. The caller starts the services that they have stopped.
     ///
     /// # Errors
     /// That of the first script that fails or exceeds its time.
-    pub async fn run(&self, cluster: &Cluster) -> Result<(), SystemError> {
+    pub async fn run(&self, cluster: &Cluster) -> Result<BTreeMap<String, String>, SystemError> {
+        let mut outputs = BTreeMap::new();
         for remote in cluster.remotes() {
             if let Some(script) = self.scripts.get(&*remote.node().name) {
-                run_step(&**remote, "recover", Command::new(script).deadline(self.timeout)).await?;
+                let command = Command::new(script).deadline(self.timeout);
+                let output = run_step(&**remote, "recover", command).await?;
+                outputs.insert(remote.node().name.to_string(), output);
             }
         }
-        Ok(())
+        Ok(outputs)
     }
 
     /// Returns the occasions on which the store may need it.

@@ -471,6 +471,7 @@ fn a_store_that_is_slow_to_set_up_gets_longer_trials() {
         for experiment in &mut outcome.run.experiments {
             experiment.ended_ns = Some(trial.estimate.as_nanos() as u64);
         }
+        outcome.run.throughput = Some(1000.0);
         outcome.took = trial.estimate + SETUP;
         remaining = remaining.saturating_sub(outcome.took);
         records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });

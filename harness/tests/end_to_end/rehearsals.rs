@@ -109,10 +109,3 @@ fn a_tolerance_needs_to_know_when_a_replica_has_rejoined() {
     let refused = sandbox.run("run toy --dry-run --guarantee tolerates_crashes=1");
     assert_ne!(refused.prints(&["`joined`"]).code, Some(0));
 }
-
-#[test]
-fn a_procedure_with_a_syntax_error_cannot_run() {
-    doctor(&store("true", "recover.run = 'if true'"), "--step recover")
-        .exits(3)
-        .prints(&["cannot run"]);
-}

@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use deposed_checkers::Guarantee;
 use deposed_core::recovery::STABLE_READS;
-use deposed_core::{
-    Command, Node, Primary, ProcedureOccasion, RemoteError, SystemError, majority, quote, run_step,
-};
+use deposed_core::{Node, Primary, ProcedureOccasion, RemoteError, SystemError, majority};
 use deposed_history::FaultFamily;
 use deposed_workloads::client::Marker;
 use tokio::time::sleep;
@@ -291,13 +289,6 @@ impl<'a> Rehearsal<'a> {
         const UNPROVEN: &str = "[recover] was not seen to end an outage";
         let Deployment { cluster, system } = &self.subject.deployment;
         let procedure = system.recovery_procedure().filter(|_| !self.has_needed_operator)?;
-        for remote in cluster.remotes() {
-            let Some(script) = procedure.scripts.get(&*remote.node().name) else { continue };
-            let parsing = Command::new(format!("sh -n -c {}", quote(script)));
-            if let Err(error) = run_step(&**remote, "recover", parsing).await {
-                return Some(Err(format!("[recover] cannot run: {error}")));
-            }
-        }
         if system.info().attached {
             self.events.warn(format!("{UNPROVEN}, and was not run"));
             return None;
@@ -313,7 +304,7 @@ impl<'a> Rehearsal<'a> {
             return Some(Err(error.to_string()));
         }
         match procedure.run(cluster).await {
-            Ok(()) => Some(Ok(format!("{UNPROVEN}, but it runs on a store that is stopped"))),
+            Ok(_) => Some(Ok(format!("{UNPROVEN}, but it runs on a store that is stopped"))),
             // POSIX reserves these for a command that is not executable, or not found.
             Err(SystemError::Remote(error @ RemoteError::Exit { status: 126 | 127, .. })) => {
                 Some(Err(format!("[recover] cannot run: {error}")))

@@ -538,7 +538,9 @@ impl<'a> Search<'a> {
             let ended_ns = record.checked_run()?.experiments.last()?.ended_ns?;
             Some(record.cost().saturating_sub(Duration::from_nanos(ended_ns)))
         };
-        let mut setups = Vec::from_iter(self.records.iter().filter_map(setup_of));
+        // A store that serves nothing spends that time on its final reads.
+        let served = self.records.iter().filter(|record| record.has_served());
+        let mut setups = Vec::from_iter(served.filter_map(setup_of));
         setups.sort_unstable();
         let median = setups.get(setups.len() / 2).copied().unwrap_or_default();
         (median * SETUPS_PER_TRIAL).min(self.budget / TRIALS_PER_BUDGET_MIN)

@@ -92,7 +92,10 @@ async fn perform_at_once(
 async fn follow_procedure(run: &Coordinator) -> Result<()> {
     let Some(procedure) = run.cx.system.recovery_procedure() else { return Ok(()) };
     run.operator.reset();
-    Ok(procedure.run(&run.cx.cluster).await?)
+    for (node, output) in procedure.run(&run.cx.cluster).await? {
+        tracing::info!(node, output, "[recover] has run");
+    }
+    Ok(())
 }
 
 /// Returns the nodes on which a process still has the timekeeper that a drift or a suspend has left.

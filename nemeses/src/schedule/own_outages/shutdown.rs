@@ -23,8 +23,12 @@ impl OwnOutages {
     pub(super) async fn restart_after_exits(self: &Arc<Self>, node: &str, context: &Context<'_>) {
         let mut exits = self.exits.0.subscribe();
         let nodes = [node.to_owned()];
-        let stop =
-            Footprint { effect: Processes::Stopped.into(), traces: false, has_trigger: false };
+        let stop = Footprint {
+            effect: Processes::Stopped.into(),
+            names_services: false,
+            traces: false,
+            has_trigger: false,
+        };
         while exits.wait_for(|nodes| nodes.contains(node)).await.is_ok() {
             // A fault that holds the node may be the cause, and starts its services itself.
             while self.run.locks.available(stop, &nodes).is_empty() {
