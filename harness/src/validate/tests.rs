@@ -824,7 +824,9 @@ fn the_baseline_reads_in_each_way_that_a_description_offers() {
     let ways = Vec::from_iter(
         variants.iter().map(|variant| variant.settings.get("reads").map(String::as_str)),
     );
-    assert_eq!(ways, [None, Some("own-node"), Some("replicas")]);
+    assert_eq!(ways, [None, None, Some("own-node"), Some("replicas")]);
+    // This promises fresh reads only on the primary.
+    assert_eq!(variants[1].settings["synchronous_mode_strict"], "true");
 }
 
 #[test]
