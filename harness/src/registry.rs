@@ -82,16 +82,12 @@ impl Registry {
     ///
     /// # Examples
     /// A client for a server that answers the line `INCR 2` with `OK`. The
-    /// [`driver`](deposed_workloads::client::driver) module supplies deadlines and reconnection.
+    /// [`DriverEndpoint`](crate::prelude::DriverEndpoint) supplies deadlines and reconnection.
     ///
     /// ```
     /// use std::net::SocketAddr;
     ///
-    /// use deposed::core::*;
-    /// use deposed::history::Value;
-    /// use deposed::workloads::client::ClientOperation;
-    /// use deposed::workloads::client::driver::*;
-    /// use deposed::{Registry, async_trait};
+    /// use deposed::prelude::*;
     /// use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
     /// use tokio::net::TcpStream;
     ///
@@ -201,6 +197,7 @@ impl Registry {
     ///
     /// # Errors
     /// If there is no such system, or the file cannot be read.
+    #[doc(hidden)]
     pub fn system(&self, locator: &str) -> Result<RegisteredSystem, Failure> {
         lookup("system", &self.systems, locator).or_else(|unknown| match find_system(locator) {
             Ok(source) => Ok(RegisteredSystem::Described(source)),

@@ -17,7 +17,7 @@ pub use client::serve_client;
 pub use protocols::{PROTOCOLS, ProtocolTemplate};
 pub use suites::SUITES;
 pub use system::*;
-pub use workload::{workload, workloads};
+pub use workload::{helpers, workload, workloads};
 
 /// The source of `deposed_client.py`: the part of a client in Python that is the same for every store.
 pub const PYTHON_CLIENT: &str = include_str!("../examples/deposed_client.py");

@@ -16,7 +16,7 @@ use crate::{Cluster, ClusterView, MachineError, Remote, RemoteError, System, Sys
 /// time. After `inject`, successful or not, `heal` is always called.
 ///
 /// The `name` of an injection, such as `partition-3`, is unique in the run and safe as a file name.
-/// `examples/own_store.rs` of the `deposed` crate has a complete fault.
+/// A fault that acts on each node alone is easier to write as a `NodeFault`.
 #[async_trait]
 pub trait Nemesis: Send + Sync {
     /// Chooses the nodes and parameters of the next injection.

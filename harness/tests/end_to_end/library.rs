@@ -2,7 +2,22 @@
 
 use std::path::Path;
 
+use crate::documentation::blocks;
 use crate::sandbox::{Finished, Sandbox, until_writes, with_test_defaults};
+
+#[test]
+fn the_guide_quotes_the_example_which_needs_only_the_prelude() {
+    let example = include_str!("../../examples/own_store.rs");
+    let quoted = blocks(include_str!("../../docs/library.md"), "rust");
+    assert!(!quoted.is_empty());
+    for code in quoted {
+        assert!(example.contains(code), "the example lacks:\n{code}");
+    }
+    for path in example.split("deposed::").skip(1) {
+        let is_documented = ["prelude", "main", "campaign"].iter().any(|to| path.starts_with(to));
+        assert!(is_documented, "deposed::{path:.40}");
+    }
+}
 
 #[test]
 fn a_binary_with_its_own_store_gets_the_whole_command_line() {
@@ -15,16 +30,22 @@ fn a_binary_with_its_own_store_gets_the_whole_command_line() {
     let run = |words: &str| {
         Finished::of(sandbox.command(&example, &with_test_defaults(words)).output().unwrap())
     };
-    run("list").exits(0).prints(&["cell", "read-write", "stall", "etcd"]);
-    run(&format!("run cell --lab-nodes 2 {}", until_writes(100)))
+    run("list").exits(0).prints(&["gauge", "watermarks", "stall", "etcd"]);
+    run(&format!("run gauge --lab-nodes 2 {}", until_writes(100)))
         .exits(1)
         .prints(&["linearizable"]);
+    let report = std::fs::read_to_string(sandbox.latest().join("report.html")).unwrap();
+    for words in ["raised the level to at least", "Initially the level is 0", "cannot happen"] {
+        assert!(report.contains(words), "the report lacks {words:?}");
+    }
     for fault in ["kill", "stall"] {
-        run(&format!("run cell --time 4s --lab-nodes 1 --faults {fault} --fault-duration 1s"))
+        run(&format!("run gauge --time 4s --lab-nodes 1 --faults {fault} --fault-duration 1s"))
             .exits(0);
         sandbox.assert_proven_and_healed(&[fault]);
     }
     run("check latest").exits(0);
-    assert!(sandbox.json("results.json").to_string().contains("written-values"));
-    sandbox.run("check latest").exits(2).prints(&["unknown workload `read-write`"]);
+    assert!(
+        sandbox.json("results.json").to_string().contains("as watermark: a legal order exists")
+    );
+    sandbox.run("check latest").exits(2).prints(&["unknown workload `watermarks`"]);
 }

@@ -1,4 +1,4 @@
-//! The declarative form in which bundled workloads are written, and helpers for their generators.
+//! The declarative form in which workloads are written, and helpers for their generators.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -10,21 +10,25 @@ use deposed_history::{Op, Value};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-/// A [`Workload`] as a constant. The fields correspond to the trait's methods.
-pub(super) struct Definition {
-    pub(super) name: &'static str,
-    pub(super) about: &'static str,
-    pub(super) options: &'static [WorkloadOption],
-    pub(super) requires: &'static [&'static str],
-    pub(super) properties: &'static [Property],
-    pub(super) generators: fn(&WorkloadOptions) -> Generators,
-    pub(super) guarantees: fn(&Guarantees) -> Vec<Guarantee>,
-    pub(super) checkers: fn(&Guarantees) -> Vec<Box<dyn Checker>>,
+/// A [`Workload`] as a constant. Each field is the answer to the trait's method of that name.
+///
+/// It may [run beside other workloads](Workload::mixes), so its keys must differ from theirs.
+#[expect(missing_docs, reason = "the trait documents them")]
+pub struct Definition {
+    pub name: &'static str,
+    pub about: &'static str,
+    pub options: &'static [WorkloadOption],
+    pub requires: &'static [&'static str],
+    pub properties: &'static [Property],
+    pub generators: fn(&WorkloadOptions) -> Generators,
+    pub guarantees: fn(&Guarantees) -> Vec<Guarantee>,
+    pub checkers: fn(&Guarantees) -> Vec<Box<dyn Checker>>,
 }
 
 /// The methods of [`Workload`] whose answers differ from the usual ones.
 #[derive(PartialEq)]
-pub(super) enum Property {
+#[expect(missing_docs, reason = "the trait documents them")]
+pub enum Property {
     Keyed,
     TestsFailover,
     TwoClientsPerNode,
@@ -110,7 +114,7 @@ impl Workload for Definition {
 pub(super) const MS: u64 = 1_000_000;
 
 /// Declares an option that has a minimum and no practical maximum.
-pub(super) const fn option(
+pub const fn option(
     name: &'static str,
     default: u64,
     min: u64,
@@ -119,53 +123,59 @@ pub(super) const fn option(
     WorkloadOption { name, about, default, range: (min, 1_000_000_000) }
 }
 
-pub(super) const fn ops_per_key(default: u64) -> WorkloadOption {
+/// Declares the option `ops-per-key`.
+pub const fn ops_per_key(default: u64) -> WorkloadOption {
     option("ops-per-key", default, 1, "Operations after which a key is retired")
 }
 
-pub(super) const fn read_percent(default: u64) -> WorkloadOption {
+/// Declares the option `read-percent`.
+pub const fn read_percent(default: u64) -> WorkloadOption {
     WorkloadOption { name: "read-percent", about: "Percentage of reads", default, range: (1, 99) }
 }
 
 /// The endless sequence of keys `{prefix}0`, `{prefix}1`, ...
-pub(super) fn numbered_keys(prefix: &'static str) -> impl Iterator<Item = Value> + Send {
+pub fn numbered_keys(prefix: &'static str) -> impl Iterator<Item = Value> + Send {
     (0u64..).map(move |number| format!("{prefix}{number}").into())
 }
 
 /// The numbers 0, 1, 2, ..., shared by the phases of a workload so that each is used once.
 #[derive(Clone, Default)]
-pub(super) struct Sequence(Arc<AtomicI64>);
+pub struct Sequence(Arc<AtomicI64>);
 
 impl Sequence {
-    pub(super) fn starting_at(first: i64) -> Self {
+    /// Creates a sequence that begins with `first` instead of 0.
+    pub fn starting_at(first: i64) -> Self {
         Self(Arc::new(first.into()))
     }
 
     /// Returns the next number without using it.
-    pub(super) fn peek(&self) -> i64 {
+    pub fn peek(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub(super) fn next(&self) -> i64 {
+    /// Uses the next number.
+    pub fn next(&self) -> i64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
 }
 
-pub(super) fn read(key: &Value) -> Invocation {
+/// Builds the operation `read [key, nil]`.
+pub fn read(key: &Value) -> Invocation {
     Invocation::new("read", Value::pair(key.clone(), Value::Nil))
 }
 
-pub(super) fn delete(key: impl Into<Value>) -> Invocation {
+/// Builds the operation `delete [key, nil]`.
+pub fn delete(key: impl Into<Value>) -> Invocation {
     Invocation::new("delete", Value::pair(key, Value::Nil))
 }
 
 /// Draws a number from 1 to `most`, with the same chance for each order of magnitude.
-pub(super) fn distance(rng: &mut ChaCha8Rng, most: i64) -> i64 {
+pub fn distance(rng: &mut ChaCha8Rng, most: i64) -> i64 {
     (((most + 1) as f64).powf(rng.random()) as i64).min(most).max(1)
 }
 
 /// Splits an event's value into key and payload. The key is nil if the value is not keyed.
-pub(super) fn key_and_payload(event: &Op) -> (&Value, &Value) {
+pub fn key_and_payload(event: &Op) -> (&Value, &Value) {
     match event.value.as_list() {
         Some([key @ Value::Str(_), payload]) => (key, payload),
         _ => (&Value::Nil, &event.value),
@@ -173,6 +183,6 @@ pub(super) fn key_and_payload(event: &Op) -> (&Value, &Value) {
 }
 
 /// Returns an integer field of an event's payload.
-pub(super) fn int_field(event: &Op, name: &str) -> Option<i64> {
+pub fn int_field(event: &Op, name: &str) -> Option<i64> {
     key_and_payload(event).1.get(name)?.as_int()
 }

@@ -18,6 +18,13 @@ mod watch;
 
 use deposed_core::Workload;
 
+/// The parts from which the bundled workloads are built, for use in others.
+pub mod helpers {
+    pub use super::definition::*;
+    pub use super::per_thread::{PerThread, Script};
+    pub use super::read_back::{Expected, ReadBack, track_key, with_read_back};
+}
+
 /// Returns every bundled workload.
 pub fn workloads() -> Vec<Box<dyn Workload>> {
     let all = [

@@ -10,7 +10,7 @@ use rand_chacha::ChaCha8Rng;
 const WITHHELD_PAUSE_NS: u64 = 50_000_000;
 
 /// The behaviour of the threads of a [`PerThread`] generator. Times are in nanoseconds.
-pub(super) trait Script: Send {
+pub trait Script: Send {
     /// The state of one thread.
     type State: Default + Send;
 
@@ -27,14 +27,15 @@ pub(super) trait Script: Send {
 }
 
 /// Runs a script on every thread.
-pub(super) struct PerThread<S: Script> {
+pub struct PerThread<S: Script> {
     pub(super) script: S,
     /// Each thread's state, and the time until which it is idle.
     threads: BTreeMap<Thread, (S::State, u64)>,
 }
 
 impl<S: Script> PerThread<S> {
-    pub(super) fn new(script: S) -> Self {
+    /// Creates the generator, with every thread in the default state.
+    pub fn new(script: S) -> Self {
         Self { script, threads: BTreeMap::new() }
     }
 }

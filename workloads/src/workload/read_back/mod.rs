@@ -13,10 +13,11 @@ use deposed_history::Op;
 use rand_chacha::ChaCha8Rng;
 
 use reads::Rounds;
-pub(super) use reads::{Expected, RECENT_KEYS, ReadBack, includes, track_key};
+pub use reads::{Expected, ReadBack, track_key};
+pub(super) use reads::{RECENT_KEYS, includes};
 
-/// Adds the read-back to a main generator.
-pub(super) fn with_read_back(
+/// Adds the read-back to a main generator: the reads of its keys, through every node, that end a run.
+pub fn with_read_back(
     options: &WorkloadOptions,
     main: impl Generator + 'static,
     read_back: ReadBack,

@@ -25,13 +25,13 @@ const READERS_PER_NODE: usize = 4;
 pub(in crate::workload) const RECENT_KEYS: usize = 1000;
 
 /// The keys in order of first use, each with the values by which a final read is judged.
-pub(in crate::workload) type Expected = IndexMap<Value, BTreeSet<Value>>;
+pub type Expected = IndexMap<Value, BTreeSet<Value>>;
 
 /// A function that sees each event before the final reads, and notes what to expect.
 pub(super) type Track = Arc<dyn Fn(&mut Expected, &Op) + Send + Sync>;
 
 /// The way in which a workload's data is read back.
-pub(in crate::workload) struct ReadBack {
+pub struct ReadBack {
     pub(in crate::workload) track: Track,
     /// Builds the read of a key.
     pub(in crate::workload) read: Box<dyn Fn(&Value) -> Invocation + Send + Sync>,
@@ -41,7 +41,7 @@ pub(in crate::workload) struct ReadBack {
 
 impl ReadBack {
     /// Reads back collections, which must include the tracked elements.
-    pub(in crate::workload) fn new(
+    pub fn new(
         track: fn(&mut Expected, &Op),
         read: impl Fn(&Value) -> Invocation + Send + Sync + 'static,
     ) -> Self {
@@ -50,7 +50,7 @@ impl ReadBack {
 }
 
 /// Tracks the key of an event without expecting any elements.
-pub(in crate::workload) fn track_key(expected: &mut Expected, event: &Op) {
+pub fn track_key(expected: &mut Expected, event: &Op) {
     expected.entry(key_and_payload(event).0.clone()).or_default();
 }
 

@@ -12,9 +12,7 @@ use crate::workload::definition::key_and_payload;
 
 impl ReadBack {
     /// Reads each key until it has the value of a change that no acknowledged one has replaced.
-    pub(in crate::workload) fn of_registers(
-        read: impl Fn(&Value) -> Invocation + Send + Sync + 'static,
-    ) -> Self {
+    pub fn of_registers(read: impl Fn(&Value) -> Invocation + Send + Sync + 'static) -> Self {
         let changes = Mutex::new(Changes::default());
         Self {
             track: Arc::new(move |expected: &mut Expected, event: &Op| {
