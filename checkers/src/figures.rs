@@ -49,7 +49,7 @@ pub struct Figures {
 pub struct Challenges {
     /// The ids of their [injections](deposed_history::injections).
     pub injections: BTreeSet<u64>,
-    /// What the other injections lacked, as a clause: `no lease ran out meanwhile`.
+    /// The condition that the other injections lacked, as a clause: `no lease ran out meanwhile`.
     pub missing: String,
 }
 

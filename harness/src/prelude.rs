@@ -24,10 +24,10 @@ pub use deposed_core::{
 // Clients.
 pub use deposed_core::{
     Client, ClientError, ClientFactory, ClientKind, Endpoint, EndpointConfig, Invocation,
-    PrimaryClaim, Probe, ProbeError, SettingError,
+    PrimaryReport, SettingError, StatusError, StatusQuery,
 };
 pub use deposed_workloads::client::driver::{
-    Attempt, Connection, Destination, Driver, DriverEndpoint, DriverError, probe,
+    Attempt, Connection, Destination, Driver, DriverEndpoint, DriverError, query_status,
 };
 pub use deposed_workloads::client::{ClientOperation, MicroOp, StreamStep};
 

@@ -116,13 +116,13 @@ impl Registry {
     /// }
     ///
     /// #[async_trait]
-    /// impl Probe for Tally {
-    ///     async fn ready(&self) -> Result<(), ProbeError> {
-    ///         probe(self.open()).await.map(drop)
+    /// impl StatusQuery for Tally {
+    ///     async fn ready(&self) -> Result<(), StatusError> {
+    ///         query_status(self.open()).await.map(drop)
     ///     }
     ///
-    ///     async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
-    ///         self.ready().await.map(|()| PrimaryClaim::own(true, None))
+    ///     async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
+    ///         self.ready().await.map(|()| PrimaryReport::own(true, None))
     ///     }
     /// }
     ///

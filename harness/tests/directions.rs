@@ -189,11 +189,11 @@ fn the_modules_of_a_crate_do_not_import_each_other_in_a_cycle() {
 fn verifiers_import_nothing_from_the_checkers_that_they_verify() {
     const RESULTS_AND_LIMITS: &[&str] =
         &["Anomaly", "AnomalyKind", "Edge", "EdgeKind", "Budget", "Exhausted", "budget", "id"];
-    // What else each verifier may use: the claim that it is handed, and the specification.
+    // What else each verifier may use: the violation that it is handed, and the specification.
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
         ("fencing", &["Guarantees"][..]),
         ("invariants", &[]),
-        ("stream", &["stream::claim"]),
+        ("stream", &["stream::violation"]),
         (
             "linearizable",
             &[

@@ -44,14 +44,14 @@ impl Agents {
     }
 
     pub(crate) async fn on(&self, remote: &Arc<dyn Remote>) -> Result<Arc<Agent>> {
-        let cell = self.by_node.lock().await.entry(remote.node().name.clone()).or_default().clone();
+        let lazy = self.by_node.lock().await.entry(remote.node().name.clone()).or_default().clone();
         let start = || async {
             let agent = Arc::new(Agent { remote: remote.clone(), lease: self.lease });
             agent.renew().await?;
             tokio::spawn(keep_renewing(Arc::downgrade(&agent), self.lease));
             Ok(agent)
         };
-        cell.get_or_try_init(start).await.cloned()
+        lazy.get_or_try_init(start).await.cloned()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Comparing a node with its peers, by the system's state probe.
+//! Comparing a node with its peers, by the system's state query.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,17 +16,17 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// A replica's position and digest, if it answered.
 type State = Option<(u64, Option<String>)>;
 
-/// Asks a node and its peers. `None` if the system has no probe.
+/// Asks a node and its peers. `None` if the system has no state query.
 async fn ask(
     cx: &FaultContext,
     node: &str,
     detail: StateDetail,
 ) -> Option<(State, BTreeMap<String, State>)> {
-    let probe = cx.system.state_probe()?;
+    let source = cx.system.state_source()?;
     let mut asking = Vec::new();
-    for remote in cx.cluster.remotes().iter().filter(|remote| probe.covers(&***remote)) {
+    for remote in cx.cluster.remotes().iter().filter(|remote| source.covers(&***remote)) {
         let name = remote.node().name.to_string();
-        asking.push(async move { (name, probe.state(&**remote, detail).await) });
+        asking.push(async move { (name, source.state(&**remote, detail).await) });
     }
     let mut peers = BTreeMap::from_iter(join_all(asking).await);
     Some((peers.remove(node).flatten(), peers))
@@ -34,12 +34,12 @@ async fn ask(
 
 /// Returns the position of a node, if it tells one.
 pub(crate) async fn position(cx: &FaultContext, node: &str) -> Option<u64> {
-    let probe = cx.system.state_probe()?;
+    let source = cx.system.state_source()?;
     let remote = &**cx.remote(node).ok()?;
-    if !probe.covers(remote) {
+    if !source.covers(remote) {
         return None;
     }
-    Some(probe.state(remote, StateDetail::Position).await?.0)
+    Some(source.state(remote, StateDetail::Position).await?.0)
 }
 
 /// Returns the highest position among the peers of a node, if any tells one.

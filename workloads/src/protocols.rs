@@ -1,6 +1,6 @@
 //! The starting points for the `[client]` of a store that speaks a common protocol.
 
-/// What `deposed new --protocol` writes.
+/// A template for `deposed new --protocol`.
 #[derive(Debug)]
 pub struct ProtocolTemplate {
     /// The `kind` of its client.

@@ -40,11 +40,11 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
     }
 }
 
-/// A client's claim that its lease is valid at some time.
+/// A client's assertion that its lease is valid at some time.
 struct Belief {
-    /// The invocation of the operation that makes the claim.
+    /// The invocation of the operation that makes the assertion.
     operation: Position,
-    /// The claim can rest only on grants and renewals invoked before this position.
+    /// The assertion can rest only on grants and renewals invoked before this position.
     since: Position,
     token: i64,
     at_ns: u64,

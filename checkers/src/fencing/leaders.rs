@@ -58,8 +58,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) {
         for op in &ops {
             let first = *first_of_epoch.entry(op.term.epoch).or_insert(op);
             if first.term != op.term && shared_epochs.insert(op.term.epoch) {
-                let claims = [first, op].map(|op| (op.span.invocation, op.term));
-                report_shared_epoch(facts, Some(resource.name), claims, findings);
+                let reports = [first, op].map(|op| (op.span.invocation, op.term));
+                report_shared_epoch(facts, Some(resource.name), reports, findings);
             }
         }
         epochs.extend(first_of_epoch.into_keys());
@@ -90,13 +90,13 @@ fn served_ops<'f>(resource: &'f Resource<'f>) -> Vec<ServedOp<'f>> {
 fn report_shared_epoch(
     facts: &Facts<'_>,
     resource: Option<&str>,
-    claims: [(Position, Term); 2],
+    reports: [(Position, Term); 2],
     findings: &mut SweepResults,
 ) {
     findings.note(DualLeader, facts.guarantees.epochs_are_unique(), None, || {
-        let [a, b] = claims.map(|(_, term)| facts.node_names[term.node]);
-        let summary = format!("{a} and {b} both led in epoch {}", claims[0].1.epoch);
-        Proof::new(facts.history, resource, &claims.map(|(position, _)| position), summary)
+        let [a, b] = reports.map(|(_, term)| facts.node_names[term.node]);
+        let summary = format!("{a} and {b} both led in epoch {}", reports[0].1.epoch);
+        Proof::new(facts.history, resource, &reports.map(|(position, _)| position), summary)
             .say("An epoch has one leader.".into())
     });
 }
@@ -208,9 +208,9 @@ fn check_logged_periods(facts: &Facts<'_>, findings: &mut SweepResults) {
     for &period in &periods {
         let first = *first_of_epoch.entry(period.epoch).or_insert(period);
         if first.node != period.node {
-            let claims =
+            let reports =
                 [first, period].map(|p| (p.position, Term { epoch: p.epoch, node: p.node }));
-            report_shared_epoch(facts, None, claims, findings);
+            report_shared_epoch(facts, None, reports, findings);
         }
     }
     let mut longest = BestOfOthers::new();

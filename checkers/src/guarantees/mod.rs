@@ -204,8 +204,8 @@ pub struct Guarantees {
     /// The same for their disks. By default one, while its peers are current.
     #[serde(skip_serializing_if = "LostDisks::is_default")]
     pub tolerates_lost_disks: LostDisks,
-    /// No two nodes ever claim to lead in the same epoch, as in Raft. Off by default, because some
-    /// stores count epochs on each node, and some probes report a leader with the epoch of its follower.
+    /// No two nodes ever report leading in the same epoch, as in Raft. Off by default, because some
+    /// stores count epochs on each node, and some status queries report a leader with the epoch of its follower.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub one_leader_per_epoch: bool,
     /// Resources validate each token with the lock service, and so reject it as soon as a newer

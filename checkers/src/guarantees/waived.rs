@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Guarantee;
 
-/// What linearizable reads promise beyond regular ones: a read sees whatever an earlier read has seen.
+/// The promise of linearizable reads beyond regular ones: a read sees whatever an earlier read has seen.
 pub(super) const ORDER_OF_READS: &str = "order_of_reads";
 
 /// A set of guarantees that are not promised, each with the setting that says so.

@@ -5,7 +5,7 @@ use crate::AnomalyKind;
 
 /// Algebraic properties of a [`Model`].
 ///
-/// The defaults claim nothing and are always correct. Each override is trusted, so a wrong one can
+/// The defaults assume nothing and are always correct. Each override is trusted, so a wrong one can
 /// cause wrong verdicts. The rules that rely on them (W2 and so on) are proved in `PROOFS.md`.
 pub trait Reductions: Model {
     /// Whether `op` changes no state, other than by refining a partly unknown one (W3).

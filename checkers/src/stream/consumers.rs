@@ -11,11 +11,11 @@ use std::ops::RangeInclusive;
 use deposed_history::{Call, Position, Process, ValueRef};
 use rustc_hash::FxHashMap;
 
-use super::claim::{Claim, Committed, Sighting};
 use super::commits::Commits;
 use super::findings::Findings;
 use super::operations::{ConsumerEvent, RecordId};
 use super::records::Records;
+use super::violation::{Committed, Sighting, Violation};
 use crate::Consistency;
 
 /// The place from which a consumer goes on in one partition.
@@ -168,7 +168,7 @@ impl<'h> Replay<'_, 'h> {
     /// Checks two records that came in a row, or the first record of a read.
     fn step(&mut self, before: Option<Sighting<'h>>, after: Sighting<'h>) {
         if let Some(before) = before.filter(|before| before.offset >= after.offset) {
-            return self.findings.add(Claim::WentBack { before, after });
+            return self.findings.add(Violation::WentBack { before, after });
         }
         if before.is_some_and(|before| before.offset + 1 == after.offset) {
             return;
@@ -177,11 +177,11 @@ impl<'h> Replay<'_, 'h> {
         let start = before.map_or(Unbounded, |before| Excluded(before.offset));
         let gap = (start, Excluded(after.offset));
         if let Some((_, &missed)) = progress.delivered.range(gap).next() {
-            self.findings.add(Claim::Skipped { before, after, missed });
+            self.findings.add(Violation::Skipped { before, after, missed });
         }
         let Some(before) = before else { return };
         for (_, (id, acknowledged, evidence)) in progress.undelivered.extract_if(gap, |_, _| true) {
-            self.findings.add(Claim::PassedOver { acknowledged, before, after, evidence });
+            self.findings.add(Violation::PassedOver { acknowledged, before, after, evidence });
             self.lost.push(id);
         }
     }
@@ -192,13 +192,13 @@ impl<'h> Replay<'_, 'h> {
         let start = progress.commits.highest_asked().map_or(Unbounded, Excluded);
         let next = progress.delivered.range((start, Unbounded)).next();
         if let Some((_, &missed)) = next.filter(|(offset, _)| **offset < after.offset) {
-            self.findings.add(Claim::SkippedAtTakeover { after, missed });
+            self.findings.add(Violation::SkippedAtTakeover { after, missed });
         }
         // A consumer that reads uncommitted does not wait for the offsets of a transaction to settle.
         if !self.level.allows_dirty_reads()
             && let Some(commit) = progress.commits.surely_covering(after.offset, since)
         {
-            self.findings.add(Claim::LostOffset { commit, after });
+            self.findings.add(Violation::LostOffset { commit, after });
         }
     }
 
@@ -222,6 +222,6 @@ impl<'h> Replay<'_, 'h> {
             other.txn.writer < txn.writer && assignment.is_some() && assignment < other.assignment;
         let offset = first.max(other_first);
         let txns = [other.txn, txn];
-        self.findings.add(Claim::ConsumedTwice { txns, partition, offset, is_replaced });
+        self.findings.add(Violation::ConsumedTwice { txns, partition, offset, is_replaced });
     }
 }

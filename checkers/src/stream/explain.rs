@@ -1,10 +1,10 @@
-//! Puts the claims about a stream into words.
+//! Puts the violations of a stream into words.
 
 use std::fmt;
 
 use deposed_history::{History, Position};
 
-use super::claim::{Beyond, Claim, Committed, Dependency, Record, Sighting};
+use super::violation::{Beyond, Committed, Dependency, Record, Sighting, Violation};
 use crate::{Anomaly, AnomalyKind, Edge, EdgeKind, introduction};
 
 impl fmt::Display for Record<'_> {
@@ -19,28 +19,30 @@ impl fmt::Display for Sighting<'_> {
     }
 }
 
-pub(super) fn kind_of(claim: &Claim<'_>) -> AnomalyKind {
+pub(super) fn kind_of(violation: &Violation<'_>) -> AnomalyKind {
     let is_write_order = |edge: &Dependency<'_>| matches!(edge, Dependency::WriteWrite { .. });
-    match claim {
-        Claim::Unwritten(_) => AnomalyKind::UnexpectedElement,
-        Claim::Aborted { .. } => AnomalyKind::Transactional("G1a"),
-        Claim::Uncommitted { .. } => AnomalyKind::UncommittedRead,
-        Claim::Duplicated(_) => AnomalyKind::DuplicateApply,
-        Claim::Conflicting(_) => AnomalyKind::InconsistentOffsets,
-        Claim::Reordered { .. } => AnomalyKind::ReorderedLog,
-        Claim::Lost { reader: None, .. } | Claim::PassedOver { evidence: None, .. } => {
+    match violation {
+        Violation::Unwritten(_) => AnomalyKind::UnexpectedElement,
+        Violation::Aborted { .. } => AnomalyKind::Transactional("G1a"),
+        Violation::Uncommitted { .. } => AnomalyKind::UncommittedRead,
+        Violation::Duplicated(_) => AnomalyKind::DuplicateApply,
+        Violation::Conflicting(_) => AnomalyKind::InconsistentOffsets,
+        Violation::Reordered { .. } => AnomalyKind::ReorderedLog,
+        Violation::Lost { reader: None, .. } | Violation::PassedOver { evidence: None, .. } => {
             AnomalyKind::LostElement
         }
-        Claim::LostOffset { .. } => AnomalyKind::LostOffset,
-        Claim::Lost { .. } | Claim::PassedOver { .. } => AnomalyKind::TornTransaction,
-        Claim::Skipped { .. } | Claim::SkippedAtTakeover { .. } => AnomalyKind::PollSkip,
-        Claim::WentBack { .. } => AnomalyKind::NonmonotonicPoll,
-        Claim::ReplacedProducer { .. } | Claim::ConsumedTwice { is_replaced: true, .. } => {
+        Violation::LostOffset { .. } => AnomalyKind::LostOffset,
+        Violation::Lost { .. } | Violation::PassedOver { .. } => AnomalyKind::TornTransaction,
+        Violation::Skipped { .. } | Violation::SkippedAtTakeover { .. } => AnomalyKind::PollSkip,
+        Violation::WentBack { .. } => AnomalyKind::NonmonotonicPoll,
+        Violation::ReplacedProducer { .. } | Violation::ConsumedTwice { is_replaced: true, .. } => {
             AnomalyKind::ZombieCommit
         }
-        Claim::ConsumedTwice { .. } => AnomalyKind::ConsumedTwice,
-        Claim::Cycle(edges) if edges.iter().all(is_write_order) => AnomalyKind::Transactional("G0"),
-        Claim::Cycle(_) => AnomalyKind::Transactional("G1c"),
+        Violation::ConsumedTwice { .. } => AnomalyKind::ConsumedTwice,
+        Violation::Cycle(edges) if edges.iter().all(is_write_order) => {
+            AnomalyKind::Transactional("G0")
+        }
+        Violation::Cycle(_) => AnomalyKind::Transactional("G1c"),
     }
 }
 
@@ -115,41 +117,41 @@ impl Witness<'_> {
         self.edges.push(Edge { from, to, kind, because });
     }
 
-    /// Adds the operations of a claim. Returns its summary, and the sentence that ends its proof.
-    fn argue(&mut self, claim: &Claim<'_>) -> (String, String) {
-        match *claim {
-            Claim::Unwritten(delivery) => {
+    /// Adds the operations of a violation. Returns its summary, and the sentence that ends its proof.
+    fn argue(&mut self, violation: &Violation<'_>) -> (String, String) {
+        match *violation {
+            Violation::Unwritten(delivery) => {
                 let reader = self.saw(delivery);
                 let summary = format!("a consumer got {}, which nobody had sent", delivery.record);
                 (summary, format!("When {reader} completed, nobody had sent that value there"))
             }
-            Claim::Aborted { writer, delivery } => {
+            Violation::Aborted { writer, delivery } => {
                 let writer = self.sent(writer, delivery.record);
                 self.saw(delivery);
                 let summary =
                     format!("a consumer got {}, which was not committed", delivery.record);
                 (summary, format!("{writer} failed, was aborted or never asked to commit"))
             }
-            Claim::Uncommitted { writer, delivery } => {
+            Violation::Uncommitted { writer, delivery } => {
                 let writer = self.sent(writer, delivery.record);
                 self.saw(delivery);
                 let summary = format!("a consumer got {} before it was committed", delivery.record);
                 (summary, format!("{writer} had not yet asked to commit"))
             }
-            Claim::Duplicated([one, other]) => {
+            Violation::Duplicated([one, other]) => {
                 self.saw(one);
                 self.saw(other);
                 let summary =
                     format!("{} has the offsets {} and {}", one.record, one.offset, other.offset);
                 (summary, "That value was sent only once".into())
             }
-            Claim::Conflicting([one, other]) => {
+            Violation::Conflicting([one, other]) => {
                 self.saw(one);
                 self.saw(other);
                 let summary = format!("{one} shares that offset with {}", other.record.value);
                 (summary, "An offset has one record".into())
             }
-            Claim::Reordered { first, second, evidence, is_one_txn } => {
+            Violation::Reordered { first, second, evidence, is_one_txn } => {
                 self.saw(first);
                 self.saw(second);
                 let earlier = first.record.value;
@@ -162,7 +164,7 @@ impl Witness<'_> {
                 let shown = self.add(evidence, format!("showed that {earlier} was written"));
                 (summary, format!("{shown} did so before {later} was sent"))
             }
-            Claim::Lost { writer: call, reader, record, beyond } => {
+            Violation::Lost { writer: call, reader, record, beyond } => {
                 let writer = self.sent(call, record);
                 let (summary, committed) = match reader {
                     Some(reader) => (
@@ -197,7 +199,7 @@ impl Witness<'_> {
                     format!("{} read the whole partition and lacks {value}", self.saw(found));
                 (summary, format!("{committed}, and {} {order}, but {lack}", found.record.value))
             }
-            Claim::LostOffset { commit, after } => {
+            Violation::LostOffset { commit, after } => {
                 let Sighting { offset, record: Record { partition, .. }, .. } = after;
                 let commit = self
                     .add(commit, format!("committed {partition} up to offset {offset} or beyond"));
@@ -208,7 +210,7 @@ impl Witness<'_> {
                 );
                 (format!("a group got {after} again after it had committed that offset"), proof)
             }
-            Claim::PassedOver { acknowledged, before, after, evidence } => {
+            Violation::PassedOver { acknowledged, before, after, evidence } => {
                 let writer = self.saw(acknowledged);
                 self.saw(before);
                 self.saw(after);
@@ -224,7 +226,7 @@ impl Witness<'_> {
                     format!("The consumer got nothing in between, and nobody ever got {value}"),
                 )
             }
-            Claim::Skipped { before, after, missed } => {
+            Violation::Skipped { before, after, missed } => {
                 if let Some(before) = before {
                     self.saw(before);
                 }
@@ -236,7 +238,7 @@ impl Witness<'_> {
                 };
                 (format!("a consumer skipped {missed}"), proof)
             }
-            Claim::SkippedAtTakeover { after, missed } => {
+            Violation::SkippedAtTakeover { after, missed } => {
                 let reader = self.saw(after);
                 self.saw(missed);
                 let proof = format!(
@@ -245,20 +247,20 @@ impl Witness<'_> {
                 );
                 (format!("a group of consumers skipped {missed}"), proof)
             }
-            Claim::WentBack { before, after } => {
+            Violation::WentBack { before, after } => {
                 self.saw(before);
                 self.saw(after);
                 let summary = format!("a consumer got {after} after offset {}", before.offset);
                 (summary, "The consumer got these in a row, and was not moved".into())
             }
-            Claim::ReplacedProducer { begin, successor, end } => {
+            Violation::ReplacedProducer { begin, successor, end } => {
                 let begin = self.committed(begin, "left a transaction open".into());
                 let successor = self.add(successor, format!("took over the identity of {begin}"));
                 let end = self.add(end, format!("committed {begin}"));
                 let summary = "a producer committed after a successor had taken over".into();
                 (summary, format!("{successor} had returned before {end} was invoked"))
             }
-            Claim::ConsumedTwice { txns, partition, offset, is_replaced } => {
+            Violation::ConsumedTwice { txns, partition, offset, is_replaced } => {
                 for txn in txns {
                     self.committed(
                         txn,
@@ -274,7 +276,7 @@ impl Witness<'_> {
                 };
                 (summary, "Both transactions committed, so that record was processed twice".into())
             }
-            Claim::Cycle(ref dependencies) => {
+            Violation::Cycle(ref dependencies) => {
                 dependencies.iter().for_each(|dependency| self.dependency(dependency));
                 let summary = format!("a cycle of {} transactions", dependencies.len());
                 (summary, "By these dependencies, none of them can come first".into())
@@ -283,9 +285,9 @@ impl Witness<'_> {
     }
 }
 
-pub(super) fn explain(history: &History, claim: &Claim<'_>) -> Anomaly {
+pub(super) fn explain(history: &History, violation: &Violation<'_>) -> Anomaly {
     let mut witness = Witness { history, members: Vec::new(), edges: Vec::new() };
-    let (summary, proof) = witness.argue(claim);
+    let (summary, proof) = witness.argue(violation);
     let mut sentences = Vec::new();
     for (number, (call, deeds)) in (1..).zip(&witness.members) {
         sentences.push(introduction(history, number, *call, &deeds.join(" and ")));
@@ -293,5 +295,5 @@ pub(super) fn explain(history: &History, claim: &Claim<'_>) -> Anomaly {
     sentences.extend(witness.edges.iter().map(|edge| format!("{}.", edge.because)));
     sentences.push(format!("{proof}: a contradiction."));
     let calls = witness.members.iter().map(|(call, _)| *call).collect();
-    Anomaly { edges: witness.edges, ..Anomaly::new(kind_of(claim), summary, sentences, calls) }
+    Anomaly { edges: witness.edges, ..Anomaly::new(kind_of(violation), summary, sentences, calls) }
 }

@@ -1,12 +1,12 @@
-//! Collects claims, and turns the first few of each kind into verified anomalies.
+//! Collects violations, and turns the first few of each kind into verified anomalies.
 
 use std::collections::BTreeMap;
 
 use deposed_history::History;
 
-use super::claim::Claim;
 use super::explain::{explain, kind_of};
 use super::verify::verify;
+use super::violation::Violation;
 use crate::{Analysis, Anomaly, AnomalyKind, Budget, Occurrences};
 
 /// At most this many anomalies of one kind are listed; all are counted.
@@ -14,16 +14,16 @@ const LISTED_MAX: u64 = 8;
 
 #[derive(Default)]
 pub(super) struct Findings<'h> {
-    listed: Vec<Claim<'h>>,
+    listed: Vec<Violation<'h>>,
     counts: BTreeMap<AnomalyKind, u64>,
 }
 
 impl<'h> Findings<'h> {
-    pub(super) fn add(&mut self, claim: Claim<'h>) {
-        let count = self.counts.entry(kind_of(&claim)).or_default();
+    pub(super) fn add(&mut self, violation: Violation<'h>) {
+        let count = self.counts.entry(kind_of(&violation)).or_default();
         *count += 1;
         if *count <= LISTED_MAX {
-            self.listed.push(claim);
+            self.listed.push(violation);
         }
     }
 
@@ -38,8 +38,9 @@ impl<'h> Findings<'h> {
         budget: &Budget,
     ) -> Analysis {
         // A loss comes first, since it is the cause of most that comes with it.
-        self.listed.sort_by_key(|claim| !kind_of(claim).is_loss());
-        let anomalies = Vec::from_iter(self.listed.iter().map(|claim| explain(history, claim)));
+        self.listed.sort_by_key(|violation| !kind_of(violation).is_loss());
+        let anomalies =
+            Vec::from_iter(self.listed.iter().map(|violation| explain(history, violation)));
         let is_verified = |anomaly: &Anomaly| {
             let index = anomalies.iter().position(|listed| listed == anomaly);
             index.is_some_and(|index| verify(history, &self.listed[index]))

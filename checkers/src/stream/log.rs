@@ -6,10 +6,10 @@
 
 use deposed_history::Call;
 
-use super::claim::{Beyond, Claim, Sighting};
 use super::findings::Findings;
 use super::operations::RecordId;
 use super::records::{Partition, Records};
+use super::violation::{Beyond, Sighting, Violation};
 use crate::Undecided;
 use crate::analysis::counted;
 
@@ -53,7 +53,7 @@ fn missing_records<'h>(
             offset.and_then(|own| partition.delivered.get(&own)).filter(|_| last_reader.is_none());
         if let Some(beyond) = by_read.or(other.copied().map(Beyond::InItsPlace)) {
             let writer = records.writer(id).call.invocation();
-            findings.add(Claim::Lost { writer, reader, record: records.record(id), beyond });
+            findings.add(Violation::Lost { writer, reader, record: records.record(id), beyond });
             lost.push(id);
         }
     }
@@ -101,14 +101,14 @@ fn check_order<'h>(
         }
         let sibling = previous.filter(|&(other, _)| records.txn_of(other) == records.txn_of(id));
         if let Some((evidence, first)) = highest.filter(|(_, first)| first.offset > second.offset) {
-            findings.add(Claim::Reordered {
+            findings.add(Violation::Reordered {
                 first,
                 second,
                 evidence: evidence.invocation(),
                 is_one_txn: false,
             });
         } else if let Some((_, first)) = sibling.filter(|(_, first)| first.offset > second.offset) {
-            findings.add(Claim::Reordered { first, second, evidence: sent, is_one_txn: true });
+            findings.add(Violation::Reordered { first, second, evidence: sent, is_one_txn: true });
         }
         previous = Some((id, second));
     }

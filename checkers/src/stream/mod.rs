@@ -22,13 +22,12 @@
 //!
 //! Offsets give the order of each partition, so nothing has to be searched for. The history is decoded
 //! (`operations`), and each value is followed from its send to its deliveries (`records`). Then come the rules
-//! for the contents of a partition (`log`), for `consumers` and for `transactions`. Each violation is a `claim`,
+//! for the contents of a partition (`log`), for `consumers` and for `transactions`. Each finding is a `violation`,
 //! which is checked against the raw history (`verify`) before it is explained (`explain`).
 //!
 //! The format of the operations and the names of most anomalies are those of Jepsen's `jepsen.tests.kafka`,
 //! which Maelstrom uses too.
 
-mod claim;
 mod commits;
 mod consumers;
 mod explain;
@@ -40,6 +39,7 @@ mod records;
 mod tests;
 mod transactions;
 mod verify;
+mod violation;
 
 use deposed_history::History;
 

@@ -23,7 +23,7 @@ use index_vec::IndexVec;
 use indexmap::IndexMap;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use super::claim::{Record, Sighting};
+use super::violation::{Record, Sighting};
 use crate::id::id_type;
 
 id_type! {

@@ -9,9 +9,9 @@ use index_vec::{IndexVec, index_vec};
 use indexmap::IndexMap;
 use rustc_hash::{FxBuildHasher, FxHashSet};
 
-use super::claim::{Claim, Committed, Record, Sighting};
 use super::findings::Findings;
 use super::operations::{ConsumerEvent, Operations, RecordId, Txn, TxnId};
+use super::violation::{Committed, Record, Sighting, Violation};
 use crate::Consistency;
 
 /// The facts about one record that was sent.
@@ -70,9 +70,9 @@ impl<'a, 'h> Records<'a, 'h> {
             };
             let deliveries = &operations.deliveries[deliveries.clone()];
             for &delivery in deliveries {
-                for claim in records.add_delivery(*call, delivery, level) {
-                    if reported.insert((std::mem::discriminant(&claim), delivery.record)) {
-                        findings.add(claim);
+                for violation in records.add_delivery(*call, delivery, level) {
+                    if reported.insert((std::mem::discriminant(&violation), delivery.record)) {
+                        findings.add(violation);
                     }
                 }
             }
@@ -100,12 +100,12 @@ impl<'a, 'h> Records<'a, 'h> {
         reader: Call,
         delivery: Sighting<'h>,
         level: Consistency,
-    ) -> Vec<Claim<'h>> {
-        let mut claims = Vec::new();
+    ) -> Vec<Violation<'h>> {
+        let mut violations = Vec::new();
         let partition = self.partitions.entry(delivery.record.partition).or_default();
         let first_there = *partition.delivered.entry(delivery.offset).or_insert(delivery);
         if first_there.record != delivery.record {
-            claims.push(Claim::Conflicting([first_there, delivery]));
+            violations.push(Violation::Conflicting([first_there, delivery]));
         }
         let id = self.id_of(delivery.record);
         if let Some(id) = id {
@@ -113,19 +113,19 @@ impl<'a, 'h> Records<'a, 'h> {
         }
         let was_sent = |id: &RecordId| self.writer(*id).call.invocation() < reader.last_event();
         let Some(id) = id.filter(was_sent) else {
-            claims.push(Claim::Unwritten(delivery));
-            return claims;
+            violations.push(Violation::Unwritten(delivery));
+            return violations;
         };
         let place = *self.lives[id].place.get_or_insert(delivery);
         if place.offset != delivery.offset {
-            claims.push(Claim::Duplicated([place, delivery]));
+            violations.push(Violation::Duplicated([place, delivery]));
         }
         if !level.allows_dirty_reads() {
-            claims.extend(dirty_read(self.writer(id), reader, delivery));
+            violations.extend(dirty_read(self.writer(id), reader, delivery));
             let txn = self.txn_of(id);
             self.first_readers[txn].get_or_insert(reader);
         }
-        claims
+        violations
     }
 
     /// Holds a transaction that has timed out to the offsets that it was told, once it is seen to have committed.
@@ -133,7 +133,7 @@ impl<'a, 'h> Records<'a, 'h> {
         for id in self.ids() {
             let Some(told) = self.proof_of_commit(id).and(self.told_place(id)) else { continue };
             if let Some(delivery) = self.lives[id].place.filter(|seen| seen.offset != told.offset) {
-                findings.add(Claim::Duplicated([told, delivery]));
+                findings.add(Violation::Duplicated([told, delivery]));
             }
             self.lives[id].place.get_or_insert(told);
         }
@@ -165,7 +165,7 @@ impl<'a, 'h> Records<'a, 'h> {
                     self.is_acknowledged(id) || self.told_place(id) == Some(place)
                 });
                 if is_acknowledgement && other.record != place.record {
-                    findings.add(Claim::Conflicting([place, other]));
+                    findings.add(Violation::Conflicting([place, other]));
                 }
             }
         }
@@ -235,13 +235,13 @@ impl<'a, 'h> Records<'a, 'h> {
 }
 
 /// Returns the violation in a delivery of a record that its transaction had not committed.
-fn dirty_read<'h>(txn: &Txn<'h>, reader: Call, delivery: Sighting<'h>) -> Option<Claim<'h>> {
+fn dirty_read<'h>(txn: &Txn<'h>, reader: Call, delivery: Sighting<'h>) -> Option<Violation<'h>> {
     let writer = txn.call.invocation();
     let is_too_early = |commit: Call| commit == reader || reader.last_event() < commit.invocation();
     if txn.outcome() == Outcome::Fail {
-        Some(Claim::Aborted { writer, delivery })
+        Some(Violation::Aborted { writer, delivery })
     } else if txn.commit.is_some_and(is_too_early) {
-        Some(Claim::Uncommitted { writer, delivery })
+        Some(Violation::Uncommitted { writer, delivery })
     } else {
         None
     }

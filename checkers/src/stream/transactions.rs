@@ -6,10 +6,10 @@
 use deposed_history::{Call, History, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
-use super::claim::{Claim, Dependency, Sighting};
 use super::findings::Findings;
 use super::operations::{Operations, RecordId, Txn, TxnId};
 use super::records::Records;
+use super::violation::{Dependency, Sighting, Violation};
 use crate::Consistency;
 use crate::graph::{Edge, Graph, Node, Relation, Relations};
 
@@ -20,7 +20,7 @@ pub(super) fn check<'h>(
 ) {
     for Replacement { former, successor, end } in replacements(records.operations) {
         if let Some(begin) = records.committed(former, level) {
-            findings.add(Claim::ReplacedProducer {
+            findings.add(Violation::ReplacedProducer {
                 begin,
                 successor: successor.invocation(),
                 end: end.invocation(),
@@ -39,7 +39,7 @@ pub(super) fn check<'h>(
         cycle.into_iter().map(|edge| dependency(records, edge)).collect::<Option<Vec<_>>>()
     });
     if let Some(dependencies) = dependencies {
-        findings.add(Claim::Cycle(dependencies));
+        findings.add(Violation::Cycle(dependencies));
     }
 }
 

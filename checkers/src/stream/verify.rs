@@ -1,48 +1,48 @@
-//! Checks a claim about a stream against the raw history, without the checker's indexes.
+//! Checks a violation of a stream against the raw history, without the checker's indexes.
 //!
-//! Each function looks through the operations again. That is slow, but only a few claims are verified.
+//! Each function looks through the operations again. That is slow, but only a few violations are verified.
 
 use std::ops::RangeInclusive;
 
 use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef};
 
-use super::claim::{Beyond, Claim, Committed, Dependency, Record, Sighting};
+use super::violation::{Beyond, Committed, Dependency, Record, Sighting, Violation};
 
-/// Returns whether the history has the violation that a claim describes.
-pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
+/// Returns whether the history has the given violation.
+pub(super) fn verify(history: &History, violation: &Violation<'_>) -> bool {
     let raw = Raw(history);
-    match *claim {
-        Claim::Unwritten(delivery) => {
+    match *violation {
+        Violation::Unwritten(delivery) => {
             let sent = raw.writer_of(delivery.record).unwrap_or(Position::NEVER);
             raw.delivers(delivery) && raw.end(delivery.call) < sent
         }
-        Claim::Aborted { writer, delivery } => {
+        Violation::Aborted { writer, delivery } => {
             let has_failed = raw.commit_of(writer).is_none_or(|end| end.outcome() == Outcome::Fail);
             raw.delivers(delivery) && raw.sends(writer, delivery.record) && has_failed
         }
-        Claim::Uncommitted { writer, delivery } => {
+        Violation::Uncommitted { writer, delivery } => {
             let asked = raw.commit_of(writer).map_or(Position::NEVER, Call::invocation);
             let is_early = writer == delivery.call || raw.end(delivery.call) < asked;
             raw.delivers(delivery) && raw.sends(writer, delivery.record) && is_early
         }
-        Claim::Duplicated([one, other]) => {
+        Violation::Duplicated([one, other]) => {
             raw.shows(one)
                 && raw.shows(other)
                 && one.record == other.record
                 && one.offset != other.offset
         }
-        Claim::Conflicting([one, other]) => {
+        Violation::Conflicting([one, other]) => {
             raw.shows(one)
                 && raw.shows(other)
                 && is_same_place(one, other)
                 && one.record != other.record
         }
-        Claim::Reordered { first, second, evidence, .. } => {
+        Violation::Reordered { first, second, evidence, .. } => {
             let came_first = raw.sends_in_order(evidence, first.record, second.record)
                 || raw.was_written_before(first.record, evidence, second.record);
             raw.shows(first) && raw.shows(second) && is_below(second, first) && came_first
         }
-        Claim::Lost { writer, reader, record, beyond } => {
+        Violation::Lost { writer, reader, record, beyond } => {
             let own = raw.acknowledged(writer).into_iter().find(|own| own.record == record);
             let is_missing = match beyond {
                 Beyond::ByOffset(last) => {
@@ -63,7 +63,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
             };
             raw.sends(writer, record) && raw.took_effect(writer, reader) && is_missing
         }
-        Claim::LostOffset { commit, after } => {
+        Violation::LostOffset { commit, after } => {
             let ranges = |call| raw.consumed(call, after.record.partition);
             let may_undo_it = |call: &Call| {
                 let own = call.invocation();
@@ -77,7 +77,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 && Some(raw.completion(commit)) < raw.gained_since(after)
                 && !history.calls().iter().any(may_undo_it)
         }
-        Claim::PassedOver { acknowledged, before, after, evidence } => {
+        Violation::PassedOver { acknowledged, before, after, evidence } => {
             let writer = acknowledged.call;
             raw.took_effect(writer, evidence)
                 && raw.acknowledged(writer).contains(&acknowledged)
@@ -86,7 +86,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 && is_below(acknowledged, after)
                 && !raw.is_delivered(acknowledged.record)
         }
-        Claim::Skipped { before, after, missed } => {
+        Violation::Skipped { before, after, missed } => {
             let starts_below = match before {
                 Some(before) => raw.are_in_a_row(before, after) && is_below(before, missed),
                 None => {
@@ -95,7 +95,7 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
             };
             starts_below && raw.delivers(missed) && is_below(missed, after)
         }
-        Claim::SkippedAtTakeover { after, missed } => {
+        Violation::SkippedAtTakeover { after, missed } => {
             let may_have_committed = |call: &Call| {
                 let has_aborted =
                     raw.f(call.invocation()) == "txn" && call.outcome() == Outcome::Fail;
@@ -109,10 +109,10 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 && is_below(missed, after)
                 && !history.calls().iter().any(may_have_committed)
         }
-        Claim::WentBack { before, after } => {
+        Violation::WentBack { before, after } => {
             raw.are_in_a_row(before, after) && after.offset <= before.offset
         }
-        Claim::ReplacedProducer { begin: txn, successor, end } => {
+        Violation::ReplacedProducer { begin: txn, successor, end } => {
             let begin = txn.writer;
             let identity = |call| history.op(call).value().as_pair().map(|(producer, _)| producer);
             [begin, successor].map(|call| raw.f(call)) == ["begin"; 2]
@@ -122,14 +122,14 @@ pub(super) fn verify(history: &History, claim: &Claim<'_>) -> bool {
                 && raw.commit_of(begin).map(Call::invocation) == Some(end)
                 && raw.proves(txn)
         }
-        Claim::ConsumedTwice { txns, partition, offset, .. } => {
+        Violation::ConsumedTwice { txns, partition, offset, .. } => {
             let consumes = |txn: Committed| {
                 let ranges = raw.consumed(txn.writer, partition);
                 raw.proves(txn) && ranges.iter().any(|offsets| offsets.contains(&offset))
             };
             txns[0].writer != txns[1].writer && txns.into_iter().all(consumes)
         }
-        Claim::Cycle(ref edges) => {
+        Violation::Cycle(ref edges) => {
             let mut neighbours = edges.iter().zip(edges.iter().cycle().skip(1));
             let is_closed = neighbours.all(|(edge, next)| edge.ends()[1] == next.ends()[0]);
             edges.len() > 1 && is_closed && edges.iter().all(|edge| raw.has_dependency(edge))

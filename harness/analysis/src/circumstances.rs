@@ -1,4 +1,4 @@
-//! What deposed did before a finding, besides beginning faults: its repairs, and the healing of a fault.
+//! The actions of deposed before a finding, besides beginning faults: its repairs, and the healing of a fault.
 
 use deposed_checkers::Guarantee;
 use deposed_core::scenario::{ReadBackRecord, Repair};

@@ -63,7 +63,7 @@ pub use gap::{Gap, GapCause};
 pub use hit_rate::HitRate;
 pub use impact::{FailOn, Impact};
 pub use interval::{Interval, SECOND};
-pub use leadership::{DoubleClaim, EpochRegression};
+pub use leadership::{EpochRegression, LeaderOverlap};
 pub use logs::{Folder, LogExcerpt, LogLine, LogReader, Milestone};
 pub use metrics::Metrics;
 pub use record::{CpuWait, Ending, FAIL_FAST, RUN_SCHEMA, RunRecord};

@@ -65,7 +65,7 @@ impl Metrics {
         let losses = || findings.iter().filter(|finding| finding.is_loss());
         // Two checkers of one workload see the same writes, and those of two workloads never do.
         let is_mixed = !run.plan.workload.parts.is_empty();
-        // Zero losses are claimed only if the writes of every workload were read back and checked.
+        // Zero losses are reported only if the writes of every workload were read back and checked.
         let decided = tracking
             .iter()
             .filter(|analysis| {

@@ -101,7 +101,8 @@ pub struct RunName {
     /// Eight hexadecimal digits that differ between builds of the store, even of one version.
     pub build: Option<String>,
     /// The workload and faults, such as `register+partition`.
-    pub cell: String,
+    #[serde(rename = "cell")]
+    pub label: String,
 }
 
 impl Assessment<'_> {
@@ -119,7 +120,7 @@ impl Assessment<'_> {
                 system: plan.system.name.clone(),
                 version: plan.system_version().map(str::to_owned),
                 build: build_id(plan),
-                cell: plan.cell(),
+                label: plan.label(),
             },
             verdict: self.verdict(),
             title,

@@ -13,8 +13,8 @@ use deposed_history::{
 use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::leadership::{
-    DoubleClaim, EpochRegression, GroupWrites, acknowledged_writes, double_claims,
-    epoch_regressions, writes_through_successor,
+    EpochRegression, GroupWrites, LeaderOverlap, acknowledged_writes, epoch_regressions,
+    leader_overlaps, writes_through_successor,
 };
 use crate::reply::reply_field;
 use crate::run::Run;
@@ -32,17 +32,17 @@ pub struct Timeline {
     pub end: u64,
     /// Whether a poll ever found a primary. Otherwise the number of failovers is not known.
     pub polled: bool,
-    /// The periods in which a node claimed to lead.
+    /// The periods in which a node reported leading.
     pub terms: Vec<Term>,
     /// The changes of leader, in order.
     pub failovers: Vec<FailoverCost>,
     /// The windows in which two nodes served as leader: a checker proved it from their epochs, or
-    /// both claimed to lead and replies name both.
+    /// both reported leading and replies name both.
     pub dual_leaders: Vec<Interval>,
     /// Whether the run could have shown such a window.
     pub(crate) names_primaries: bool,
-    /// The periods in which several nodes claimed to lead one group.
-    pub double_claims: Vec<DoubleClaim>,
+    /// The periods in which several nodes reported leading one group.
+    pub leader_overlaps: Vec<LeaderOverlap>,
     /// The first time that each node's epoch went back.
     pub epoch_regressions: Vec<EpochRegression>,
     /// Acknowledged writes that were lost, by position.
@@ -51,7 +51,7 @@ pub struct Timeline {
     pub fenced: BTreeMap<Position, Write>,
 }
 
-/// A period in which a node claimed to lead.
+/// A period in which a node reported leading.
 #[derive(Debug)]
 pub struct Term {
     /// The node's name.
@@ -130,8 +130,8 @@ impl Timeline {
         let writes = acknowledged_writes(history);
         let groups = Vec::from_iter(groups(&polls));
         let last_write = writes.iter().map(|write| write.time.to).fold(last, u64::max);
-        let double_claims = double_claims(&polls, &writes, last_write);
-        let both_writing = double_claims.iter().filter_map(|claim| claim.both_writing);
+        let leader_overlaps = leader_overlaps(&polls, &writes, last_write);
+        let both_writing = leader_overlaps.iter().filter_map(|overlap| overlap.both_writing);
         let mut primaries = writes.iter().filter_map(|write| write.primary);
         let mut timeline = Self {
             load_end: service.end,
@@ -140,7 +140,7 @@ impl Timeline {
             failovers: Vec::new(),
             dual_leaders: Interval::union(windows.map(overlap).chain(both_writing)),
             names_primaries: primaries.any(|server| server.epoch.is_some() || !groups.is_empty()),
-            double_claims,
+            leader_overlaps,
             epoch_regressions: epoch_regressions(history, &polls, &writes),
             terms,
             lost: lost.filter_map(|&position| history.call_at(position)).map(write).collect(),
@@ -196,7 +196,7 @@ impl Timeline {
         let stepped_down = (self.terms.iter().filter(|term| term.group == change.to.group))
             .rfind(|term| term.node == change.from.node && term.time.from < change.time)
             .map_or(change.time, |term| term.time.to);
-        // An old leader that keeps its claim until it leads again does not answer for what follows.
+        // An old leader that goes on reporting leadership until it leads again does not answer for what follows.
         let reinstated = next.filter(|next| next.to.node == change.from.node);
         let stepped_down = reinstated
             .map_or(stepped_down, |next| stepped_down.min(next.earliest.saturating_sub(SECOND)));

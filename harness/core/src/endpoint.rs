@@ -58,46 +58,46 @@ pub trait Endpoint: Send + Sync {
         self.connect(process).await
     }
 
-    /// The status probe behind `ready = { client = true }` and `primaries = { client = true }`.
-    fn probe(&self) -> Option<&dyn Probe> {
+    /// The status query behind `ready = { client = true }` and `primaries = { client = true }`.
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         None
     }
 }
 
 /// Status queries against one node. Each should return within a second or two.
 #[async_trait]
-pub trait Probe: Send + Sync {
+pub trait StatusQuery: Send + Sync {
     /// Succeeds if the node can serve clients.
     ///
     /// # Errors
-    /// [`ProbeError::NotReady`] with the reason why it cannot, or [`ProbeError::Failed`] if it does
+    /// [`StatusError::NotReady`] with the reason why it cannot, or [`StatusError::Failed`] if it does
     /// not say.
-    async fn ready(&self) -> Result<(), ProbeError>;
+    async fn ready(&self) -> Result<(), StatusError>;
 
     /// Asks the node for the primaries that it knows of. It is enough if each names itself.
     ///
     /// # Errors
     /// If the node does not answer, or has no role yet. It then counts as silent, not as a replica.
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError>;
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError>;
 }
 
-/// The reason why a node did not pass a [`Probe`]. The first two are normal during a start or a
+/// The reason why a node did not pass a [`StatusQuery`]. The first two are normal during a start or a
 /// fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProbeError {
+pub enum StatusError {
     /// The query failed or timed out.
     #[error("{0}")]
     Failed(String),
     /// The node answered, but cannot serve clients, for example because it knows no leader.
     #[error("{0}")]
     NotReady(String),
-    /// The probe itself cannot work. The text says why and how to fix it.
+    /// The status query itself cannot work. The text says why and how to fix it.
     #[error("{0}")]
     Broken(String),
 }
 
-impl ProbeError {
-    /// Builds [`ProbeError::Failed`] from the error of a query.
+impl StatusError {
+    /// Builds [`StatusError::Failed`] from the error of a query.
     pub fn failed(error: impl Display) -> Self {
         Self::Failed(error.to_string())
     }
@@ -106,7 +106,7 @@ impl ProbeError {
 /// One node's statement that a node is a primary, as in `{"node":"n2","epoch":7,"group":"a"}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PrimaryClaim {
+pub struct PrimaryReport {
     /// The name or peer address of the primary. `None` is the node that was asked.
     pub node: Option<String>,
     /// The term, timeline or generation, if the store has a number that grows with each election.
@@ -115,7 +115,7 @@ pub struct PrimaryClaim {
     pub group: Option<String>,
 }
 
-impl PrimaryClaim {
+impl PrimaryReport {
     /// Returns the answer of a node that knows only its own role, in a store without shards.
     pub fn own(is_primary: bool, epoch: Option<u64>) -> Vec<Self> {
         Vec::from_iter(is_primary.then(|| Self { epoch, ..Self::default() }))

@@ -1,4 +1,4 @@
-//! The channel through which faults and probes record events in the history.
+//! The channel through which faults and the monitor record events in the history.
 
 use std::fmt;
 use std::sync::Arc;

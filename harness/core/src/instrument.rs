@@ -13,7 +13,7 @@ pub enum Instrument {
     Digest,
     /// The client. While its node is down, it must fail or name another server.
     Client,
-    /// The probe of `[primaries]`. While the leader is paused, it must name a successor.
+    /// The status query of `[primaries]`. While the leader is paused, it must name a successor.
     Primaries,
     /// The directories under `data`. Once all are emptied, the data must be gone.
     Data,

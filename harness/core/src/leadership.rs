@@ -100,7 +100,7 @@ pub enum NoAnswer {
     Broken(String),
 }
 
-/// A node that claims to lead.
+/// A node that reports leading.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Primary {
     /// The node.
@@ -112,9 +112,9 @@ pub struct Primary {
 }
 
 impl Primary {
-    /// Merges the answers of several nodes into one claim for each group and node, in that order.
+    /// Merges the answers of several nodes into one report for each group and node, in that order.
     ///
-    /// A claim has the latest epoch that any node gave for it. What others say about a node is out
+    /// A report has the latest epoch that any node gave for it. What others say about a node is out
     /// of date, and dropped, if the node itself names only other primaries for that group.
     pub fn merge<'a>(
         answers: impl IntoIterator<Item = (&'a Node, &'a PrimariesAnswer)>,
@@ -122,22 +122,22 @@ impl Primary {
         let answers: BTreeMap<&str, &Vec<Self>> = (answers.into_iter())
             .filter_map(|(node, answer)| Some((&*node.name, answer.as_ref().ok()?)))
             .collect();
-        let is_denied = |claim: &Self| {
-            let own = answers.get(&*claim.node.name).into_iter().copied().flatten();
-            let own: Vec<&Self> = own.filter(|known| known.group == claim.group).collect();
-            !own.is_empty() && own.iter().all(|known| known.node != claim.node)
+        let is_denied = |report: &Self| {
+            let own = answers.get(&*report.node.name).into_iter().copied().flatten();
+            let own: Vec<&Self> = own.filter(|known| known.group == report.group).collect();
+            !own.is_empty() && own.iter().all(|known| known.node != report.node)
         };
-        let mut claims = BTreeMap::new();
-        for claim in answers.values().copied().flatten().filter(|claim| !is_denied(claim)) {
-            let latest = claims.entry((&claim.group, &claim.node.name)).or_insert(claim);
-            if claim.epoch > latest.epoch {
-                *latest = claim;
+        let mut reports = BTreeMap::new();
+        for report in answers.values().copied().flatten().filter(|report| !is_denied(report)) {
+            let latest = reports.entry((&report.group, &report.node.name)).or_insert(report);
+            if report.epoch > latest.epoch {
+                *latest = report;
             }
         }
-        claims.into_values().cloned().collect()
+        reports.into_values().cloned().collect()
     }
 
-    /// Returns the claim as a history records it.
+    /// Returns the report as a history records it.
     pub fn to_leader(&self) -> Leader {
         Leader { node: self.node.name.to_string(), epoch: self.epoch, group: self.group.clone() }
     }

@@ -59,8 +59,8 @@ pub use damage::{DamageOutcome, DigestDifference, corruption_of};
 pub use deposed_checkers::Guarantees;
 pub use deposed_history::{Build, CrashPoint, FaultFamily, PointCall, Trigger, When};
 pub use endpoint::{
-    ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, RETRIES_SETTING,
-    ReadRecords, SettingError,
+    ClientKind, Endpoint, EndpointConfig, PrimaryReport, RETRIES_SETTING, ReadRecords,
+    SettingError, StatusError, StatusQuery,
 };
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt, visible};
@@ -74,7 +74,7 @@ pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
 pub use instrument::Instrument;
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
-pub use load_control::{LoadControl, LoadOrder, ProbeReport, ServiceProbe};
+pub use load_control::{InspectionKind, InspectionReport, LoadControl, LoadOrder};
 pub use losses::Losses;
 pub use machine::{Loss, Machine, MachineControl, MachineError, POWER_SWITCH};
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
@@ -96,7 +96,7 @@ pub use service::{
 pub use service::{ImageMount, ServiceImage, data_disk};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
-pub use state::{StateDetail, StateProbe, sample_states};
+pub use state::{StateDetail, StateSource, sample_states};
 pub use stop::{Stop, StopSender};
 pub use store_build::{BuildChoice, StoreBuild};
 pub use storm::{ELECTIONS_FIGURE, STORM_FAULT, StormRule, elections_in};

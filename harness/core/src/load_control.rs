@@ -13,7 +13,7 @@ pub struct LoadControl(watch::Sender<State>);
 /// The executor's current instructions to the clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadOrder {
-    /// The number of earlier loads and probes, which tells one from an equal one before it.
+    /// The number of earlier loads and inspections, which tells one from an equal one before it.
     pub number: u64,
     /// The load.
     pub load: Load,
@@ -23,15 +23,15 @@ pub struct LoadOrder {
     pub workloads: Vec<String>,
     /// Whether a fault has struck since the last checkpoint.
     pub is_disturbed: bool,
-    /// The probe that a checkpoint waits for.
-    pub probe: Option<ServiceProbe>,
-    /// Whether the time for that probe is up. It goes on while it makes progress.
-    pub is_probe_due: bool,
+    /// The inspection that a checkpoint waits for.
+    pub inspection: Option<InspectionKind>,
+    /// Whether the time for that inspection is up. It goes on while it makes progress.
+    pub is_inspection_due: bool,
 }
 
 /// The part of a checkpoint that takes clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServiceProbe {
+pub enum InspectionKind {
     /// Reads of old keys through each node, and then writes and requests for expired locks.
     Service {
         /// The time by which the store may free a lock later than its lease says.
@@ -45,14 +45,14 @@ pub enum ServiceProbe {
     ReadBack,
 }
 
-/// The result of a [`ServiceProbe`].
+/// The result of a [`InspectionKind`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ProbeReport {
+pub struct InspectionReport {
     /// The duties that the store did not meet, or not within the recovery time.
     pub shortfalls: Vec<Shortfall>,
     /// The duties that no request put to the test, or that were not met and may not be owed.
     pub unasked: Vec<crate::scenario::Duty>,
-    /// Whether the store gave any answer that shows what the probe is for.
+    /// Whether the store gave any answer that shows what the inspection is for.
     pub has_evidence: bool,
 }
 
@@ -61,23 +61,24 @@ struct State {
     order: LoadOrder,
     /// Whether the interpreter has carried out all of the order.
     drained: bool,
-    report: Option<ProbeReport>,
+    report: Option<InspectionReport>,
     have_clients_stopped: bool,
     /// The operations in flight whose reply must not be lost.
     fragile: usize,
 }
 
 impl LoadControl {
-    /// For the executor: replaces the load, and ends any probe.
+    /// For the executor: replaces the load, and ends any inspection.
     pub fn set(&self, load: Load, nodes: Option<Vec<String>>) {
         self.replace(load, nodes, None);
     }
 
-    fn replace(&self, load: Load, nodes: Option<Vec<String>>, probe: Option<ServiceProbe>) {
+    fn replace(&self, load: Load, nodes: Option<Vec<String>>, inspection: Option<InspectionKind>) {
         self.0.send_modify(|state| {
             let number = state.order.number + 1;
             let earlier = std::mem::take(&mut state.order);
-            state.order = LoadOrder { number, load, nodes, probe, is_probe_due: false, ..earlier };
+            state.order =
+                LoadOrder { number, load, nodes, inspection, is_inspection_due: false, ..earlier };
             state.drained = false;
             state.report = None;
         });
@@ -122,22 +123,23 @@ impl LoadControl {
         let _ = self.0.subscribe().wait_for(|state| state.drained).await;
     }
 
-    /// For the executor: has the clients make a probe, and then go on with the normal load, or idle after a read-back. After `limit` it
+    /// For the executor: has the clients make an inspection, and then go on with the normal load, or idle after a read-back. After `limit` it
     /// ends unless it is making progress. Only the clients of `nodes` take part, or all for `None`. Returns `None` if
     /// they have stopped.
-    pub async fn probe(
+    pub async fn inspect(
         &self,
-        probe: ServiceProbe,
+        inspection: InspectionKind,
         nodes: Option<Vec<String>>,
         limit: Duration,
-    ) -> Option<ProbeReport> {
-        let is_read_back = matches!(probe, ServiceProbe::FinalOperations | ServiceProbe::ReadBack);
+    ) -> Option<InspectionReport> {
+        let is_read_back =
+            matches!(inspection, InspectionKind::FinalOperations | InspectionKind::ReadBack);
         let load = if is_read_back { Load::Idle } else { Load::Normal };
-        self.replace(load, nodes, Some(probe));
+        self.replace(load, nodes, Some(inspection));
         let mut changes = self.0.subscribe();
         let is_over = |state: &State| state.report.is_some() || state.have_clients_stopped;
         if tokio::time::timeout(limit, changes.wait_for(is_over)).await.is_err() {
-            self.0.send_modify(|state| state.order.is_probe_due = true);
+            self.0.send_modify(|state| state.order.is_inspection_due = true);
         }
         let report = changes.wait_for(is_over).await.ok()?.report.clone();
         self.set(load, None);
@@ -161,8 +163,8 @@ impl LoadControl {
         });
     }
 
-    /// For the interpreter: delivers the result of the probe in the order with this number.
-    pub fn report(&self, number: u64, report: ProbeReport) {
+    /// For the interpreter: delivers the result of the inspection in the order with this number.
+    pub fn report(&self, number: u64, report: InspectionReport) {
         self.0.send_modify(|state| {
             if state.order.number == number {
                 state.report = Some(report);

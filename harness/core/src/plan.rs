@@ -106,7 +106,8 @@ pub struct SystemPlan {
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
     pub failover_time: Option<Duration>,
     /// Derived: statements from the vendor's documentation.
-    pub claims: Vec<Claim>,
+    #[serde(rename = "claims")]
+    pub statements: Vec<VendorStatement>,
     /// Derived: the mechanisms that protect against anomalies, and can be switched off.
     pub protections: Vec<Protection>,
     /// Derived: the timers on which the time of a failover depends.
@@ -139,7 +140,7 @@ pub struct SystemPlan {
 
 /// A statement from a vendor's documentation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub struct VendorStatement {
     /// The name of the anomaly, guarantee or checker that the statement is about.
     pub subject: String,
     /// The statement, as given in the system's description.
@@ -362,17 +363,17 @@ impl Plan {
     }
 
     /// The workload and faults as in the path of the run directory: `register+partition+kill`.
-    pub fn cell(&self) -> String {
+    pub fn label(&self) -> String {
         let faults = match &self.faults.scenario {
             Some(scenario) => vec![scenario.name.clone()],
             None => self.fault_specs().iter().map(ToString::to_string).collect(),
         };
         // A trigger has spaces and wildcards, which would need quoting in a path.
         let workload = if self.workload.parts.is_empty() { &self.workload.name } else { "mixed" };
-        let cell = [vec![workload.to_owned()], faults].concat().join("+");
-        match cell.contains(' ') {
-            true => cell.replace(' ', "-").replace(['*', '?', '$'], "_"),
-            false => cell,
+        let label = [vec![workload.to_owned()], faults].concat().join("+");
+        match label.contains(' ') {
+            true => label.replace(' ', "-").replace(['*', '?', '$'], "_"),
+            false => label,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The probe for a replica's committed position and data digest, and the recording of its samples.
+//! The query for a replica's committed position and data digest, and the recording of its samples.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,7 +19,7 @@ pub enum StateDetail {
 
 /// A way to ask a node for the last committed change that it has.
 #[async_trait]
-pub trait StateProbe: Send + Sync {
+pub trait StateSource: Send + Sync {
     /// Whether an answer covers everything that any node had committed before the question. If not,
     /// a node may lag, and may report an older position while it replays its log.
     fn is_linearizable(&self) -> bool;
@@ -50,16 +50,16 @@ pub trait StateProbe: Send + Sync {
 
 /// Asks nodes concurrently, records each answer as it arrives, and returns the answers.
 pub async fn sample_states(
-    probe: &dyn StateProbe,
+    source: &dyn StateSource,
     mut remotes: Vec<&dyn Remote>,
     detail: StateDetail,
     events: &EventSender,
 ) -> Vec<ReplicaState> {
     static QUERIES: AtomicU64 = AtomicU64::new(0);
     let id = QUERIES.fetch_add(1, Ordering::Relaxed);
-    remotes.retain(|remote| probe.covers(*remote));
+    remotes.retain(|remote| source.covers(*remote));
     let record = |op: Op| async move { events.record_nemesis(&op.f, op.kind, op.value).await.ok() };
-    let query = StateQuery { id, linearizable: probe.is_linearizable() };
+    let query = StateQuery { id, linearizable: source.is_linearizable() };
     // The interpreter itself ends the run if the history cannot be written.
     if remotes.is_empty() || record(query.to_op()).await.is_none() {
         return Vec::new();
@@ -67,7 +67,7 @@ pub async fn sample_states(
     let mut samples = Vec::new();
     for remote in remotes {
         samples.push(async move {
-            let (position, digest) = probe.state(remote, detail).await?;
+            let (position, digest) = source.state(remote, detail).await?;
             let node = remote.node().name.to_string();
             events.activity().position_given(&node);
             let state = ReplicaState { query: id, node, position, digest };

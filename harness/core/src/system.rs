@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::service::lifecycle;
 use crate::{
-    ClientFactory, Cluster, Configuration, Node, NodeState, Primaries, ProbeError, Records,
-    RecoveryProcedure, Remote, Service, SystemError,
+    ClientFactory, Cluster, Configuration, Node, NodeState, Primaries, Records, RecoveryProcedure,
+    Remote, Service, StatusError, SystemError,
 };
 
 /// The failover time of a system that declares none.
@@ -184,8 +184,8 @@ pub trait System: Send + Sync {
     ///
     /// # Errors
     /// The reason why it does not. The check is repeated, and the last reason is shown to the user.
-    async fn probe(&self, node: &Node) -> Result<(), ProbeError> {
-        let mut client = self.clients().connect(node, 0).await.map_err(ProbeError::failed)?;
+    async fn check_ready(&self, node: &Node) -> Result<(), StatusError> {
+        let mut client = self.clients().connect(node, 0).await.map_err(StatusError::failed)?;
         client.close().await;
         Ok(())
     }
@@ -200,7 +200,7 @@ pub trait System: Send + Sync {
         remote: &dyn Remote,
         service: &Service,
     ) -> Result<(), SystemError> {
-        service.wait_ready(remote, || self.probe(remote.node())).await
+        service.wait_ready(remote, || self.check_ready(remote.node())).await
     }
 
     /// Waits until a service that is up passes its check [`Service::joined`], if it has one.
@@ -214,7 +214,7 @@ pub trait System: Send + Sync {
     ) -> Result<(), SystemError> {
         let Some((check, limit)) = &service.joined else { return Ok(()) };
         let timed_out = "it is up, but has not joined";
-        service.wait_for(check, *limit, timed_out, remote, || self.probe(remote.node())).await
+        service.wait_for(check, *limit, timed_out, remote, || self.check_ready(remote.node())).await
     }
 
     /// Waits until all services of a node, which are up, have joined.
@@ -268,8 +268,8 @@ pub trait System: Send + Sync {
         None
     }
 
-    /// The probe for the replicas' positions and digests.
-    fn state_probe(&self) -> Option<&dyn crate::StateProbe> {
+    /// The source of the replicas' positions and digests.
+    fn state_source(&self) -> Option<&dyn crate::StateSource> {
         None
     }
 

@@ -18,7 +18,7 @@ pub struct ClusterView {
     pub available: Vec<String>,
     /// The nodes that a change of membership has taken out of the cluster.
     pub removed: Vec<String>,
-    /// The nodes that claim to be leader, highest epoch first. In a store with several groups,
+    /// The nodes that report being leader, highest epoch first. In a store with several groups,
     /// those of the one group that this injection should target.
     pub primaries: Vec<String>,
     /// The preference to apply if the user named no target.
@@ -51,7 +51,7 @@ pub enum Target {
     Minority,
     /// A random smallest majority: 2 of 3, 3 of 5.
     Majority,
-    /// The nodes that claim to be leader, in one group if the store has several.
+    /// The nodes that report being leader, in one group if the store has several.
     Primaries,
     /// Every node.
     All,
@@ -97,7 +97,7 @@ impl Target {
         ("one", "one random node"),
         ("minority", "the largest minority: 1 of 3, 2 of 5"),
         ("majority", "the smallest majority: 2 of 3, 3 of 5"),
-        ("primaries", "the nodes that claim to be leader"),
+        ("primaries", "the nodes that report being leader"),
         ("all", "every node"),
     ];
     const SYMBOLIC: [Self; 5] =

@@ -18,7 +18,7 @@ pub struct WaiverForecast {
 impl WaiverForecast {
     /// Creates the forecast for a resolved plan.
     pub fn new(plan: &Plan, system: &dyn System) -> Self {
-        let shows_lag = system.primaries().is_some() || system.state_probe().is_some();
+        let shows_lag = system.primaries().is_some() || system.state_source().is_some();
         let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
         Self { settings: plan.system.guarantees.clone(), shows_lag, replicas }
     }

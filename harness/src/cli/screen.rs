@@ -217,9 +217,10 @@ impl State {
         }
         let history = History::from_ops(Header::default(), [op]);
         if let Some(Leadership { leaders, .. }) = Leadership::parse(history.op(Position::FIRST)) {
-            let of_group = |claims: &[Leader]| {
-                let nodes = Vec::from_iter(claims.iter().map(|claim| &*claim.node)).join(" and ");
-                let group = claims[0].group.as_ref().map(|group| format!(" ({group})"));
+            let of_group = |reports: &[Leader]| {
+                let nodes =
+                    Vec::from_iter(reports.iter().map(|report| &*report.node)).join(" and ");
+                let group = reports[0].group.as_ref().map(|group| format!(" ({group})"));
                 nodes + &group.unwrap_or_default()
             };
             let groups = leaders.chunk_by(|a, b| a.group == b.group);

@@ -14,7 +14,7 @@ use super::output::note;
 use crate::Failure;
 
 /// The variable that shows whether sudo passes the environment on.
-const PROBE_VARIABLE: &str = "DEPOSED_SUDO_PROBE";
+const TEST_VARIABLE: &str = "DEPOSED_SUDO_TEST";
 /// The variable in which the container's image names the directory that the user mounts.
 const VOLUME_VARIABLE: &str = "DEPOSED_VOLUME";
 
@@ -34,11 +34,11 @@ pub(super) fn ensure_root() -> Result<(), Failure> {
         command.envs(docker.iter().map(|dir| ("DOCKER_CONFIG", dir)));
         command
     };
-    // Probe first: sudo exits with 1 when it refuses, which would be read as the verdict `invalid`.
-    let probe = |keep: &str| {
-        let script = format!("[ \"${PROBE_VARIABLE}\" ] || echo lost");
+    // Test first: sudo exits with 1 when it refuses, which would be read as the verdict `invalid`.
+    let try_sudo = |keep: &str| {
+        let script = format!("[ \"${TEST_VARIABLE}\" ] || echo lost");
         let mut command = sudo(keep);
-        command.args(["sh", "-c", &script]).env(PROBE_VARIABLE, "1");
+        command.args(["sh", "-c", &script]).env(TEST_VARIABLE, "1");
         match command.stdin(Stdio::inherit()).stderr(Stdio::inherit()).output() {
             Ok(output) if !output.status.success() => Err(output.status.to_string()),
             Ok(output) if output.stdout.starts_with(b"lost") => Ok(None),
@@ -48,8 +48,8 @@ pub(super) fn ensure_root() -> Result<(), Failure> {
     };
     // sudo-rs ignores -E. Naming the variables is the second choice, since the original sudo writes
     // those to its log, with their values.
-    let keep = match probe("-E") {
-        Ok(None) => probe(&keep_by_name(env::vars_os().map(|(name, _)| name))),
+    let keep = match try_sudo("-E") {
+        Ok(None) => try_sudo(&keep_by_name(env::vars_os().map(|(name, _)| name))),
         other => other,
     };
     let reason = match keep {
@@ -70,7 +70,7 @@ pub(super) fn ensure_root() -> Result<(), Failure> {
 
 /// Returns sudo's option that keeps these variables, except for those that describe the user.
 fn keep_by_name(names: impl Iterator<Item = OsString>) -> String {
-    let mut option = format!("--preserve-env={PROBE_VARIABLE},DOCKER_CONFIG");
+    let mut option = format!("--preserve-env={TEST_VARIABLE},DOCKER_CONFIG");
     for name in names.filter_map(|name| name.into_string().ok()) {
         let is_login = ["HOME", "LOGNAME", "MAIL", "PATH", "SHELL", "USER"].contains(&&*name);
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');

@@ -19,9 +19,9 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::inbox::{Completion, Message, Reply};
+use super::inspection::{Inspector, Seat, Times};
 use super::load::{Steered, writes};
 use super::patience::Patience;
-use super::probe::{Prober, Seat, Times};
 use super::returned_data::ReturnedData;
 use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
@@ -195,11 +195,12 @@ impl Interpreter {
             recovery: spec.recovery_time,
             convergence: spec.convergence_time,
         };
-        let prober = Prober::new(seats.clone(), times, final_phase, read_back);
+        let inspector = Inspector::new(seats.clone(), times, final_phase, read_back);
         Self {
             slots,
             patience: Patience::new(spec.patience, spec.op_timeout, timed_threads),
-            generator: Steered::new(main, spec.rate, seats, prober, spec.control.clone()).boxed(),
+            generator: Steered::new(main, spec.rate, seats, inspector, spec.control.clone())
+                .boxed(),
             control: spec.control,
             cut_short: spec.cut_short,
             failure: None,

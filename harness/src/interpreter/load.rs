@@ -12,7 +12,7 @@ use deposed_core::{
 use deposed_history::{Op, OpType, Process, Value};
 use rand::RngExt;
 
-use super::probe::{Allowed, Prober, Seat};
+use super::inspection::{Allowed, Inspector, Seat};
 
 /// The operations that one poll may withhold before it gives the generator a rest.
 const WITHHELD_MAX: usize = 8;
@@ -25,10 +25,10 @@ const LARGE_SIZE_BITS: Range<f64> = 10.0..19.0;
 const PADDING_MAX: usize = 16 << 20;
 
 /// Passes on the operations of a workload that the current [`Load`] allows, and paces them. During a checkpoint
-/// it also makes those of the probe, which the workload does not see.
+/// it also makes those of the inspection, which the workload does not see.
 pub(super) struct Steered {
     paced: Stagger<Filtered>,
-    prober: Prober,
+    inspector: Inspector,
 }
 
 struct Filtered {
@@ -51,13 +51,13 @@ impl Steered {
         workload: Box<dyn Generator>,
         rate: Option<f64>,
         seats: Vec<Seat>,
-        prober: Prober,
+        inspector: Inspector,
         control: LoadControl,
     ) -> Self {
         let (order, writer, written, padded, fragile) = Default::default();
         let filtered =
             Filtered { workload, control, seats, order, writer, written, padded, fragile };
-        Self { paced: filtered.stagger(rate.unwrap_or(f64::INFINITY)), prober }
+        Self { paced: filtered.stagger(rate.unwrap_or(f64::INFINITY)), inspector }
     }
 
     /// Returns an operation of a timed thread as soon as it is due, and otherwise one at the rate.
@@ -77,7 +77,7 @@ impl Steered {
 
     fn next_of_workload(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
         let filtered = self.paced.unpaced();
-        match (self.prober.allowed(cx.time), filtered.order.load) {
+        match (self.inspector.allowed(cx.time), filtered.order.load) {
             (Allowed::Nothing, _) => Next::Pending { until: None },
             (Allowed::TimedThreads, _) => self.next_of_timed_threads(cx, rng),
             (_, Load::Full | Load::Large | Load::Burst(_) | Load::Idle) => filtered.next(cx, rng),
@@ -102,27 +102,27 @@ impl Generator for Steered {
         if order.number != filtered.order.number {
             (filtered.writer, filtered.written, filtered.padded) = (None, 0, 0);
         }
-        if let Some(report) = self.prober.follow(&order, cx.time) {
+        if let Some(report) = self.inspector.follow(&order, cx.time) {
             filtered.control.report(order.number, report);
         }
         filtered.order = order;
-        if let Some((thread, op)) = self.prober.next(cx, rng) {
+        if let Some((thread, op)) = self.inspector.next(cx, rng) {
             return Next::Op { op, thread };
         }
         let mut next = self.next_of_workload(cx, rng);
         if let Next::Op { op, thread } = &mut next {
             if is_fragile(op) {
-                op.patience = Some(self.prober.longest_patience());
+                op.patience = Some(self.inspector.longest_patience());
             }
-            self.prober.workload_invokes(*thread, op);
+            self.inspector.workload_invokes(*thread, op);
         }
-        no_later_than(next, self.prober.is_probing().then_some(cx.time + REST_NS))
+        no_later_than(next, self.inspector.is_inspecting().then_some(cx.time + REST_NS))
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        let is_of_probe = self.prober.owns(thread);
-        self.prober.observe(cx, thread, event);
-        if !is_of_probe {
+        let is_of_inspection = self.inspector.owns(thread);
+        self.inspector.observe(cx, thread, event);
+        if !is_of_inspection {
             self.paced.update(cx, thread, event);
         }
     }
@@ -227,7 +227,7 @@ mod tests {
     use deposed_core::Generators;
 
     use super::*;
-    use crate::interpreter::probe::Times;
+    use crate::interpreter::inspection::Times;
     use crate::simulator::{Reply, Simulation, simulate};
 
     fn steered(
@@ -242,8 +242,8 @@ mod tests {
             recovery: Duration::MAX,
             convergence: Duration::MAX,
         };
-        let prober = Prober::new(seats.clone(), times, final_phase, read_back);
-        Steered::new(workload, rate, seats, prober, control)
+        let inspector = Inspector::new(seats.clone(), times, final_phase, read_back);
+        Steered::new(workload, rate, seats, inspector, control)
     }
 
     fn seat(thread: Thread, is_timed: bool) -> Seat {

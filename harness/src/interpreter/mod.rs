@@ -18,7 +18,7 @@
 //!
 //! The time limit stops the faults, but not the load. Clients go on while the faults heal and the
 //! store recovers, because a former leader is most dangerous when it returns. They also make the
-//! `probe` of each checkpoint, and the final reads.
+//! `inspection` of each checkpoint, and the final reads.
 //!
 //! # Termination
 //!
@@ -29,9 +29,9 @@ mod clock;
 mod event;
 mod event_loop;
 mod inbox;
+mod inspection;
 mod load;
 mod patience;
-mod probe;
 mod recorder;
 mod returned_data;
 mod stats;
@@ -108,8 +108,8 @@ impl RunSpec {
     pub const START_LIMIT: Duration = Duration::from_secs(30);
     /// The default for [`RunSpec::heal_limit`].
     pub const HEAL_LIMIT: Duration = Duration::from_secs(180);
-    /// The longest that a probe goes on while it makes progress.
-    pub const PROBE_LIMIT: Duration = Duration::from_secs(30 * 60);
+    /// The longest that an inspection goes on while it makes progress.
+    pub const INSPECTION_LIMIT: Duration = Duration::from_secs(30 * 60);
 }
 
 /// The reason why a phase ended.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_core::Invocation;
 use deposed_history::Value;
 
-use super::probe::WorkloadName;
+use super::inspection::WorkloadName;
 
 /// The names of each workload's operations that have returned data in the right shape.
 ///

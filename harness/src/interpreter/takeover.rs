@@ -18,8 +18,8 @@ const PATIENCE_NS: u64 = 500_000_000;
 /// The takeovers of a run, as far as they concern waiting clients.
 #[derive(Debug, Default)]
 pub(super) struct Takeovers {
-    /// The nodes that claimed each group when it last had a primary.
-    claimants: BTreeMap<Option<String>, Vec<String>>,
+    /// The nodes that reported leading each group when it last had a primary.
+    primaries: BTreeMap<Option<String>, Vec<String>>,
     /// The next order for the latest takeover.
     next: Option<Release>,
     /// Whether its successor has acknowledged a write. That shows only that one client has found it,
@@ -41,12 +41,12 @@ pub(super) struct Release {
 impl Takeovers {
     /// Notes a poll of the primaries.
     pub(super) fn observe(&mut self, poll: &Leadership) {
-        let mut claimants: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
+        let mut primaries: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
         for leader in &poll.leaders {
-            claimants.entry(leader.group.clone()).or_default().push(leader.node.clone());
+            primaries.entry(leader.group.clone()).or_default().push(leader.node.clone());
         }
-        for (group, nodes) in claimants {
-            let Some(former) = self.claimants.insert(group, nodes.clone()) else { continue };
+        for (group, nodes) in primaries {
+            let Some(former) = self.primaries.insert(group, nodes.clone()) else { continue };
             if let Some(successor) = nodes.into_iter().find(|node| !former.contains(node)) {
                 let due = poll.time + GRACE_NS;
                 self.next = Some(Release { successor, former, patience: PATIENCE_NS, due });

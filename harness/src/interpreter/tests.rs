@@ -430,7 +430,7 @@ fn concluding(control: &LoadControl, nodes: &[&str]) -> Option<Task<ExecutorResu
         control.drained().await;
         events.record(deposed_history::fencing::LogEvent::FinalPhase.to_op()).await.unwrap();
         control
-            .probe(deposed_core::ServiceProbe::FinalOperations, Some(nodes), LONG)
+            .inspect(deposed_core::InspectionKind::FinalOperations, Some(nodes), LONG)
             .await
             .unwrap();
     })

@@ -279,7 +279,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
         errors.extend_from_slice(error.messages());
     }
     errors.extend(unknown_workload_error(&plan));
-    errors.extend(claim_errors(&plan, registry));
+    errors.extend(statement_errors(&plan, registry));
     errors.extend(decline_errors(&plan, &*system, registry));
     errors.extend(tolerance_error(&plan, &*system));
     plan.required.only_handovers = only_handovers(&plan);
@@ -350,8 +350,8 @@ fn apply_defaults(plan: &mut Plan, info: &SystemInfo) {
     }
 }
 
-/// Reports the keys under `[claims]` and `[protections]` that no finding could match.
-fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
+/// Reports the keys under `[vendor_statements]` and `[protections]` that no finding could match.
+fn statement_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
     let system = &plan.system;
     let mut checkers = BTreeSet::new();
     for workload in registry.workloads.values() {
@@ -360,7 +360,8 @@ fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
         );
     }
     let guarantees = Guarantee::ALL.map(Guarantee::name);
-    let claims = system.claims.iter().map(|claim| ("claims", &claim.subject));
+    let statements =
+        system.statements.iter().map(|statement| ("vendor_statements", &statement.subject));
     let prevented = system.protections.iter().flat_map(|protection| &protection.prevents);
     let protections = prevented.map(|subject| ("protections", subject));
     let is_known = |key: &String| {
@@ -368,7 +369,7 @@ fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
             || checkers.contains(key)
             || AnomalyKind::from(key.as_str()).is_known()
     };
-    let unknown = claims.chain(protections).filter(|(_, key)| !is_known(key));
+    let unknown = statements.chain(protections).filter(|(_, key)| !is_known(key));
     unknown
         .map(|(section, key)| {
             format!(
@@ -483,7 +484,7 @@ fn load_system(
     }
     planned.options.clone_from(system.options());
     planned.guarantees.clone_from(system.guarantees());
-    planned.claims = system.claims().into();
+    planned.statements = system.statements().into();
     planned.protections = system.protections().into();
     planned.timers = system.timers().into();
     Ok(Arc::new(system))
@@ -726,7 +727,10 @@ mod tests {
         let registry = builtin.with_system_toml("mine", &text);
         let error =
             validate(plan, &registry, Consent::default()).map(drop).unwrap_err().to_string();
-        assert!(error.contains("[claims] has the unknown key `linearisability`"), "{error}");
+        assert!(
+            error.contains("[vendor_statements] has the unknown key `linearisability`"),
+            "{error}"
+        );
         assert!(error.contains("the register workload cannot check writes_once"), "{error}");
         assert!(!error.contains("fencing=false"), "{error}");
     }

@@ -53,11 +53,11 @@ impl RunDir {
     /// If the directory exists and is not empty, cannot be created, or if `latest` is not a link.
     pub fn create(results: &Path, plan: &Plan) -> Result<Self, Failure> {
         // Fault specifications may contain slashes and exceed the length limit of a file name.
-        let mut cell = plan.cell().replace('/', "_");
-        while cell.len() > 200 {
-            cell.pop();
+        let mut label = plan.label().replace('/', "_");
+        while label.len() > 200 {
+            label.pop();
         }
-        let parent = Path::new(&plan.system.name).join(cell);
+        let parent = Path::new(&plan.system.name).join(label);
         let name = format!("{}-{}", plan.created.format("%Y-%m-%dT%H-%M-%SZ"), plan.id);
         let dir = Self::create_at(&results.join(&parent).join(&name))?;
         link_latest(&results.join(&parent), Path::new(&name))?;

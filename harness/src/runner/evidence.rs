@@ -27,7 +27,7 @@ pub(super) struct Kept {
     pub(super) core_dumps: u64,
 }
 
-/// Saves each node's core dumps, its data directories and the answer of the state probe below
+/// Saves each node's core dumps, its data directories and the answer of the state query below
 /// `evidence/<node>/`. Also returns a message for each thing that was not kept.
 ///
 /// The data of an attached store is not deposed's to copy, and neither data nor memory can be redacted.
@@ -42,8 +42,8 @@ pub(super) async fn keep(
         return Default::default();
     }
     on_each(cluster, |remote| async move {
-        let probe = system.state_probe().filter(|probe| probe.covers(remote))?;
-        let state = probe.state(remote, StateDetail::Digest).await;
+        let source = system.state_source().filter(|source| source.covers(remote))?;
+        let state = source.state(remote, StateDetail::Digest).await;
         let position = state.as_ref().map(|state| state.0);
         let digest = state.and_then(|s| s.1);
         let text = format!("{:#}\n", json!({ "position": position, "digest": digest }));

@@ -476,7 +476,7 @@ impl Runner<'_> {
         // Two checkpoints and the final reads may each fail, and be made again after each kind of repair.
         let checkpoint_time = (limits.recovery_time() * 2 + limits.convergence_time() + ready_time)
             * 12
-            + RunSpec::PROBE_LIMIT;
+            + RunSpec::INSPECTION_LIMIT;
         let spec = RunSpec {
             generators,
             control: executor.load_control(),

@@ -22,7 +22,7 @@ pub(super) async fn sample(
     events: &EventSender,
     mut stop: Stop,
 ) {
-    let Some(probe) = system.state_probe() else { return stop.wait().await };
+    let Some(source) = system.state_source() else { return stop.wait().await };
     let remotes = || cluster.remotes().iter().map(|remote| &**remote).collect::<Vec<_>>();
     let under_load = async {
         let start = Instant::now();
@@ -32,7 +32,7 @@ pub(super) async fn sample(
             // need as many samples a second as a short one: faults take their own around a restart.
             sleep((took * 20).max(start.elapsed() / 5).clamp(INTERVAL.0, INTERVAL.1)).await;
             let began = Instant::now();
-            sample_states(probe, remotes(), StateDetail::Position, events).await;
+            sample_states(source, remotes(), StateDetail::Position, events).await;
             took = began.elapsed();
         }
     };
@@ -42,13 +42,13 @@ pub(super) async fn sample(
     }
 
     let mut replicas = remotes();
-    replicas.retain(|remote| probe.covers(*remote));
+    replicas.retain(|remote| source.covers(*remote));
     let mut highest: Vec<Option<u64>> = Vec::new();
     let mut behind = BTreeMap::new();
     let mut changed_at = Instant::now();
     loop {
         let began = Instant::now();
-        let states = sample_states(probe, replicas.clone(), StateDetail::Digest, events).await;
+        let states = sample_states(source, replicas.clone(), StateDetail::Digest, events).await;
         if highest.is_empty() {
             // A dead replica is reported with the crashes. Asking it again would only cost time.
             for remote in replicas.clone() {
@@ -80,8 +80,8 @@ pub(super) async fn sample(
         if lagging != behind {
             (behind, changed_at) = (lagging, Instant::now());
         }
-        // A linearizable probe has nothing to wait for: lag is already a violation.
-        let is_decided = have_all_answered && (behind.is_empty() || probe.is_linearizable())
+        // A linearizable state query has nothing to wait for: lag is already a violation.
+        let is_decided = have_all_answered && (behind.is_empty() || source.is_linearizable())
             || began.saturating_duration_since(changed_at) >= convergence_time;
         if !earlier.is_empty() && is_decided {
             return;

@@ -90,7 +90,7 @@ impl SuiteDir {
 
     /// Locks the execution against a second coordinator until the file is closed.
     pub(crate) fn lock(&self) -> Result<File, Failure> {
-        // A process that writes the dashboard holds the lock for an instant, to probe it.
+        // A process that writes the dashboard holds the lock for an instant, to test it.
         for _ in 0..5 {
             match try_lock(&self.path.join(".lock"))? {
                 Some(lock) => return Ok(lock),

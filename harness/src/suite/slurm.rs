@@ -23,7 +23,7 @@ const ARRAY_MAX: usize = 1000;
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
 
 /// Fails unless Slurm would accept a job with these options.
-pub(crate) fn probe(sbatch_args: &[String]) -> Result<(), Failure> {
+pub(crate) fn check_submission(sbatch_args: &[String]) -> Result<(), Failure> {
     output(Command::new("sbatch").args(["--test-only", "--wrap=true"]).args(sbatch_args)).map(drop)
 }
 

@@ -164,7 +164,7 @@ impl Store {
             let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
             left_out.push(Omission { what, why: "the store does not verify these files".into() });
         }
-        if clusters[0].replicas > 1 && system.state_probe().is_none() {
+        if clusters[0].replicas > 1 && system.state_source().is_none() {
             let why = "the description has no [state]".into();
             left_out.push(Omission { what: "the positions and digests of replicas".into(), why });
         }
@@ -176,7 +176,7 @@ impl Store {
         let settings = &plan.system.guarantees;
         let waived = settings.waived_always().guarantees().collect();
         let tested = workloads.iter().flat_map(|workload| workload.guarantees.clone()).collect();
-        let shows_lag = system.primaries().is_some() || system.state_probe().is_some();
+        let shows_lag = system.primaries().is_some() || system.state_source().is_some();
         let probes = Probes::new(settings, &clusters[0], timers, &tested, shows_lag);
         let protections = if info.attached { Vec::new() } else { plan.system.protections.clone() };
         let options = plan.system.options.clone();

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use deposed_analysis::validation::{CellResult, Column, Injected};
+use deposed_analysis::validation::{Column, EntryResult, Injected};
 use deposed_analysis::{
     FindingRecord, Gap, GapCause, GuaranteeResult, GuaranteeStatus, Impact, RunSummary, Severity,
     Signature,
@@ -341,7 +341,7 @@ fn is_reduction(record: &&Record) -> bool {
 }
 
 #[test]
-fn the_last_extension_of_a_budget_is_for_empty_cells_only() {
+fn the_last_extension_of_a_budget_is_for_empty_entries_only() {
     let (store, earlier, budget) = (&*TOY_STORE, &Coverage::default(), 10 * MINUTE);
     let next = |records| {
         let focus = Some(Focus::Columns);
@@ -714,7 +714,7 @@ fn walks_begin_with_the_column_that_lacks_a_challenge() {
             }
         });
         let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
-        // The earlier walks still have other cells to fill.
+        // The earlier walks still have other entries to fill.
         let later = walks.clone().skip(walks.count() / 2);
         for walk in later.filter(|record| record.trial.config.workloads.len() > 1) {
             let first = walk
@@ -793,7 +793,7 @@ fn a_validation_tries_most_moves() {
 }
 
 #[test]
-fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
+fn walks_damage_data_only_as_far_as_the_system_promises_to_survive_it() {
     for_each_seed(|seed| {
         let specs = |settings: &[&str]| {
             let mut test = test_of("toy");
@@ -1130,8 +1130,8 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
         assert_eq!(BTreeSet::from_iter(ids.clone()), families.map(id).into());
         let blamed = families.map(|family| {
             let title = Column::Family(family).title();
-            match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
-                Some(CellResult::Violated { findings }) => {
+            match card.judgement.guarantees.entry(Guarantee::MutualExclusion, title) {
+                Some(EntryResult::Violated { findings }) => {
                     findings.iter().cloned().collect::<String>()
                 }
                 other => panic!("{title}: {other:?}"),
@@ -1377,8 +1377,8 @@ fn the_faults_that_people_come_for_get_a_handful_of_challenges_early() {
         for family in
             [FaultFamily::Partition, FaultFamily::Crash, FaultFamily::Pause, FaultFamily::Clock]
         {
-            let cell = table.cell(Guarantee::Durability, family.title()).unwrap();
-            assert!(cell.challenges() >= 5, "{family:?}: {cell:?}");
+            let entry = table.entry(Guarantee::Durability, family.title()).unwrap();
+            assert!(entry.challenges() >= 5, "{family:?}: {entry:?}");
         }
     });
 }

@@ -22,14 +22,14 @@ pub(super) struct Timers {
     pub(super) failover: Duration,
     /// The longest other timer, such as a lease, that the description or a workload declares.
     pub(super) longest: Duration,
-    /// The offset between two clocks that the store claims to tolerate, or zero.
+    /// The offset between two clocks that the store promises to tolerate, or zero.
     pub(super) clock_error: Duration,
 }
 
 /// The direction and the size of a clock fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Skew {
-    /// By as much as the store claims to tolerate, or else by far less than its timers.
+    /// By as much as the store promises to tolerate, or else by far less than its timers.
     SmallJumpBack,
     SmallJumpAhead,
     /// By far more than any timer.

@@ -145,10 +145,10 @@ pub(crate) enum Focus {
     Finding(FindingKey),
     /// The rows that are left in the table of crash points, and the reduction of what they find.
     CrashPoints,
-    /// Whatever a default budget has left open: doubts, reductions, the baseline and the cells that were not reached.
+    /// Whatever a default budget has left open: doubts, reductions, the baseline and the entries that were not reached.
     /// After those, the other kinds of trial get back the time that they have lost.
     Verdict,
-    /// The replays and the empty cells that keep the verdict open. Reductions and the baseline can crowd those out.
+    /// The replays and the empty entries that keep the verdict open. Reductions and the baseline can crowd those out.
     Columns,
 }
 

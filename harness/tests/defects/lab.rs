@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::spawn;
 use std::time::{Duration, Instant};
 
-use deposed_analysis::validation::{CellResult, Column, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{Column, EntryResult, Judgement, Scope, TrialResult};
 use deposed_analysis::{Results, RunSummary};
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::FaultFamily;
@@ -74,7 +74,7 @@ impl LabRun {
     }
 
     /// Returns a guarantee's row in the scorecard of this one trial, in which it must not have held under the fault.
-    pub(crate) fn row(&self, guarantee: Guarantee) -> Vec<CellResult> {
+    pub(crate) fn row(&self, guarantee: Guarantee) -> Vec<EntryResult> {
         let trial = TrialResult {
             number: 1,
             verdict: self.verdict,
@@ -89,13 +89,17 @@ impl LabRun {
         let columns = [FaultFamily::Crash, self.family].map(Column::Family).into();
         let table =
             Judgement::new(&Scope { columns, ..Scope::default() }, &[trial], None).guarantees;
-        let own = table.cell(guarantee, self.family.title());
+        let own = table.entry(guarantee, self.family.title());
         assert!(
-            !matches!(own, Some(CellResult::Held { .. })),
+            !matches!(own, Some(EntryResult::Held { .. })),
             "{guarantee:?} held:\n{}",
             self.output
         );
-        table.cells().filter(|(of, ..)| *of == guarantee).map(|(.., cell)| cell.clone()).collect()
+        table
+            .entries()
+            .filter(|(of, ..)| *of == guarantee)
+            .map(|(.., entry)| entry.clone())
+            .collect()
     }
 
     /// Returns whether only a busy machine has kept the store from being convicted of not serving.
@@ -106,7 +110,7 @@ impl LabRun {
     }
 
     pub(crate) fn violates(&self, guarantee: Guarantee) -> bool {
-        self.row(guarantee).iter().any(|cell| matches!(cell, CellResult::Violated { .. }))
+        self.row(guarantee).iter().any(|entry| matches!(entry, EntryResult::Violated { .. }))
     }
 }
 

@@ -14,7 +14,7 @@ mod store;
 mod streams;
 mod transactions;
 
-use deposed_analysis::validation::CellResult;
+use deposed_analysis::validation::EntryResult;
 use deposed_checkers::{Consistency, Guarantee, Guarantees, Verdict};
 use deposed_core::scenario::Duty;
 use deposed_core::{FaultFamily, Workload};
@@ -35,7 +35,7 @@ fn declaring(assignment: &str) -> Guarantees {
     declared
 }
 
-/// Returns the workloads that claim to test a guarantee, and need no second system beside the store.
+/// Returns the workloads that are meant to test a guarantee, and need no second system beside the store.
 fn workloads_for(guarantee: Guarantee, declared: &Guarantees) -> Vec<Box<dyn Workload>> {
     let mut all = workloads();
     all.retain(|workload| {
@@ -243,7 +243,7 @@ fn a_store_that_needs_every_node_makes_no_progress_under_kills() {
     assert_eq!(run.verdict, Verdict::Valid, "{}", run.output);
     let why = Some("the other nodes served no write while it lasted".into());
     assert!(
-        run.row(Guarantee::Progress).contains(&CellResult::NotChallenged { why }),
+        run.row(Guarantee::Progress).contains(&EntryResult::NotChallenged { why }),
         "{}",
         run.output
     );

@@ -10,7 +10,7 @@ mod runs;
 use std::collections::BTreeSet;
 
 use deposed::checkers::{AnomalyKind, Guarantee, Verdict};
-use deposed_analysis::validation::{CellResult, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{EntryResult, Judgement, Scope, TrialResult};
 use deposed_analysis::{GuaranteeStatus, Impact, Results, RunSummary};
 use serde_json::{Value, json};
 
@@ -306,16 +306,16 @@ fn one_run_one_story() {
                         "{context}: {page}"
                     );
                 }
-                let cells = Vec::from_iter(
-                    scorecard.guarantees.cells().filter(|cell| cell.0 == row.guarantee),
+                let entries = Vec::from_iter(
+                    scorecard.guarantees.entries().filter(|entry| entry.0 == row.guarantee),
                 );
                 let is_violated =
-                    cells.iter().any(|cell| matches!(cell.2, CellResult::Violated { .. }));
+                    entries.iter().any(|entry| matches!(entry.2, EntryResult::Violated { .. }));
                 assert_eq!(is_violated, result == "violated", "{context}");
                 assert!(
-                    cells
+                    entries
                         .iter()
-                        .all(|cell| cell.2.challenges() as usize <= challenges(&row.status)),
+                        .all(|entry| entry.2.challenges() as usize <= challenges(&row.status)),
                     "{context}"
                 );
             }

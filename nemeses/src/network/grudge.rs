@@ -165,7 +165,7 @@ impl Shape {
         ("majorities-ring", "every node sees a different majority (4 or more nodes)"),
         ("bridge", "two groups that share one node (3 or more nodes)"),
         ("one-way", "drop packets between two groups in one direction"),
-        ("primaries", "isolate each node that claims to be leader"),
+        ("primaries", "isolate each node that reports being leader"),
         ("primaries/n1+n2", "cut only the links between two sides; also n1/n2"),
     ];
 

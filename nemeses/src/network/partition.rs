@@ -1,6 +1,6 @@
 //! The `partition`, `reject` and `delay` faults, which cut links between nodes.
 //!
-//! The evidence is the store's own traffic; no probes are sent while the fault is active. A cut is
+//! The evidence is the store's own traffic; no test packets are sent while the fault is active. A cut is
 //! proven if the rules blocked packets on the store's ports or in its own IP protocols, and
 //! disproven if a connection of the store received data across it.
 

@@ -123,7 +123,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the nodes whose claims in a poll are not yet `known`, and adds those. A leader that is merely
+/// Returns the nodes whose reports in a poll are not yet `known`, and adds those. A leader that is merely
 /// silent for a while has not been elected again.
 fn winners(known: &mut Vec<Primary>, found: Vec<Primary>) -> Vec<String> {
     // The first leader to be seen may have been in office all along.
@@ -138,9 +138,9 @@ fn winners(known: &mut Vec<Primary>, found: Vec<Primary>) -> Vec<String> {
             && found.iter().any(|new| new.group == old.group)
     };
     known.retain(|old| !is_replaced(old));
-    let new = Vec::from_iter(found.into_iter().filter(|claim| !known.contains(claim)));
+    let new = Vec::from_iter(found.into_iter().filter(|report| !known.contains(report)));
     known.extend_from_slice(&new);
-    new.iter().map(|claim| claim.node.name.to_string()).collect()
+    new.iter().map(|report| report.node.name.to_string()).collect()
 }
 
 struct Storms {
@@ -349,12 +349,12 @@ mod tests {
 
     /// Counts the elections in polls such as `a1 - a1 b2`: a node, its epoch if it has one, and `-` for nobody.
     fn elections(polls: &str) -> usize {
-        let claims = |poll: &str| {
+        let reports = |poll: &str| {
             let node = Node::new(&poll[..1], [10, 0, 0, 1].into());
-            let claim = Primary { node, epoch: poll[1..].parse().ok(), group: None };
-            Vec::from_iter((poll != "-").then_some(claim))
+            let report = Primary { node, epoch: poll[1..].parse().ok(), group: None };
+            Vec::from_iter((poll != "-").then_some(report))
         };
-        let mut polls = polls.split(' ').map(claims);
+        let mut polls = polls.split(' ').map(reports);
         let mut known = polls.next().unwrap();
         polls.map(|found| winners(&mut known, found).len()).sum()
     }

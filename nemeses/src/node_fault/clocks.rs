@@ -88,9 +88,9 @@ impl TargetNode {
         Ok(())
     }
 
-    /// Checks that every process maps a clock cell, and then asks the timekeepers.
+    /// Checks that every process maps a clock page, and then asks the timekeepers.
     pub(crate) async fn observe_clocks(&self) -> Result<Observation> {
-        // A process that starts a new program has no cell for a moment, which any of the steps may meet.
+        // A process that starts a new program has no page for a moment, which any of the steps may meet.
         let mut observation = eventually(SETTLE_TIME, || async {
             let unpatched = self.pids_where(|process| process.sees_true_time).await?;
             ensure!(unpatched.is_empty(), "pid {} sees the true time", unpatched[0]);

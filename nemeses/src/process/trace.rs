@@ -118,7 +118,7 @@ pub(crate) struct Triggered {
     is_at_first_start: bool,
 }
 
-/// What a [`Triggered`] fault does at its call.
+/// The action of a [`Triggered`] fault at its call.
 #[derive(PartialEq, Eq)]
 enum Strike {
     Kill,

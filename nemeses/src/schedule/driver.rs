@@ -229,13 +229,13 @@ impl<'a> Driver<'a> {
     /// Records the positions of nodes that this fault is about to stop, or has just restarted.
     async fn sample_positions(&self, nodes: &[String]) {
         let cx = &self.run.cx;
-        if let Some(probe) =
-            cx.system.state_probe().filter(|_| self.fault.footprint().restarts_services())
+        if let Some(source) =
+            cx.system.state_source().filter(|_| self.fault.footprint().restarts_services())
         {
             // Asking a store that is down would only run into the time limit.
             let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
             let remotes: Vec<_> = up.filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
-            let sampling = sample_states(probe, remotes, StateDetail::Position, &self.events);
+            let sampling = sample_states(source, remotes, StateDetail::Position, &self.events);
             let _ = tokio::time::timeout(ANSWER_WAIT, sampling).await;
         }
     }

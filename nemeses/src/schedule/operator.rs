@@ -15,7 +15,7 @@ use super::locks::TargetLocks;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the store's operator knows of a run.
+/// The store's operator, with its knowledge of a run.
 pub(super) struct Operator {
     /// Empty if the store has no procedure.
     occasions: Vec<ProcedureOccasion>,

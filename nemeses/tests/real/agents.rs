@@ -66,7 +66,7 @@ async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
 }
 
 #[tokio::test]
-async fn a_false_claim_of_injection_is_detected() {
+async fn a_false_report_of_injection_is_detected() {
     let (net, cx) = cluster(2).await;
     let mut faults = Vec::new();
     for (spec, expected) in [
@@ -93,7 +93,7 @@ async fn a_false_claim_of_injection_is_detected() {
 }
 
 #[tokio::test]
-async fn a_false_claim_of_healing_is_detected() {
+async fn a_false_report_of_healing_is_detected() {
     let (net, cx) = cluster(4).await;
     // The faults share one lease, as in a run.
     let shared = lease(300);

@@ -24,7 +24,7 @@ pub(crate) const LEFTOVERS: &str = "(iptables -S; iptables -t mangle -S) | grep 
 
 pub(crate) struct Store {
     pub(crate) info: SystemInfo,
-    /// The index of the node that claims to lead.
+    /// The index of the node that reports leading.
     pub(crate) leader: Arc<Mutex<usize>>,
     /// Whether each node also runs an auxiliary service.
     pub(crate) sidecar: bool,

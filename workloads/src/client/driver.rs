@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, Endpoint, EndpointConfig, Invocation, Probe, ProbeError, SettingError,
+    Client, ClientError, Endpoint, EndpointConfig, Invocation, SettingError, StatusError,
+    StatusQuery,
 };
 use deposed_history::{Server, Value};
 use serde_json::json;
@@ -21,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::operation::ClientOperation;
 
 /// The time allowed for a status query.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after a connection failure, so that a node that is down does not flood the history.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
@@ -56,7 +57,7 @@ impl Destination {
 
 /// A factory of connections for the clients of one node.
 #[async_trait]
-pub trait Driver: Probe {
+pub trait Driver: StatusQuery {
     /// Opens a connection, without changing the data under test. The caller limits the time.
     ///
     /// # Errors
@@ -167,11 +168,11 @@ impl Attempt {
 /// Awaits a status query for at most two seconds.
 ///
 /// # Errors
-/// [`ProbeError::Failed`] if it fails or times out.
-pub async fn probe<T>(
+/// [`StatusError::Failed`] if it fails or times out.
+pub async fn query_status<T>(
     query: impl Future<Output = Result<T, DriverError>>,
-) -> Result<T, ProbeError> {
-    Attempt::new(PROBE_TIMEOUT).query(query).await.map_err(ProbeError::failed)
+) -> Result<T, StatusError> {
+    Attempt::new(STATUS_TIMEOUT).query(query).await.map_err(StatusError::failed)
 }
 
 /// Parses the setting `nodes`, `NAME=ADDRESS:PORT,...`, and puts this endpoint's node first.
@@ -237,7 +238,7 @@ impl Endpoint for DriverEndpoint {
         }))
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         Some(&*self.driver)
     }
 }

@@ -16,7 +16,7 @@ pub struct Marker {
     pub write: Invocation,
     /// The read. For a queue it removes what it finds.
     pub read: Invocation,
-    /// What the result of the read contains.
+    /// The value that the result of the read contains.
     trace: Value,
 }
 

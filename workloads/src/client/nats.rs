@@ -24,14 +24,16 @@ use async_trait::async_trait;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use deposed_core::{
-    ClientError, ClientKind, DAMAGED, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe,
-    ProbeError, SettingError,
+    ClientError, ClientKind, DAMAGED, Endpoint, EndpointConfig, Invocation, PrimaryReport,
+    SettingError, StatusError, StatusQuery,
 };
 use deposed_history::Value;
 use futures_util::StreamExt;
 use serde_json::{Value as Json, json};
 
-use super::driver::{Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, probe};
+use super::driver::{
+    Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, query_status,
+};
 use super::operation::{ClientOperation, STREAM_PARTITIONS, StreamStep};
 
 const MARKER_PREFIX: &str = "marker ";
@@ -109,23 +111,25 @@ impl Driver for Nats {
 }
 
 #[async_trait]
-impl Probe for Nats {
+impl StatusQuery for Nats {
     /// A server is ready when the metadata group and the stream, if it exists yet, have leaders.
     /// Reads need both, because they create a consumer.
-    async fn ready(&self) -> Result<(), ProbeError> {
-        probe(async { self.connect().await?.command("$JS.API.STREAM.NAMES".into(), "").await })
-            .await?;
-        let (_, info) = probe(self.stream_info()).await?;
+    async fn ready(&self) -> Result<(), StatusError> {
+        query_status(async {
+            self.connect().await?.command("$JS.API.STREAM.NAMES".into(), "").await
+        })
+        .await?;
+        let (_, info) = query_status(self.stream_info()).await?;
         if info["error"]["err_code"] == STREAM_NOT_FOUND || info["cluster"]["leader"].is_string() {
             return Ok(());
         }
         let reason = info["error"]["description"].as_str().unwrap_or("the stream has no leader");
-        Err(ProbeError::NotReady(reason.into()))
+        Err(StatusError::NotReady(reason.into()))
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
-        let (name, info) = probe(self.stream_info()).await?;
-        Ok(PrimaryClaim::own(info["cluster"]["leader"] == name, None))
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
+        let (name, info) = query_status(self.stream_info()).await?;
+        Ok(PrimaryReport::own(info["cluster"]["leader"] == name, None))
     }
 }
 

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe, ProbeError,
-    SettingError,
+    ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryReport, SettingError,
+    StatusError, StatusQuery,
 };
 use deposed_history::Value;
 use deposed_history::fencing::STALE_TOKEN;
@@ -25,7 +25,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zookeeper_client::{Acls, Client, CreateMode, Error, SessionInfo, SessionState};
 
-use super::driver::{Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, probe};
+use super::driver::{
+    Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, query_status,
+};
 use super::operation::ClientOperation;
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -108,18 +110,20 @@ impl Driver for ZooKeeper {
 }
 
 #[async_trait]
-impl Probe for ZooKeeper {
-    async fn ready(&self) -> Result<(), ProbeError> {
+impl StatusQuery for ZooKeeper {
+    async fn ready(&self) -> Result<(), StatusError> {
         self.primaries().await.map(drop)
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         let report =
-            probe(self.server_report().map_err(|e| DriverError::Unknown(e.to_string()))).await?;
+            query_status(self.server_report().map_err(|e| DriverError::Unknown(e.to_string())))
+                .await?;
         let field = |prefix: &str| report.lines().find_map(|line| line.strip_prefix(prefix));
-        let mode = field("Mode: ").ok_or_else(|| ProbeError::NotReady(report.trim().to_owned()))?;
+        let mode =
+            field("Mode: ").ok_or_else(|| StatusError::NotReady(report.trim().to_owned()))?;
         let zxid = field("Zxid: 0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        Ok(PrimaryClaim::own(matches!(mode, "leader" | "standalone"), zxid.map(|zxid| zxid >> 32)))
+        Ok(PrimaryReport::own(matches!(mode, "leader" | "standalone"), zxid.map(|zxid| zxid >> 32)))
     }
 }
 

@@ -7,11 +7,11 @@ use async_trait::async_trait;
 use deposed_agent::files::{ChangeFile, FileChange, InspectPath, PathKind};
 use deposed_agent::host::UserExists;
 use deposed_checkers::Guarantees;
-use deposed_core::plan::{Claim, Protection, Timer};
+use deposed_core::plan::{Protection, Timer, VendorStatement};
 use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
     Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
-    PrimaryClaim, ProbeError, ReadRecords, Records, RecordsError, Remote, Service, StoreBuild,
+    PrimaryReport, ReadRecords, Records, RecordsError, Remote, Service, StatusError, StoreBuild,
     System, SystemError, SystemInfo, Thread, Upgradable, UpgradePlan, Upload, excerpt,
     preflight_services, run_step,
 };
@@ -47,7 +47,7 @@ pub struct DescribedSystem {
     pub(super) summary: SystemSummary,
     pub(super) options: BTreeMap<String, String>,
     pub(super) guarantees: Guarantees,
-    pub(super) claims: Vec<Claim>,
+    pub(super) statements: Vec<VendorStatement>,
     pub(super) protections: Vec<Protection>,
     pub(super) timers: Vec<Timer>,
     /// Whether a start command runs the program of `[builds]` by name, or refers to `store`.
@@ -69,8 +69,8 @@ pub struct DescribedSystem {
 
 impl DescribedSystem {
     /// The vendor's statements that apply to the chosen options.
-    pub fn claims(&self) -> &[Claim] {
-        &self.claims
+    pub fn statements(&self) -> &[VendorStatement] {
+        &self.statements
     }
 
     /// The store's protections against anomalies, in the order of the description.
@@ -178,9 +178,9 @@ fn primaries_in(line: &str, cluster: &Cluster) -> Vec<Primary> {
     named.map(|node| Primary { node: node.clone(), epoch, group: group.map(Into::into) }).collect()
 }
 
-/// Looks up the node of a claim that the probe of `asked` has made.
-fn primary_of(claim: PrimaryClaim, asked: &Node, cluster: &Cluster) -> Result<Primary, NoAnswer> {
-    let PrimaryClaim { node, epoch, group } = claim;
+/// Looks up the node of a report that the status query of `asked` has made.
+fn primary_of(report: PrimaryReport, asked: &Node, cluster: &Cluster) -> Result<Primary, NoAnswer> {
+    let PrimaryReport { node, epoch, group } = report;
     let word = node.as_deref().unwrap_or(&asked.name);
     match cluster.nodes().find(|node| *node.name == *word || node.addr.to_string() == word) {
         Some(node) => Ok(Primary { node: node.clone(), epoch, group }),
@@ -330,11 +330,11 @@ impl System for DescribedSystem {
         self.run_init(cluster, Some(stage)).await
     }
 
-    async fn probe(&self, node: &Node) -> Result<(), ProbeError> {
-        let config = self.config(node).map_err(ProbeError::failed)?;
+    async fn check_ready(&self, node: &Node) -> Result<(), StatusError> {
+        let config = self.config(node).map_err(StatusError::failed)?;
         config
-            .probe()
-            .ok_or_else(|| ProbeError::failed("the client has no status probe"))?
+            .status_query()
+            .ok_or_else(|| StatusError::failed("the client has no status query"))?
             .ready()
             .await
     }
@@ -345,7 +345,7 @@ impl System for DescribedSystem {
         service: &Service,
     ) -> Result<(), SystemError> {
         let _starting = self.config(remote.node())?.starting.begin();
-        service.wait_ready(remote, || self.probe(remote.node())).await
+        service.wait_ready(remote, || self.check_ready(remote.node())).await
     }
 
     async fn version(&self, remote: &dyn Remote) -> Result<Option<String>, SystemError> {
@@ -360,7 +360,7 @@ impl System for DescribedSystem {
         self.nodes.iter().any(|config| config.primaries.is_some()).then_some(self)
     }
 
-    fn state_probe(&self) -> Option<&dyn deposed_core::StateProbe> {
+    fn state_source(&self) -> Option<&dyn deposed_core::StateSource> {
         self.nodes.iter().any(|config| config.state.is_some()).then_some(self)
     }
 
@@ -384,13 +384,15 @@ impl System for DescribedSystem {
         &self,
         cluster: &Cluster,
     ) -> Result<Box<dyn ClientFactory>, SystemError> {
-        let serving =
-            self.nodes.iter().filter(|config| config.serves_clients || config.probe().is_some());
+        let serving = self
+            .nodes
+            .iter()
+            .filter(|config| config.serves_clients || config.status_query().is_some());
         let specs = serving.map(|config| config.client.clone()).collect();
         let clients = OnNodes::install(specs, cluster).await?;
         for config in &self.nodes {
-            if let Some(probe) = clients.probe(&config.client.node) {
-                config.node_probe.get_or_init(|| probe);
+            if let Some(status_query) = clients.status_query(&config.client.node) {
+                config.node_status_query.get_or_init(|| status_query);
             }
         }
         Ok(Box::new(clients))
@@ -402,7 +404,7 @@ impl Primaries for DescribedSystem {
     async fn ask(&self, cluster: &Cluster, remote: &dyn Remote) -> PrimariesAnswer {
         let config = self.config(remote.node()).map_err(|e| NoAnswer::Broken(e.to_string()))?;
         let query = async {
-            match (&config.primaries, config.probe()) {
+            match (&config.primaries, config.status_query()) {
                 (Some(PrimaryQuery::Command(script)), _) => {
                     if !config.starting.is_over().await {
                         return Err(NoAnswer::Silent);
@@ -421,12 +423,16 @@ impl Primaries for DescribedSystem {
                         _ => Ok(Vec::new()),
                     }
                 }
-                (Some(PrimaryQuery::Client), Some(probe)) => match probe.primaries().await {
-                    Ok(claims) => {
-                        claims.into_iter().map(|c| primary_of(c, remote.node(), cluster)).collect()
-                    }
-                    Err(ProbeError::Failed(_) | ProbeError::NotReady(_)) => Err(NoAnswer::Silent),
-                    Err(ProbeError::Broken(reason)) => Err(NoAnswer::Broken(reason)),
+                (Some(PrimaryQuery::Client), Some(status_query)) => match status_query
+                    .primaries()
+                    .await
+                {
+                    Ok(reports) => reports
+                        .into_iter()
+                        .map(|report| primary_of(report, remote.node(), cluster))
+                        .collect(),
+                    Err(StatusError::Failed(_) | StatusError::NotReady(_)) => Err(NoAnswer::Silent),
+                    Err(StatusError::Broken(reason)) => Err(NoAnswer::Broken(reason)),
                 },
                 _ => Ok(Vec::new()),
             }

@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use deposed_agent::files::{ChangeFile, FileChange};
-use deposed_core::{Endpoint, NodeState, Probe, Remote, Service, SystemError};
+use deposed_core::{Endpoint, NodeState, Remote, Service, StatusQuery, SystemError};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::client::ClientSpec;
 
-/// The time for which a probe waits for a readiness check, which passes at once on a running node.
+/// The time for which a status query waits for a readiness check, which passes at once on a running node.
 const READINESS_PATIENCE: Duration = Duration::from_millis(300);
 
 /// The rendered description of one node.
@@ -34,8 +34,8 @@ pub(super) struct NodeConfig {
     pub(super) is_replica: bool,
     pub(super) client: ClientSpec,
     pub(super) endpoint: Arc<dyn Endpoint>,
-    /// The replacement for the endpoint's probe once clients run on the node.
-    pub(super) node_probe: OnceLock<Box<dyn Probe>>,
+    /// The replacement for the endpoint's status query once clients run on the node.
+    pub(super) node_status_query: OnceLock<Box<dyn StatusQuery>>,
     pub(super) starting: Starting,
     pub(super) new_build: NewBuild,
 }
@@ -56,8 +56,10 @@ impl NodeConfig {
         self.services.iter().chain(self.init.iter().map(|step| &step.job)).cloned().collect()
     }
 
-    pub(super) fn probe(&self) -> Option<&dyn Probe> {
-        self.endpoint.probe().map(|local| self.node_probe.get().map_or(local, |probe| &**probe))
+    pub(super) fn status_query(&self) -> Option<&dyn StatusQuery> {
+        self.endpoint
+            .status_query()
+            .map(|local| self.node_status_query.get().map_or(local, |status_query| &**status_query))
     }
 }
 

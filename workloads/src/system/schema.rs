@@ -138,8 +138,8 @@ pub(super) struct SystemFile {
     #[serde(default)]
     pub(super) faults: IndexMap<String, Spanned<FaultSection>>,
     /// The vendor's statement on an anomaly, a guarantee or a checker, followed by `(URL)`.
-    #[serde(default)]
-    pub(super) claims: IndexMap<String, Template>,
+    #[serde(default, alias = "claims")]
+    pub(super) vendor_statements: IndexMap<String, Template>,
     /// The mechanisms that prevent anomalies, by name, each with the options that switch it on and off.
     #[serde(default)]
     pub(super) protections: IndexMap<String, Spanned<ProtectionSection>>,

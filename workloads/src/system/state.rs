@@ -1,9 +1,9 @@
-//! The `[state]` probe of a `system.toml`: commands that print a node's position and digest.
+//! The `[state]` query of a `system.toml`: commands that print a node's position and digest.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Command, Remote, StateDetail, StateProbe, excerpt};
+use deposed_core::{Command, Remote, StateDetail, StateSource, excerpt};
 use tokio::time::timeout;
 
 use super::described::DescribedSystem;
@@ -13,7 +13,7 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(2);
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[async_trait]
-impl StateProbe for DescribedSystem {
+impl StateSource for DescribedSystem {
     fn is_linearizable(&self) -> bool {
         self.nodes.iter().flat_map(|config| &config.state).any(|state| state.linearizable)
     }

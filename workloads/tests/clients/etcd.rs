@@ -54,11 +54,11 @@ impl Etcd {
         let etcd = Self { process: command.spawn().unwrap(), port, dir };
         let endpoint = etcd.spec(&[]).endpoint().unwrap();
         for attempt in 0.. {
-            let Err(error) = endpoint.probe().unwrap().ready().await else { break };
+            let Err(error) = endpoint.status_query().unwrap().ready().await else { break };
             assert!(attempt < 600, "{error}");
             sleep(Duration::from_millis(100)).await;
         }
-        assert_eq!(endpoint.probe().unwrap().primaries().await.unwrap().len(), 1);
+        assert_eq!(endpoint.status_query().unwrap().primaries().await.unwrap().len(), 1);
         etcd
     }
 

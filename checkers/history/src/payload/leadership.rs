@@ -1,7 +1,7 @@
 //! Leadership: the primaries that the harness polled, and the servers that replies name.
 //!
 //! A poll is an `info` event of [`Process::Nemesis`] with the function `leaders`, recorded at the
-//! first poll and then on every change. Polls lag reality, and a node can claim to lead without
+//! first poll and then on every change. Polls lag reality, and a node can report leading without
 //! being able to commit, so no violation is derived from their times.
 //!
 //! ```json
@@ -19,7 +19,7 @@ use crate::{Effect, History, Injection, Op, OpRef, Value, ValueRef, injections};
 
 const LEADERS: &str = "leaders";
 
-/// A node that claims to be a primary.
+/// A node that reports being a primary.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leader {
     /// The node's name.
@@ -105,7 +105,7 @@ pub struct Failover {
 /// Derives the failovers of all groups from a history's polls, in order of time.
 ///
 /// A primary that disappears and returns, or is re-elected, has not failed over. Nor does a deposed
-/// primary count that still claims to lead, or claims again when its fault ends. Its claim is a new
+/// primary count that still reports leading, or does so again when its fault ends. Its report is a new
 /// takeover only with a later epoch, or once it has been seen to step down.
 pub fn failovers(history: &History) -> Vec<Failover> {
     let polls = leadership(history);
@@ -120,27 +120,27 @@ pub fn failovers(history: &History) -> Vec<Failover> {
 fn failovers_of(group: Option<&str>, polls: &[Leadership], faults: &[Injection]) -> Vec<Failover> {
     let mut failovers = Vec::new();
     let mut current: Option<&Leader> = None;
-    // The nodes that have claimed and not stepped down, and whether they claimed in the last poll.
-    let mut claimants: BTreeMap<&str, bool> = BTreeMap::new();
+    // The nodes that have reported leading and not stepped down, and whether they did in the last poll.
+    let mut reporters: BTreeMap<&str, bool> = BTreeMap::new();
     for (index, poll) in polls.iter().enumerate() {
         let leaders = poll.of_group(group);
-        let claim = |node: &str| leaders.iter().copied().find(|leader| leader.node == node);
+        let report = |node: &str| leaders.iter().copied().find(|leader| leader.node == node);
         if let Some(previous) = current {
-            let incumbent = claim(&previous.node);
+            let incumbent = report(&previous.node);
             let from = incumbent.unwrap_or(previous);
             let succeeds = |leader: &&Leader| {
-                let earlier_claim = claimants.get(&*leader.node);
+                let earlier_report = reporters.get(&*leader.node);
                 match (from.epoch, leader.epoch) {
                     _ if leader.node == from.node => false,
                     (Some(old), Some(new)) if new > old => true,
                     // The store has forgotten its epochs.
                     (Some(old), Some(new)) if new < old => {
-                        incumbent.is_none() && earlier_claim.is_none()
+                        incumbent.is_none() && earlier_report.is_none()
                     }
-                    _ => match earlier_claim {
+                    _ => match earlier_report {
                         None => true,
                         Some(false) => incumbent.is_none(),
-                        // One missed answer does not hand the group back to a standing claim.
+                        // One missed answer does not hand the group back to a standing report.
                         Some(true) => incumbent.is_none() && !poll.silent.contains(&from.node),
                     },
                 }
@@ -157,17 +157,17 @@ fn failovers_of(group: Option<&str>, polls: &[Leadership], faults: &[Injection])
             current = leaders.iter().copied().max_by_key(|leader| leader.epoch);
         }
         let until = polls.get(index + 1).map_or(poll.time, Leadership::earliest).max(poll.time);
-        claimants.retain(|&node, claims| {
-            *claims = false;
+        reporters.retain(|&node, is_current| {
+            *is_current = false;
             poll.silent.iter().any(|silent| silent == node)
                 || is_faulty_throughout(node, poll.time, until, faults)
         });
-        claimants.extend(leaders.iter().map(|leader| (&*leader.node, true)));
+        reporters.extend(leaders.iter().map(|leader| (&*leader.node, true)));
     }
     failovers
 }
 
-/// Returns whether faults affected a node from `from` to `to`. A probe fails in the same way on a
+/// Returns whether faults affected a node from `from` to `to`. A status query fails in the same way on a
 /// stopped primary as on a replica, so only a node without a fault can be seen to step down.
 fn is_faulty_throughout(node: &str, from: u64, to: u64, faults: &[Injection]) -> bool {
     let mut covered = from;
@@ -275,8 +275,8 @@ mod tests {
                 if ops.last().is_some_and(|op: &Op| &*op.f != LEADERS) { 25 } else { 5 };
             let mut poll = Leadership { within_ns, ..Leadership::default() };
             for word in step.split_whitespace() {
-                let (claim, group) = word.split_once('/').unzip();
-                match claim.unwrap_or(word).split_at(1) {
+                let (report, group) = word.split_once('/').unzip();
+                match report.unwrap_or(word).split_at(1) {
                     ("?", node) => poll.silent.push(node.into()),
                     (node, epoch) => poll.leaders.push(Leader {
                         node: node.into(),

@@ -219,14 +219,14 @@ fn a_lease_is_not_granted_again_while_it_certainly_lasts() {
     assert_eq!(analysis.figures.measures["lease-overlap"].max_ns, overlap);
     assert_eq!(analysis.figures.measures["lease_handover_margin"].min_ns, -(MS as i64));
     // The overlap is within the clock bounds.
-    let lease_claim = |clock_error_ms, drift| Guarantees {
+    let lease_bounds = |clock_error_ms, drift| Guarantees {
         clock_error_ms,
         clock_drift: drift,
         ..Guarantees::default()
     };
-    assert_eq!(script().check(lease_claim(1, 0.0)).verdict, Verdict::Valid);
-    assert_eq!(script().check(lease_claim(0, 0.1)).verdict, Verdict::Valid);
-    assert_eq!(script().check(lease_claim(0, 0.05)).verdict, Verdict::Invalid);
+    assert_eq!(script().check(lease_bounds(1, 0.0)).verdict, Verdict::Valid);
+    assert_eq!(script().check(lease_bounds(0, 0.1)).verdict, Verdict::Valid);
+    assert_eq!(script().check(lease_bounds(0, 0.05)).verdict, Verdict::Invalid);
     // The guarantee is waived.
     let analysis = script().check(Guarantees { lease: Some(false), ..Guarantees::default() });
     assert_eq!((analysis.verdict, permitted(&analysis)), (Verdict::Valid, vec!["lease-overlap"]));

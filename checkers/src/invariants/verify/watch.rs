@@ -1,6 +1,6 @@
 //! The verifier for change notifications.
 //!
-//! A watch claims to hold every event of its key in a range of revisions. Writes have unique values, so an event
+//! A watch must hold every event of its key in a range of revisions. Writes have unique values, so an event
 //! names its write. A delete has no value, and is recognized only by its place among the writes.
 
 use std::ops::Range;
@@ -33,7 +33,7 @@ struct Event {
     value: Option<i64>,
 }
 
-/// A successful watch, which claims to hold every event with a revision in `(after, end]`.
+/// A successful watch, which must hold every event with a revision in `(after, end]`.
 struct Watch<'h> {
     op: Operation<'h>,
     after: i64,

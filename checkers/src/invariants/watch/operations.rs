@@ -27,7 +27,7 @@ impl Write {
     }
 }
 
-/// The result of one watch, which claims to hold every event in `(after, end]`.
+/// The result of one watch, which must hold every event in `(after, end]`.
 pub(super) struct Batch {
     pub(super) invocation: Position,
     pub(super) completion: Position,

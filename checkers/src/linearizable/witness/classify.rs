@@ -1,6 +1,6 @@
 //! Assigns a standard anomaly to a violation found by search, where one certainly applies.
 //!
-//! A name is a claim about the whole history, not only about the witness. A read of 1 that cannot
+//! A name is an assertion about the whole history, not only about the witness. A read of 1 that cannot
 //! be linearized is called stale only if some write of another value began after *every* earlier
 //! write of 1 had returned, and itself returned before the read began.
 

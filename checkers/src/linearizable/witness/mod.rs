@@ -34,7 +34,7 @@ impl fmt::Display for Label {
     }
 }
 
-/// A weakened form of an object's history that is claimed to have no linearization.
+/// A weakened form of an object's history that is said to have no linearization.
 #[derive(Debug, Clone)]
 pub(crate) struct Witness<Op> {
     pub(crate) start: Start,

@@ -5,8 +5,8 @@ mod oracle;
 
 use deposed_history::{History, read_str};
 
-use super::claim::{Beyond, Claim, Committed, Record, Sighting};
 use super::verify::verify;
+use super::violation::{Beyond, Committed, Record, Sighting, Violation};
 use super::{Stream, late_commits};
 use crate::{Analysis, Budget, Checker, Consistency, Verdict};
 
@@ -304,7 +304,7 @@ fn the_histories_of_jepsen_and_maelstrom_are_read() {
 }
 
 #[test]
-fn the_verifier_refuses_claims_about_a_correct_history() {
+fn the_verifier_refuses_violations_in_a_correct_history() {
     let history = history(&format!("{THREE_SENDS}; {FULL_READ}"));
     let call = |index: usize| history.calls()[index].invocation();
     let partition = history.op(call(3)).value().as_pair().unwrap().0;
@@ -313,38 +313,38 @@ fn the_verifier_refuses_claims_about_a_correct_history() {
         Sighting { call: call(3), record, offset }
     });
     let lost =
-        |beyond| Claim::Lost { writer: call(1), reader: None, record: second.record, beyond };
+        |beyond| Violation::Lost { writer: call(1), reader: None, record: second.record, beyond };
     let committed = |index| Committed { writer: call(index), reader: None };
-    for claim in [
-        Claim::Unwritten(first),
-        Claim::Aborted { writer: call(0), delivery: first },
-        Claim::Uncommitted { writer: call(0), delivery: first },
-        Claim::Duplicated([first, Sighting { offset: 1, ..first }]),
-        Claim::Conflicting([first, Sighting { offset: 0, ..second }]),
-        Claim::Reordered { first: second, second: first, evidence: call(1), is_one_txn: false },
+    for violation in [
+        Violation::Unwritten(first),
+        Violation::Aborted { writer: call(0), delivery: first },
+        Violation::Uncommitted { writer: call(0), delivery: first },
+        Violation::Duplicated([first, Sighting { offset: 1, ..first }]),
+        Violation::Conflicting([first, Sighting { offset: 0, ..second }]),
+        Violation::Reordered { first: second, second: first, evidence: call(1), is_one_txn: false },
         lost(Beyond::ByOffset(third)),
         lost(Beyond::ByTime { later: third, evidence: call(1) }),
         lost(Beyond::ByStep(third)),
         lost(Beyond::InItsPlace(second)),
-        Claim::PassedOver {
+        Violation::PassedOver {
             acknowledged: Sighting { call: call(1), ..second },
             before: first,
             after: third,
             evidence: None,
         },
-        Claim::LostOffset { commit: call(0), after: first },
-        Claim::Skipped { before: Some(first), after: third, missed: second },
-        Claim::Skipped { before: None, after: second, missed: first },
-        Claim::WentBack { before: second, after: first },
-        Claim::ReplacedProducer { begin: committed(0), successor: call(1), end: call(2) },
-        Claim::ConsumedTwice {
+        Violation::LostOffset { commit: call(0), after: first },
+        Violation::Skipped { before: Some(first), after: third, missed: second },
+        Violation::Skipped { before: None, after: second, missed: first },
+        Violation::WentBack { before: second, after: first },
+        Violation::ReplacedProducer { begin: committed(0), successor: call(1), end: call(2) },
+        Violation::ConsumedTwice {
             txns: [committed(0), committed(1)],
             partition,
             offset: 0,
             is_replaced: false,
         },
-        Claim::Cycle(Vec::new()),
+        Violation::Cycle(Vec::new()),
     ] {
-        assert!(!verify(&history, &claim), "{claim:?}");
+        assert!(!verify(&history, &violation), "{violation:?}");
     }
 }

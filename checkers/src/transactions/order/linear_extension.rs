@@ -5,7 +5,7 @@
 //! write `x`, let R read A's version, and let all three be concurrent. After A, the search must
 //! schedule R before B. It may also start with B.
 //!
-//! What can follow depends only on the *set* of scheduled events, not on their order, so each set
+//! The possible continuations depend only on the *set* of scheduled events, not on their order, so each set
 //! is explored once. Such a set is everything that completed by some moment, plus some of the
 //! transactions then in progress. With bounded concurrency there are few.
 

@@ -296,11 +296,11 @@ fn list_proofs_are_rejected_for_registers() {
     let [key, first, second] = [0, 1, 2].map(ValueRef::Int);
     let proof =
         Proof::OwnOrder { txn: Position::FIRST, reader: Position::FIRST, key, first, second };
-    let claim = Certificate { name: "cyclic-versions", proof, commit_evidence: Vec::new() };
+    let forgery = Certificate { name: "cyclic-versions", proof, commit_evidence: Vec::new() };
     for (append, verdict) in [(true, Verdict::Invalid), (false, Verdict::Unknown)] {
         let small = SmallHistory { append, txns: txns.clone() };
-        let claims = std::slice::from_ref(&claim);
-        let analysis = analyze(&small, &small.history(), "read-uncommitted", claims);
+        let forgeries = std::slice::from_ref(&forgery);
+        let analysis = analyze(&small, &small.history(), "read-uncommitted", forgeries);
         assert_eq!(analysis.verdict, verdict, "{analysis:#?}");
     }
 }

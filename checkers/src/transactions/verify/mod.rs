@@ -48,7 +48,7 @@ pub(crate) fn verify<'h>(
     let versions_read = certificates.iter().filter_map(|certificate| raw.version_read(certificate));
     let pairs: FxHashSet<Pair<'h>> =
         certificates.iter().flat_map(pairs).chain(versions_read).collect();
-    let unseen: FxHashSet<Pair<'h>> = certificates.iter().flat_map(Raw::claimed_unseen).collect();
+    let unseen: FxHashSet<Pair<'h>> = certificates.iter().flat_map(Raw::asserted_unseen).collect();
     raw.collect(&pairs, &unseen);
     let verify = |certificate| raw.verify(certificate, budget).and(raw.has_no_retry(certificate));
     certificates.iter().map(verify).collect()
@@ -96,8 +96,8 @@ fn pairs_in_reason<'h>(because: &EdgeReason<'h>) -> Vec<Pair<'h>> {
 }
 
 impl<'h> Raw<'h> {
-    /// The pairs that a certificate claims were never read.
-    fn claimed_unseen(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
+    /// The pairs that a certificate asserts were never read.
+    fn asserted_unseen(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
         certificate
             .proof
             .steps()
@@ -236,7 +236,7 @@ impl<'h> Raw<'h> {
                 self.verify_wrote(txn, key, after)?;
                 self.verify_committed(certificate, txn)?;
                 ensure(self.in_order(reader, key, value, after)?, || {
-                    "the values are not in the claimed order".into()
+                    "the values are not in the stated order".into()
                 })
             }
             Proof::LostUpdate { one, other, key } => {
@@ -286,7 +286,7 @@ impl<'h> Raw<'h> {
                 self.verify_wrote(txn, key, first)?;
                 self.verify_wrote(txn, key, second)?;
                 ensure(self.wrote_before(txn, key, first, second)?, || {
-                    "the values are not in the claimed order".into()
+                    "the values are not in the stated order".into()
                 })?;
                 let without = self.shows_without(reader, key, second, first)?;
                 ensure(without, || "no read contradicts the order of the two writes".into())

@@ -48,7 +48,7 @@ pub(crate) type RawMop<'h> = (&'h str, ValueRef<'h>, ValueRef<'h>);
 /// The reason a certificate was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Rejection {
-    /// The certificate makes a false claim.
+    /// The certificate makes a false assertion.
     #[error("{0}")]
     Wrong(String),
     /// Verification exceeded a limit.
@@ -82,7 +82,7 @@ pub(super) struct Raw<'h> {
     pub(super) observed: FxHashSet<Pair<'h>>,
 }
 
-/// Rejects a certificate for the reason `otherwise` unless a claim `holds`.
+/// Rejects a certificate for the reason `otherwise` unless an assertion `holds`.
 pub(super) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Rejection> {
     if holds { Ok(()) } else { Err(otherwise().into()) }
 }

@@ -208,7 +208,7 @@ impl<'a> Explainer<'a> {
     }
 
     /// A step as "T1 < T2, because ...".
-    fn claim(&self, step: &Step<'_>) -> String {
+    fn assertion(&self, step: &Step<'_>) -> String {
         let from = self.name(step.from);
         let to = self.name(step.to);
         format!("{from} < {to}, because {}", self.because(step))
@@ -224,11 +224,12 @@ impl<'a> Explainer<'a> {
             Proof::Cycle(ref steps) => (None, self.explain_cycle(steps, sentences)),
             Proof::SessionCycle { ref cycle, ref causes } => {
                 let causes = causes.iter().flatten().take(SHOWN_MAX);
-                sentences.extend(causes.map(|step| format!("Then {}.", self.claim(step))));
+                sentences.extend(causes.map(|step| format!("Then {}.", self.assertion(step))));
                 (None, self.explain_cycle(cycle, sentences))
             }
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
-                sentences.extend(known.iter().map(|step| format!("Then {}.", self.claim(step))));
+                sentences
+                    .extend(known.iter().map(|step| format!("Then {}.", self.assertion(step))));
                 let what = match isolation {
                     Isolation::Serial | Isolation::Cursor => "serial order",
                     Isolation::Snapshot => "order of snapshots and commits",
@@ -402,11 +403,11 @@ impl<'a> Explainer<'a> {
     fn explain_cycle(&self, steps: &[Step<'_>], sentences: &mut Vec<String>) -> String {
         let Some((last, others)) = steps.split_last() else { return String::new() };
         let shown = others.iter().take(SHOWN_MAX);
-        sentences.extend(shown.map(|step| format!("Then {}.", self.claim(step))));
+        sentences.extend(shown.map(|step| format!("Then {}.", self.assertion(step))));
         if others.len() > SHOWN_MAX {
             sentences.push(format!("And so on, {} times.", others.len() - SHOWN_MAX));
         }
-        sentences.push(format!("However {}: a contradiction!", self.claim(last)));
+        sentences.push(format!("However {}: a contradiction!", self.assertion(last)));
         let mut arrows: Vec<String> =
             steps.iter().take(SUMMARY_STEPS_MAX).map(|step| self.arrow(step)).collect();
         if steps.len() > SUMMARY_STEPS_MAX {

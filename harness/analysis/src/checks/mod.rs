@@ -3,7 +3,7 @@
 mod convergence;
 mod crashes;
 mod damage;
-mod epoch_claims;
+mod epoch_leaders;
 mod one_leader;
 mod positions;
 mod progress;
@@ -70,7 +70,7 @@ pub fn checkers<'a>(
     }
     let trusts_polls = !plan.system.failed_instruments.contains(&Instrument::Primaries);
     if guarantees.one_leader_per_epoch && trusts_polls {
-        checkers.push(Box::new(epoch_claims::EpochClaims));
+        checkers.push(Box::new(epoch_leaders::EpochLeaders));
     }
     checkers.into_iter().map(|checker| waivers.apply(checker)).collect()
 }

@@ -3,7 +3,7 @@
 //! A restarted node may report an older position while it replays its log or catches up, so one
 //! low sample proves nothing. A position has gone back only if
 //!
-//! - the probe is linearizable, and a later query got a lower answer; or
+//! - the query is linearizable, and a later query got a lower answer; or
 //! - the store acknowledged a later write, and then every replica was below the position, with no
 //!   fault in between. The replica that committed the write must have had everything before it; or
 //! - after recovery, every node stays below a position that one had, for the convergence time.
@@ -27,7 +27,7 @@ use deposed_history::{
 
 use crate::{Ending, RunRecord, is_write};
 
-/// The checker for the samples of a system's `[state]` probe.
+/// The checker for the samples of a system's `[state]` query.
 pub(super) struct Positions<'a> {
     /// The time for which a replica at rest may stay behind.
     pub(super) limit: Duration,
@@ -131,7 +131,7 @@ impl<'a> Samples<'a> {
             if let Some(high) = highest_before(&records, low.asked)
                 && low.state.position < high.state.position
             {
-                let why = "T2 was requested after T1 was received, and the probe is linearizable.";
+                let why = "T2 was requested after T1 was received, and the query is linearizable.";
                 return Some(self.went_back(high, low, why));
             }
         }
@@ -229,7 +229,7 @@ impl<'a> Samples<'a> {
         last_answers(self.all).iter().all(|last| last.state.position < high.state.position)
     }
 
-    /// Reports a probe that never worked, or a running replica that did not answer it at the end.
+    /// Reports a query that never worked, or a running replica that did not answer it at the end.
     fn missing(&self, record: &RunRecord) -> Option<Undecided> {
         let end = self.history.calls().last().map_or(Position::FIRST, |call| call.invocation());
         let reason = self.why_missing(record, end)?;
@@ -240,7 +240,7 @@ impl<'a> Samples<'a> {
     /// `end` is the invocation of the last operation.
     fn why_missing(&self, record: &RunRecord, end: Position) -> Option<String> {
         if self.nodes.is_empty() {
-            let reason = "no node ever answered the [state] probe; its commands must succeed, and print \
+            let reason = "no node ever answered the [state] query; its commands must succeed, and print \
                           POSITION and POSITION DIGEST";
             return Some(reason.into());
         }
@@ -256,9 +256,9 @@ impl<'a> Samples<'a> {
             self.nodes.iter().filter(|node| !record.not_recovered.contains_key(**node));
         let silent = running.find(|node| !self.of_node(node).iter().any(is_closing))?;
         if has_digests {
-            return Some(format!("{silent} gave the [state] probe no digest after recovery"));
+            return Some(format!("{silent} gave the [state] query no digest after recovery"));
         }
-        Some(format!("{silent} did not answer the [state] probe after recovery"))
+        Some(format!("{silent} did not answer the [state] query after recovery"))
     }
 
     /// Returns the position of the first of the [`STABLE_READS`] queries with which a run ends.

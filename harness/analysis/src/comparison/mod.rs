@@ -143,13 +143,13 @@ impl Comparison {
         self.rows.iter().filter(move |row| row.experiment == experiment)
     }
 
-    /// Returns the samples that are claimed to differ from their references, the most important first.
+    /// Returns the samples that differ significantly from their references, the most important first.
     pub fn differences(&self) -> Vec<(&Row, &Sample)> {
         let mut differences = Vec::new();
         for row in &self.rows {
-            let claimed =
-                |sample: &&Sample| sample.difference().is_some_and(Difference::is_claimed);
-            differences.extend(row.samples.iter().filter(claimed).map(|sample| (row, sample)));
+            let significant =
+                |sample: &&Sample| sample.difference().is_some_and(Difference::is_significant);
+            differences.extend(row.samples.iter().filter(significant).map(|sample| (row, sample)));
         }
         differences.sort_by_key(|(row, _)| row.measure);
         differences

@@ -2,7 +2,7 @@
 //!
 //! A page has dozens of figures, so one in twenty would seem to differ by chance. The procedure of Benjamini
 //! and Hochberg (1995) therefore judges all p-values of a comparison together. If the designs are alike, it
-//! claims any difference with a probability of at most its level.
+//! reports any difference with a probability of at most its level.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::{GuaranteeStatus, HitRate, RunSummary};
 
 /// The most runs of one design that a figure is taken from. What so many do not show is lost in the noise.
 pub const RUNS_MAX: usize = 20;
-/// The level at which a difference is claimed. It leaves some of the promised 5 % to [`STOPPING_LEVEL`].
+/// The level at which a difference is significant. It leaves some of the promised 5 % to [`STOPPING_LEVEL`].
 const LEVEL: f64 = 0.03;
 /// The level at which a difference needs no further runs. It is stricter, since it is tried after every run.
 const STOPPING_LEVEL: f64 = 0.01;
@@ -88,8 +88,8 @@ pub enum Difference {
 }
 
 impl Difference {
-    /// Returns whether the designs are claimed to differ.
-    pub const fn is_claimed(self) -> bool {
+    /// Returns whether the designs differ significantly.
+    pub const fn is_significant(self) -> bool {
         matches!(self, Self::Better | Self::Worse)
     }
 }
@@ -173,7 +173,7 @@ struct Test {
     position: usize,
     reference: usize,
     ranks: RankTest,
-    /// Whether any division of the values between the two designs could have led to a claim. The others are
+    /// Whether any division of the values between the two designs could have been significant. The others are
     /// not counted among the tests (Tarone, 1990), so a figure that is 0 in all runs hides no difference.
     could_differ: bool,
 }
@@ -203,12 +203,12 @@ pub(super) fn contrast(rows: &mut [Row], reference_of: impl Fn(usize) -> Option<
             });
         }
     }
-    let claiming_threshold = threshold(&tests, LEVEL);
+    let significance_threshold = threshold(&tests, LEVEL);
     let stopping_threshold = threshold(&tests, STOPPING_LEVEL);
     for test in tests {
         let row = &mut rows[test.row];
         let p_value = test.ranks.p_value;
-        let difference = conclude(row, &test, p_value <= claiming_threshold);
+        let difference = conclude(row, &test, p_value <= significance_threshold);
         let is_clear = matches!(difference, Difference::Alike | Difference::Incomplete)
             || p_value <= stopping_threshold;
         row.samples[test.position].contrast =

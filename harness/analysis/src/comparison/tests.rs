@@ -150,13 +150,13 @@ fn rng() -> TestRng {
 }
 
 #[test]
-fn at_most_one_in_twenty_comparisons_of_equal_designs_claims_a_difference() {
+fn at_most_one_in_twenty_comparisons_of_equal_designs_reports_a_difference() {
     let rng = &mut rng();
     for rounds in [4, 7] {
-        let claims =
+        let reported =
             (0..200).filter(|_| !play(rounds, |_, _| noisy_run(rng)).differences().is_empty());
-        let claims = claims.count();
-        assert!(claims <= 10, "{claims} of 200 with {rounds} rounds");
+        let reported = reported.count();
+        assert!(reported <= 10, "{reported} of 200 with {rounds} rounds");
     }
 }
 
@@ -171,8 +171,8 @@ fn resampled_runs_of_one_design_rarely_differ_unless_a_difference_is_planted() {
             run(lost, two_leaders, if is_delayed { failover + delay } else { failover })
         })
     };
-    let claims = (0..200).filter(|_| !comparison(0.0).differences().is_empty()).count();
-    assert!(claims <= 10, "{claims} of 200");
+    let reported = (0..200).filter(|_| !comparison(0.0).differences().is_empty()).count();
+    assert!(reported <= 10, "{reported} of 200");
     let is_planted =
         |(row, _): &(&Row, &Sample)| row.experiment == 0 && row.measure == Measure::Failover;
     let found = (0..20).filter(|_| comparison(1.5).differences().iter().any(is_planted)).count();

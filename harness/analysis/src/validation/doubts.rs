@@ -6,7 +6,7 @@
 //! | saw something odd | were not made, or saw it again | A doubt |
 //! | saw something odd that another experiment saw too | | A doubt |
 //! | saw something odd | broke that guarantee under the same faults | The finding stands for it, unless safety is at stake |
-//! | saw something odd | did not see it | Seen once: no cell of it holds, and it is a doubt if safety is at stake |
+//! | saw something odd | did not see it | Seen once: no entry of it holds, and it is a doubt if safety is at stake |
 //!
 //! The danger is repeating until all is green. So nothing here touches a violation, and what was odd stays on the page.
 

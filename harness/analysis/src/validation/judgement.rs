@@ -8,7 +8,7 @@ use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
 use super::doubts::{self, TrialGap};
-use super::{CellResult, Column, GuaranteeTable, Injected, Row};
+use super::{Column, EntryResult, GuaranteeTable, Injected, Row};
 use crate::assessment::NOT_PROMISED;
 use crate::{FailOn, FindingRecord, Gap, GuaranteeResult, GuaranteeStatus, Impact, RunSummary};
 
@@ -62,29 +62,33 @@ impl Scope {
             }
     }
 
-    /// Marks the cells of some columns that no further trial could fill.
+    /// Marks the entries of some columns that no further trial could fill.
     fn mark_inapplicable(&self, table: &mut GuaranteeTable, columns: &BTreeSet<Column>) {
-        for Row { guarantee, cells } in table.rows.clone() {
+        for Row { guarantee, entries } in table.rows.clone() {
             // Many stores show neither their replicas' data nor their leader, and a lock returns no data.
             let is_hidden = matches!(
                 guarantee,
                 Guarantee::Convergence | Guarantee::OneLeader | Guarantee::Integrity
             ) && !self.guarantees.contains(&guarantee)
-                && !cells.iter().any(|cell| {
-                    matches!(cell, CellResult::Held { .. } | CellResult::Violated { .. })
-                        || cell.lacks_instrument()
+                && !entries.iter().any(|entry| {
+                    matches!(entry, EntryResult::Held { .. } | EntryResult::Violated { .. })
+                        || entry.lacks_instrument()
                 });
-            let why = cells.into_iter().find_map(|cell| match cell {
-                CellResult::NotChallenged { why } => why,
+            let why = entries.into_iter().find_map(|entry| match entry {
+                EntryResult::NotChallenged { why } => why,
                 _ => None,
             });
             for &column in columns {
                 if !self.applies(guarantee, column) {
-                    table.record(guarantee, column, CellResult::NotApplicable { why: None });
+                    table.record(guarantee, column, EntryResult::NotApplicable { why: None });
                 } else if self.waives(guarantee, column) {
-                    table.record(guarantee, column, CellResult::Waived { anomalies: 0 });
+                    table.record(guarantee, column, EntryResult::Waived { anomalies: 0 });
                 } else if is_hidden {
-                    table.record(guarantee, column, CellResult::NotApplicable { why: why.clone() });
+                    table.record(
+                        guarantee,
+                        column,
+                        EntryResult::NotApplicable { why: why.clone() },
+                    );
                 }
             }
         }
@@ -114,9 +118,9 @@ pub struct TrialResult<'a> {
     pub finding_ids: Vec<String>,
 }
 
-/// A cell that `valid` does not need, and that the search has tried in vain to fill.
+/// An entry that `valid` does not need, and that the search has tried in vain to fill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnfilledCell {
+pub struct UnfilledEntry {
     /// The guarantee of its row.
     pub guarantee: Guarantee,
     /// The heading of its column.
@@ -132,13 +136,13 @@ pub struct Judgement {
     pub guarantees: GuaranteeTable,
     /// The gaps that leave a trial in doubt, one for each trial and reason, the worst first.
     pub doubts: Vec<TrialGap>,
-    /// The oddities that did not recur when they were played again, and cannot hide a violation of safety. Their cells
+    /// The oddities that did not recur when they were played again, and cannot hide a violation of safety. Their entries
     /// have not held, but they do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seen_once: Vec<TrialGap>,
-    /// The cells without a challenge that do not affect the verdict.
+    /// The entries without a challenge that do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unfilled: Vec<UnfilledCell>,
+    pub unfilled: Vec<UnfilledEntry>,
     /// The stalls of progress that may not be the store's doing. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stalls: Vec<TrialGap>,
@@ -172,7 +176,7 @@ impl Judgement {
     pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {
         let mut table = GuaranteeTable::new(&scope.columns | &scope.unsupported);
         for &guarantee in &scope.guarantees {
-            table.record(guarantee, Column::NoFaults, CellResult::NotChallenged { why: None });
+            table.record(guarantee, Column::NoFaults, EntryResult::NotChallenged { why: None });
         }
         let mut columns = scope.columns.clone();
         let mut untested = scope.columns.clone();
@@ -191,7 +195,7 @@ impl Judgement {
         scope.mark_inapplicable(&mut table, &(&columns | &unsupported));
         for guarantee in Vec::from_iter(table.rows.iter().map(|row| row.guarantee)) {
             for &column in &unsupported {
-                table.record(guarantee, column, CellResult::Unsupported);
+                table.record(guarantee, column, EntryResult::Unsupported);
             }
         }
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
@@ -210,7 +214,7 @@ impl Judgement {
         }
         doubts.sort_by_key(|doubt| doubt.gap.impact);
         Self {
-            unfilled: table.cells().filter_map(unfilled).collect(),
+            unfilled: table.entries().filter_map(unfilled).collect(),
             guarantees: table,
             doubts,
             seen_once,
@@ -223,7 +227,7 @@ impl Judgement {
     }
 
     /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end,
-    /// no trial casts doubt on the store, and no cell [lacks a challenge](Self::unchallenged) that it needs.
+    /// no trial casts doubt on the store, and no entry [lacks a challenge](Self::unchallenged) that it needs.
     pub fn verdict(&self) -> Verdict {
         if self.invalid_trials > 0 {
             Verdict::Invalid
@@ -236,7 +240,7 @@ impl Judgement {
     /// and any doubt about something milder than `fail_on`.
     pub fn verdict_apart_from_findings(&self, fail_on: FailOn) -> Verdict {
         let has_evidence =
-            self.guarantees.cells().any(|(.., cell)| matches!(cell, CellResult::Held { .. }));
+            self.guarantees.entries().any(|(.., entry)| matches!(entry, EntryResult::Held { .. }));
         let is_complete = self.interrupted.is_none()
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
@@ -244,20 +248,20 @@ impl Judgement {
         if has_evidence && is_complete && !is_in_doubt { Verdict::Valid } else { Verdict::Unknown }
     }
 
-    /// Returns the cells without a challenge that keep the verdict open, each as its guarantee, the heading of its
+    /// Returns the entries without a challenge that keep the verdict open, each as its guarantee, the heading of its
     /// column, and what was missing.
     pub fn unchallenged(&self) -> impl Iterator<Item = (Guarantee, &str, Option<&str>)> {
-        self.guarantees.cells().filter_map(|(guarantee, family, cell)| match cell {
-            CellResult::NotChallenged { why } if !self.is_unfilled(guarantee, family) => {
+        self.guarantees.entries().filter_map(|(guarantee, family, entry)| match entry {
+            EntryResult::NotChallenged { why } if !self.is_unfilled(guarantee, family) => {
                 Some((guarantee, family, why.as_deref()))
             }
             _ => None,
         })
     }
 
-    /// Returns whether a cell is among those that are [`unfilled`](Self::unfilled).
+    /// Returns whether an entry is among those that are [`unfilled`](Self::unfilled).
     pub fn is_unfilled(&self, guarantee: Guarantee, family: &str) -> bool {
-        self.unfilled.iter().any(|cell| cell.guarantee == guarantee && cell.family == family)
+        self.unfilled.iter().any(|entry| entry.guarantee == guarantee && entry.family == family)
     }
 }
 
@@ -276,7 +280,11 @@ fn record_violations(table: &mut GuaranteeTable, trials: &[TrialResult<'_>]) {
     for ((guarantee, id), causes) in sightings {
         let shared = causes.iter().cloned().reduce(|a, b| &a & &b).filter(|all| !all.is_empty());
         for column in causes.iter().chain(&shared).map(column_of) {
-            table.record(guarantee, column, CellResult::Violated { findings: [id.clone()].into() });
+            table.record(
+                guarantee,
+                column,
+                EntryResult::Violated { findings: [id.clone()].into() },
+            );
         }
     }
 }
@@ -291,11 +299,11 @@ fn column_of(causes: &BTreeSet<Column>) -> Column {
     }
 }
 
-/// A cell says what was missing only once a trial has had both its faults and a workload for its guarantee.
-fn unfilled((guarantee, family, cell): (Guarantee, &str, &CellResult)) -> Option<UnfilledCell> {
-    let CellResult::NotChallenged { why: Some(why) } = cell else { return None };
-    let is_needed = cell.lacks_instrument() || Column::is_required(family, guarantee);
-    (!is_needed).then(|| UnfilledCell { guarantee, family: family.into(), why: why.clone() })
+/// An entry says what was missing only once a trial has had both its faults and a workload for its guarantee.
+fn unfilled((guarantee, family, entry): (Guarantee, &str, &EntryResult)) -> Option<UnfilledEntry> {
+    let EntryResult::NotChallenged { why: Some(why) } = entry else { return None };
+    let is_needed = entry.lacks_instrument() || Column::is_required(family, guarantee);
+    (!is_needed).then(|| UnfilledEntry { guarantee, family: family.into(), why: why.clone() })
 }
 
 impl TrialResult<'_> {
@@ -326,7 +334,7 @@ impl TrialResult<'_> {
             let is_by_alternative = self.has_alternatives && !scope.waives(*guarantee, column);
             if !(anomalies.is_empty() || is_beyond_bounds || is_by_alternative) {
                 let count: u64 = own.iter().map(|(found, _)| found.count).sum();
-                table.record(*guarantee, column, CellResult::Waived { anomalies: count.max(1) });
+                table.record(*guarantee, column, EntryResult::Waived { anomalies: count.max(1) });
             }
         }
     }
@@ -343,14 +351,14 @@ impl TrialResult<'_> {
         for row in open.gap.guarantee.map_or(Vec::from_iter(rows), |only| vec![only]) {
             for &column in &columns {
                 let trials = [self.number].into();
-                match table.cell(row, column.title()) {
+                match table.entry(row, column.title()) {
                     _ if !scope.applies(row, column) || scope.waives(row, column) => {}
-                    Some(CellResult::NotApplicable { .. }) if open.gap.guarantee.is_none() => {}
+                    Some(EntryResult::NotApplicable { .. }) if open.gap.guarantee.is_none() => {}
                     _ if open.is_doubt() => {
-                        table.record(row, column, CellResult::InDoubt { trials })
+                        table.record(row, column, EntryResult::InDoubt { trials })
                     }
-                    Some(CellResult::Held { .. } | CellResult::SeenOnce { .. }) => {
-                        table.record(row, column, CellResult::SeenOnce { trials })
+                    Some(EntryResult::Held { .. } | EntryResult::SeenOnce { .. }) => {
+                        table.record(row, column, EntryResult::SeenOnce { trials })
                     }
                     _ => {}
                 }
@@ -374,35 +382,35 @@ impl TrialResult<'_> {
                 *challenges.entry(injection.fault.clone()).or_default() += 1;
             }
             let outcome = match status {
-                _ if !scope.applies(*guarantee, column) => CellResult::NotApplicable { why: None },
+                _ if !scope.applies(*guarantee, column) => EntryResult::NotApplicable { why: None },
                 GuaranteeStatus::Held { .. }
                     if !challenges.is_empty() || column == Column::NoFaults =>
                 {
-                    CellResult::Held { trials: 1, challenges }
+                    EntryResult::Held { trials: 1, challenges }
                 }
                 GuaranteeStatus::Held { missed, .. }
                 | GuaranteeStatus::NotChallenged { missed, .. } => {
                     let why = injections.iter().find_map(|injection| missed.get(&injection.fault));
                     match why.cloned() {
                         why if why.as_deref() == Some(NOT_PROMISED) => {
-                            CellResult::NotApplicable { why }
+                            EntryResult::NotApplicable { why }
                         }
-                        why => CellResult::NotChallenged { why },
+                        why => EntryResult::NotChallenged { why },
                     }
                 }
-                // A workload that did not get to work has not tried to fill the cell.
+                // A workload that did not get to work has not tried to fill the entry.
                 GuaranteeStatus::NotTested { required: true, .. }
                     if !Column::is_required(column.title(), *guarantee) =>
                 {
-                    CellResult::NotChallenged { why: None }
+                    EntryResult::NotChallenged { why: None }
                 }
                 GuaranteeStatus::NotTested { reason, .. } => {
-                    CellResult::NotChallenged { why: Some(reason.clone()) }
+                    EntryResult::NotChallenged { why: Some(reason.clone()) }
                 }
                 GuaranteeStatus::Waived { .. } if !challenges.is_empty() => {
-                    CellResult::Held { trials: 1, challenges }
+                    EntryResult::Held { trials: 1, challenges }
                 }
-                GuaranteeStatus::Waived { .. } => CellResult::NotChallenged { why: None },
+                GuaranteeStatus::Waived { .. } => EntryResult::NotChallenged { why: None },
                 GuaranteeStatus::Violated { .. } => continue,
             };
             table.record(*guarantee, column, outcome);

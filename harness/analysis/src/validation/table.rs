@@ -23,14 +23,15 @@ pub struct GuaranteeTable {
 pub struct Row {
     /// The guarantee.
     pub guarantee: Guarantee,
-    /// One cell for each of the table's families.
-    pub cells: Vec<CellResult>,
+    /// One entry for each of the table's families.
+    #[serde(rename = "cells")]
+    pub entries: Vec<EntryResult>,
 }
 
 /// The outcome for one guarantee under one family of faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
-pub enum CellResult {
+pub enum EntryResult {
     /// Some trials challenged the guarantee, and it survived.
     Held {
         /// The number of those trials.
@@ -72,9 +73,9 @@ pub enum CellResult {
     },
 }
 
-const UNTESTED: CellResult = CellResult::NotChallenged { why: None };
+const UNTESTED: EntryResult = EntryResult::NotChallenged { why: None };
 
-impl CellResult {
+impl EntryResult {
     /// Orders outcomes so that the greater one is shown: bad news, then good news, then none.
     fn rank(&self) -> u8 {
         match self {
@@ -152,45 +153,45 @@ impl GuaranteeTable {
         Self { families, rows: Vec::new() }
     }
 
-    /// Merges an outcome into its cell, adding the row and the column if they are new.
-    pub fn record(&mut self, guarantee: Guarantee, column: Column, outcome: CellResult) {
+    /// Merges an outcome into its entry, adding the row and the column if they are new.
+    pub fn record(&mut self, guarantee: Guarantee, column: Column, outcome: EntryResult) {
         let known = self.families.iter().position(|title| title == column.title());
         let column = known.unwrap_or_else(|| {
             self.families.push(column.title().into());
-            self.rows.iter_mut().for_each(|row| row.cells.push(UNTESTED));
+            self.rows.iter_mut().for_each(|row| row.entries.push(UNTESTED));
             self.families.len() - 1
         });
         let row = self.rows.partition_point(|row| row.guarantee < guarantee);
         if self.rows.get(row).is_none_or(|row| row.guarantee != guarantee) {
-            self.rows.insert(row, Row { guarantee, cells: vec![UNTESTED; self.families.len()] });
+            self.rows.insert(row, Row { guarantee, entries: vec![UNTESTED; self.families.len()] });
         }
-        self.rows[row].cells[column].merge(outcome);
+        self.rows[row].entries[column].merge(outcome);
     }
 
     /// Withdraws "held" from the guarantees that a finding breaks, in the columns of the faults that
     /// it may need. Until it is reduced, any one of them may be enough.
     pub fn suspect(&mut self, finding: &str, columns: &BTreeSet<Column>, trial: usize) {
-        let has_it = |cell: &CellResult| matches!(cell, CellResult::Violated { findings } if findings.contains(finding));
-        for row in self.rows.iter_mut().filter(|row| row.cells.iter().any(has_it)) {
-            for (title, cell) in self.families.iter().zip(&mut row.cells) {
+        let has_it = |entry: &EntryResult| matches!(entry, EntryResult::Violated { findings } if findings.contains(finding));
+        for row in self.rows.iter_mut().filter(|row| row.entries.iter().any(has_it)) {
+            for (title, entry) in self.families.iter().zip(&mut row.entries) {
                 let is_suspect = columns.iter().any(|column| column.title() == title);
-                if is_suspect && matches!(cell, CellResult::Held { .. }) {
-                    *cell = CellResult::InDoubt { trials: [trial].into() };
+                if is_suspect && matches!(entry, EntryResult::Held { .. }) {
+                    *entry = EntryResult::InDoubt { trials: [trial].into() };
                 }
             }
         }
     }
 
-    /// Returns every cell with its guarantee and its column's heading, row by row.
-    pub fn cells(&self) -> impl Iterator<Item = (Guarantee, &str, &CellResult)> {
+    /// Returns every entry with its guarantee and its column's heading, row by row.
+    pub fn entries(&self) -> impl Iterator<Item = (Guarantee, &str, &EntryResult)> {
         self.rows.iter().flat_map(|row| {
-            let cells = self.families.iter().zip(&row.cells);
-            cells.map(|(family, cell)| (row.guarantee, family.as_str(), cell))
+            let entries = self.families.iter().zip(&row.entries);
+            entries.map(|(family, entry)| (row.guarantee, family.as_str(), entry))
         })
     }
 
-    /// Returns the cell of a guarantee under a heading, if the table has both.
-    pub fn cell(&self, guarantee: Guarantee, family: &str) -> Option<&CellResult> {
-        self.cells().find(|cell| (cell.0, cell.1) == (guarantee, family)).map(|cell| cell.2)
+    /// Returns the entry of a guarantee under a heading, if the table has both.
+    pub fn entry(&self, guarantee: Guarantee, family: &str) -> Option<&EntryResult> {
+        self.entries().find(|entry| (entry.0, entry.1) == (guarantee, family)).map(|entry| entry.2)
     }
 }

@@ -129,7 +129,7 @@ fn complete() -> Vec<Trial> {
 }
 
 fn label(judgement: &Judgement, guarantee: Guarantee, family: &str) -> &'static str {
-    judgement.guarantees.cell(guarantee, family).map_or("no cell", CellResult::label)
+    judgement.guarantees.entry(guarantee, family).map_or("no entry", EntryResult::label)
 }
 
 #[test]
@@ -137,15 +137,18 @@ fn a_finding_stands_under_the_fault_that_its_sightings_share() {
     let seen = [Crash, FaultFamily::Pause]
         .map(|other| trial(Durability, News::Violated, &[Partition, other]));
     let table = judge(&[complete(), seen.into()].concat()).guarantees;
-    assert!(matches!(table.cell(Durability, Partition.title()), Some(CellResult::Violated { .. })));
-    assert!(matches!(table.cell(Durability, Crash.title()), Some(CellResult::Held { .. })));
+    assert!(matches!(
+        table.entry(Durability, Partition.title()),
+        Some(EntryResult::Violated { .. })
+    ));
+    assert!(matches!(table.entry(Durability, Crash.title()), Some(EntryResult::Held { .. })));
 }
 
 #[test]
-fn a_cell_names_its_faults_and_counts_their_challenges() {
+fn an_entry_names_its_faults_and_counts_their_challenges() {
     let judgement = judge(&[complete(), complete()].concat());
-    let expected = CellResult::Held { trials: 2, challenges: [("crash".into(), 4)].into() };
-    assert_eq!(judgement.guarantees.cell(Durability, "crashes"), Some(&expected));
+    let expected = EntryResult::Held { trials: 2, challenges: [("crash".into(), 4)].into() };
+    assert_eq!(judgement.guarantees.entry(Durability, "crashes"), Some(&expected));
     assert_eq!(judgement.verdict(), Verdict::Valid);
     let interrupted = Judgement { interrupted: Some("SIGINT".into()), ..judgement };
     assert_eq!(interrupted.verdict(), Verdict::Unknown);
@@ -160,7 +163,7 @@ fn one_node_of_a_replicated_store_can_only_break_a_guarantee() {
 }
 
 #[test]
-fn a_probe_leaves_no_cell_open() {
+fn a_probe_leaves_no_entry_open() {
     let mut probe = trial(Durability, News::WaivedAndBroken, &[Partition, Crash]);
     probe.run.injections[0].challenged.insert(Durability);
     for row in &mut probe.run.guarantees {
@@ -199,7 +202,7 @@ fn crash_points_cannot_challenge_writes_that_pass_none() {
 }
 
 #[test]
-fn an_excused_anomaly_leaves_the_cells_of_a_promised_guarantee_open() {
+fn an_excused_anomaly_leaves_the_entries_of_a_promised_guarantee_open() {
     let excused = trial(Durability, News::WaivedAndBroken, &[Partition, Crash]);
     let judgement = judge(&[trial(Durability, News::Held, &[]), excused]);
     assert_eq!(label(&judgement, Durability, "crashes"), "not challenged");
@@ -255,7 +258,7 @@ fn what_a_store_never_shows_does_not_prevent_valid() {
 
 #[test]
 fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
-    for (cause, verdict, cell) in [
+    for (cause, verdict, entry) in [
         (GapCause::Store, Verdict::Unknown, "in doubt"),
         (GapCause::TooLittleTested, Verdict::Valid, "held"),
     ] {
@@ -265,7 +268,7 @@ fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
         let judgement = judge(&[complete(), further].concat());
         assert_eq!(
             (judgement.verdict(), label(&judgement, OneLeader, "partitions")),
-            (verdict, cell)
+            (verdict, entry)
         );
     }
 }
@@ -285,20 +288,20 @@ fn a_violation_outranks_held_in_the_column_of_the_faults_that_its_trial_had() {
     }
 }
 
-/// Orders cells from worst to best, and those that held by their evidence.
-fn merit(cell: Option<&CellResult>) -> u64 {
-    match cell {
-        Some(CellResult::Violated { .. }) => 0,
-        Some(CellResult::InDoubt { .. } | CellResult::SeenOnce { .. }) => 1,
-        Some(CellResult::Waived { anomalies: 1.. }) => 2,
+/// Orders entries from worst to best, and those that held by their evidence.
+fn merit(entry: Option<&EntryResult>) -> u64 {
+    match entry {
+        Some(EntryResult::Violated { .. }) => 0,
+        Some(EntryResult::InDoubt { .. } | EntryResult::SeenOnce { .. }) => 1,
+        Some(EntryResult::Waived { anomalies: 1.. }) => 2,
         Some(
-            CellResult::Waived { .. }
-            | CellResult::NotChallenged { .. }
-            | CellResult::NotApplicable { .. }
-            | CellResult::Unsupported,
+            EntryResult::Waived { .. }
+            | EntryResult::NotChallenged { .. }
+            | EntryResult::NotApplicable { .. }
+            | EntryResult::Unsupported,
         )
         | None => 3,
-        Some(held @ CellResult::Held { trials, .. }) => 3 + trials + held.challenges(),
+        Some(held @ EntryResult::Held { trials, .. }) => 3 + trials + held.challenges(),
     }
 }
 
@@ -320,7 +323,7 @@ const NEWS: [News; 6] = [
 
 proptest! {
     #[test]
-    fn a_trial_that_is_not_valid_never_makes_the_verdict_or_a_cell_better(
+    fn a_trial_that_is_not_valid_never_makes_the_verdict_or_an_entry_better(
         good in proptest::collection::vec(any_trial(&NEWS[..3]), 0..6),
         any in proptest::collection::vec(any_trial(&NEWS), 0..3),
         added in any_trial(&NEWS[3..]),
@@ -332,9 +335,9 @@ let is_violation = added.verdict == Verdict::Invalid;
         trials.insert(position.index(trials.len() + 1), added);
         let after = judge(&trials);
         prop_assert!(after.verdict() >= before.verdict());
-        for (guarantee, family, cell) in after.guarantees.cells() {
+        for (guarantee, family, entry) in after.guarantees.entries() {
             // A violation leaves a trial the challenges of the other guarantees.
-            prop_assert!(is_violation && guarantee == Guarantee::NoCrash || merit(Some(cell)) <= merit(before.guarantees.cell(guarantee, family)));
+            prop_assert!(is_violation && guarantee == Guarantee::NoCrash || merit(Some(entry)) <= merit(before.guarantees.entry(guarantee, family)));
         }
     }
 }
@@ -361,8 +364,8 @@ fn data_that_was_not_read_back_is_in_doubt_whatever_else_the_trial_found() {
         });
         crashed.run.unjudged = vec![Gap { guarantee, impact, ..Gap::new("no node was ready") }];
         let judgement = judge(&[complete(), vec![crashed]].concat());
-        let cells = ["partitions", "crashes"].map(|family| label(&judgement, Durability, family));
-        (judgement.verdict_apart_from_findings(FailOn::Safety), cells)
+        let entries = ["partitions", "crashes"].map(|family| label(&judgement, Durability, family));
+        (judgement.verdict_apart_from_findings(FailOn::Safety), entries)
     };
     assert_eq!(judged(&[Partition, Crash], None, Impact::Safety).1, ["in doubt"; 2]);
     assert_eq!(judged(&[Crash], None, Impact::Safety), (Verdict::Unknown, ["held", "in doubt"]));
@@ -376,11 +379,11 @@ fn nothing_has_held_under_a_fault_that_an_unreduced_finding_may_need() {
     let [pauses, crashes] = [FaultFamily::Pause, FaultFamily::Crash].map(Column::Family);
     let mut table = super::GuaranteeTable::new([pauses, crashes, Column::Mixes]);
     for (guarantee, column) in [(Fencing, pauses), (Fencing, crashes), (Durability, pauses)] {
-        table.record(guarantee, column, CellResult::Held { trials: 1, challenges: [].into() });
+        table.record(guarantee, column, EntryResult::Held { trials: 1, challenges: [].into() });
     }
-    table.record(Fencing, Column::Mixes, CellResult::Violated { findings: ["a1".into()].into() });
+    table.record(Fencing, Column::Mixes, EntryResult::Violated { findings: ["a1".into()].into() });
     table.suspect("a1", &[pauses].into(), 7);
-    let label = |guarantee, column: Column| table.cell(guarantee, column.title()).unwrap().label();
+    let label = |guarantee, column: Column| table.entry(guarantee, column.title()).unwrap().label();
     assert_eq!(label(Fencing, pauses), "in doubt");
     assert_eq!([label(Fencing, crashes), label(Durability, pauses)], ["held"; 2]);
 }
@@ -391,8 +394,8 @@ fn a_fault_that_came_after_a_violation_is_not_blamed_for_it() {
     violated.run.findings[0].observed_ms = Some(500);
     violated.run.injections[1].begin_ms = 501;
     let judgement = judge(&[violated]);
-    let cell = judgement.guarantees.cell(Durability, "partitions");
-    assert!(matches!(cell, Some(CellResult::Violated { .. })), "{cell:?}");
+    let entry = judgement.guarantees.entry(Durability, "partitions");
+    assert!(matches!(entry, Some(EntryResult::Violated { .. })), "{entry:?}");
 }
 
 /// A trial under a crash that could not judge one guarantee.
@@ -420,9 +423,9 @@ fn an_oddity_that_does_not_recur_stays_on_the_page_and_keeps_only_safety_open() 
     use Guarantee::Recovery;
     let late = || odd(Recovery, Impact::Operations, GapCause::Store);
     let calm = |guarantee| Some(trial(guarantee, News::Held, &[Crash; 3]));
-    let (verdict, cell, judgement) = after_replay(Recovery, late(), calm(Recovery));
+    let (verdict, entry, judgement) = after_replay(Recovery, late(), calm(Recovery));
     assert_eq!(
-        (verdict, cell, judgement.seen_once[0].once_in),
+        (verdict, entry, judgement.seen_once[0].once_in),
         (Verdict::Valid, "odd once", Some(4))
     );
 
@@ -433,14 +436,14 @@ fn an_oddity_that_does_not_recur_stays_on_the_page_and_keeps_only_safety_open() 
         injection.effect = Effect::Skipped;
     }
     for replay in [None, Some(late()), Some(failed), Some(without_its_fault), Some(with_half)] {
-        let (verdict, cell, _) = after_replay(Recovery, late(), replay);
-        assert_eq!((verdict, cell), (Verdict::Unknown, "in doubt"));
+        let (verdict, entry, _) = after_replay(Recovery, late(), replay);
+        assert_eq!((verdict, entry), (Verdict::Unknown, "in doubt"));
     }
 
     let unread = odd(Durability, Impact::Safety, GapCause::Suspicious);
-    let (verdict, cell, judgement) = after_replay(Durability, unread, calm(Durability));
+    let (verdict, entry, judgement) = after_replay(Durability, unread, calm(Durability));
     assert_eq!(
-        (verdict, cell, judgement.doubts[0].once_in),
+        (verdict, entry, judgement.doubts[0].once_in),
         (Verdict::Unknown, "in doubt", Some(4))
     );
 }
@@ -451,7 +454,7 @@ fn a_starved_trial_counts_for_nothing_unless_it_is_starved_alone_too() {
     let starved = || odd(Recovery, Impact::Operations, GapCause::Starved);
     assert_eq!(after_replay(Recovery, starved(), None).0, Verdict::Valid);
     assert_eq!(after_replay(Recovery, starved(), Some(starved())).0, Verdict::Unknown);
-    assert_eq!(label(&judge(&[starved()]), Guarantee::NoCrash, "crashes"), "no cell");
+    assert_eq!(label(&judge(&[starved()]), Guarantee::NoCrash, "crashes"), "no entry");
 
     let mut also_odd = starved();
     also_odd.run.unjudged.push(Gap::new("garbage").caused_by(GapCause::Suspicious));
@@ -465,9 +468,9 @@ fn no_replay_takes_back_a_violation() {
         .run
         .unjudged
         .push(Gap::new("late").of(Guarantee::Recovery).caused_by(GapCause::Starved));
-    let (verdict, cell, _) =
+    let (verdict, entry, _) =
         after_replay(Durability, violated, Some(trial(Durability, News::Held, &[Crash])));
-    assert_eq!((verdict, cell), (Verdict::Invalid, "violated"));
+    assert_eq!((verdict, entry), (Verdict::Invalid, "violated"));
 }
 
 #[test]
@@ -499,7 +502,7 @@ fn a_doubt_concerns_only_the_faults_of_its_experiment() {
 }
 
 #[test]
-fn a_cell_that_was_tried_in_vain_is_named_and_keeps_the_verdict_open_only_if_it_is_needed() {
+fn an_entry_that_was_tried_in_vain_is_named_and_keeps_the_verdict_open_only_if_it_is_needed() {
     use FaultFamily::{PowerLoss, Storm};
     let instrument = crate::assessment::missing_instrument(deposed_core::Instrument::Data);
     for (family, why, verdict) in [
@@ -534,7 +537,7 @@ fn a_failed_control_is_not_taken_for_a_store_that_shows_nothing() {
 }
 
 #[test]
-fn one_excused_fault_does_not_close_a_cell_that_others_have_left_open() {
+fn one_excused_fault_does_not_close_an_entry_that_others_have_left_open() {
     let trials = [crate::assessment::NOT_PROMISED, "the checkpoint after it was not completed"]
         .map(|why| missing(Guarantee::Recovery, Crash, why));
     assert_eq!(label(&judge(&trials[..1]), Guarantee::Recovery, "crashes"), "n/a");
@@ -592,9 +595,9 @@ fn a_fault_that_missed_before_an_oddity_may_miss_in_its_replay() {
         let mut calm = trial(Guarantee::Recovery, News::Held, &[Crash; 3]);
         calm.run.injections.extend(std::iter::repeat_n(missed.clone(), 3));
         late.run.injections.push(missed);
-        let (_, cell, judgement) = after_replay(Guarantee::Recovery, late, Some(calm));
+        let (_, entry, judgement) = after_replay(Guarantee::Recovery, late, Some(calm));
         assert_eq!(judgement.doubts.is_empty(), is_settled);
-        assert_eq!(cell == "odd once", is_settled, "{cell}");
+        assert_eq!(entry == "odd once", is_settled, "{entry}");
     }
 }
 
@@ -621,8 +624,8 @@ fn progress_has_not_held_under_the_faults_of_a_single_stall() {
         (Some(calm()), (Verdict::Valid, "odd once")),
         (Some(stalled()), (Verdict::Unknown, "in doubt")),
     ] {
-        let (verdict, cell, _) = after_replay(Guarantee::Progress, stalled(), replay);
-        assert_eq!((verdict, cell), expected);
+        let (verdict, entry, _) = after_replay(Guarantee::Progress, stalled(), replay);
+        assert_eq!((verdict, entry), expected);
     }
 }
 

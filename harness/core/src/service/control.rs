@@ -14,14 +14,14 @@ use tokio::time::{Instant, sleep, timeout};
 use super::error::SystemError;
 use super::image::ServiceImage;
 use super::node_state::NodeState;
-use crate::{Node, ProbeError, Remote, RemoteError, excerpt, quote};
+use crate::{Node, Remote, RemoteError, StatusError, excerpt, quote};
 
 /// The time for which the agent repeats a readiness check. It goes on for no longer if nobody waits any more.
 const READY_WAIT: Duration = Duration::from_secs(1);
 /// The least and the greatest pause between two readiness checks by a client.
 const READY_POLL_INTERVAL: (Duration, Duration) =
     (Duration::from_millis(50), Duration::from_millis(200));
-const READY_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most characters that an error shows of a line of the log, and of the output of a check.
 const LINE_CHARS_MAX: usize = 500;
 
@@ -93,7 +93,7 @@ pub enum Readiness {
     Port(ServicePort),
     /// This shell command succeeds on the node.
     Command(String),
-    /// [`crate::System::probe`] succeeds.
+    /// [`crate::System::check_ready`] succeeds.
     Client,
 }
 
@@ -370,26 +370,26 @@ impl Service {
             .await
     }
 
-    /// Waits until the service is up. `probe` is the check of [`Readiness::Client`].
+    /// Waits until the service is up. `ask_client` is the check of [`Readiness::Client`].
     ///
     /// # Errors
     /// [`SystemError::NotReady`] if it is not in time, or as soon as it has died.
-    pub async fn wait_ready<F: Future<Output = Result<(), ProbeError>>>(
+    pub async fn wait_ready<F: Future<Output = Result<(), StatusError>>>(
         &self,
         remote: &dyn Remote,
-        probe: impl Fn() -> F,
+        ask_client: impl Fn() -> F,
     ) -> Result<(), SystemError> {
-        self.wait_for(&self.ready, self.ready_timeout, "gave up", remote, probe).await
+        self.wait_for(&self.ready, self.ready_timeout, "gave up", remote, ask_client).await
     }
 
     /// Waits until a check passes. `timed_out` begins the error if it does not within `limit`.
-    pub(crate) async fn wait_for<F: Future<Output = Result<(), ProbeError>>>(
+    pub(crate) async fn wait_for<F: Future<Output = Result<(), StatusError>>>(
         &self,
         check: &Readiness,
         limit: Duration,
         timed_out: &str,
         remote: &dyn Remote,
-        probe: impl Fn() -> F,
+        ask_client: impl Fn() -> F,
     ) -> Result<(), SystemError> {
         let deadline = Instant::now() + limit;
         let reason = loop {
@@ -398,7 +398,7 @@ impl Service {
             let state = match check {
                 Readiness::Port(port) => wait(ReadyCheck::Port(*port)).await?,
                 Readiness::Command(script) => wait(ReadyCheck::Command(script.clone())).await?,
-                Readiness::Client => self.check_with_client(remote, probe()).await?,
+                Readiness::Client => self.check_with_client(remote, ask_client()).await?,
             };
             match state {
                 ReadyState::Ready => return Ok(()),
@@ -425,12 +425,12 @@ impl Service {
     async fn check_with_client(
         &self,
         remote: &dyn Remote,
-        probe: impl Future<Output = Result<(), ProbeError>>,
+        ask_client: impl Future<Output = Result<(), StatusError>>,
     ) -> Result<ReadyState, RemoteError> {
         let began = Instant::now();
-        let probed = timeout(READY_PROBE_TIMEOUT, probe).await;
-        let probed = probed.unwrap_or_else(|_| Err(ProbeError::failed("the client got no reply")));
-        let state = match (self.look(remote).await?, probed) {
+        let answer = timeout(READY_CHECK_TIMEOUT, ask_client).await;
+        let answer = answer.unwrap_or_else(|_| Err(StatusError::failed("the client got no reply")));
+        let state = match (self.look(remote).await?, answer) {
             (exited @ ReadyState::Exited(_), _) => return Ok(exited),
             (ReadyState::Ready, Ok(())) => return Ok(ReadyState::Ready),
             (_, Err(error)) => ReadyState::NotYet(error.to_string()),

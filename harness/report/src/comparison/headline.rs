@@ -65,7 +65,7 @@ impl ComparisonReport {
                 let has_broken =
                     [sample, self.reference(row, sample)].map(|one| one.rate().hits > 0);
                 let direction = match (row.measure, has_broken) {
-                    _ if difference.is_claimed() => difference,
+                    _ if difference.is_significant() => difference,
                     (Measure::Broken(_), [true, false]) => Difference::Worse,
                     (Measure::Broken(_), [false, true]) => Difference::Better,
                     _ => continue,
@@ -74,7 +74,7 @@ impl ComparisonReport {
             }
         }
         changes.sort_by_key(|(row, sample, _)| {
-            (row.measure, !sample.difference().is_some_and(Difference::is_claimed))
+            (row.measure, !sample.difference().is_some_and(Difference::is_significant))
         });
         changes
     }
@@ -172,9 +172,9 @@ impl ComparisonReport {
             )
         };
         let labeled = |(row, sample, direction): (&Row, &Sample, Difference)| {
-            let is_claimed = sample.difference() == Some(direction);
+            let is_significant = sample.difference() == Some(direction);
             (
-                if is_claimed { wording::difference(direction) } else { "seen" },
+                if is_significant { wording::difference(direction) } else { "seen" },
                 sentence(row, sample),
             )
         };

@@ -142,9 +142,9 @@ fn figures(report: &ComparisonReport, position: usize) -> Block {
             unbroken.entry(label).or_default().push(format!("\"{}\"", wording::title(row.measure)));
             continue;
         }
-        let mut cells = vec![Text::from(wording::title(row.measure))];
-        cells.extend(samples.iter().map(|sample| cell(report, row.measure, sample)));
-        table.push(cells);
+        let mut entries = vec![Text::from(wording::title(row.measure))];
+        entries.extend(samples.iter().map(|sample| entry(report, row.measure, sample)));
+        table.push(entries);
     }
     let mut notes = Vec::from_iter(
         unbroken.iter().map(|(label, titles)| format!("{label}: {}.", list(titles))),
@@ -175,13 +175,13 @@ fn common_result(row: &Row, samples: &[&Sample]) -> Option<&'static str> {
     }
 }
 
-fn cell(report: &ComparisonReport, measure: Measure, sample: &Sample) -> Text {
+fn entry(report: &ComparisonReport, measure: Measure, sample: &Sample) -> Text {
     let mut text = if sample.values.is_empty() {
         Text::new(Style::Soft, "not measured")
     } else if matches!(measure, Measure::Broken(_)) {
         let undecided =
             (sample.unmeasured > 0).then(|| format!(", undecided in {} more", sample.unmeasured));
-        guarantee_cell(sample).plain(undecided.unwrap_or_default())
+        guarantee_entry(sample).plain(undecided.unwrap_or_default())
     } else {
         let out_of = sample.out_of.map(|all| format!(" of {}", count(all))).unwrap_or_default();
         Text::new(Style::Strong, wording::middle(measure, sample))
@@ -199,13 +199,13 @@ fn cell(report: &ComparisonReport, measure: Measure, sample: &Sample) -> Text {
     };
     text = text.and(Style::Soft, " · ").and(style, wording::difference(contrast.difference));
     // Among protections, the reference is not always the first column.
-    if contrast.difference.is_claimed() && !report.comparison.layout.protections.is_empty() {
+    if contrast.difference.is_significant() && !report.comparison.layout.protections.is_empty() {
         text = text.and(Style::Soft, format!(" than {}", report.design(contrast.reference).name));
     }
     text
 }
 
-fn guarantee_cell(sample: &Sample) -> Text {
+fn guarantee_entry(sample: &Sample) -> Text {
     let rate = sample.rate();
     let runs = counted(rate.runs.into(), "run");
     let promise = if sample.is_waived { "; not promised" } else { "" };

@@ -342,11 +342,14 @@ fn crash_point(report: &Report<'_>, finding: &Finding<'_>) -> Option<String> {
 
 /// Cites the system description's summary of the documentation. It is not a quotation.
 fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Text {
-    let Some(claim) = report.claim(finding) else {
+    let Some(statement) = report.statement(finding) else {
         return "Unknown: the system description cites no documentation for this anomaly.".into();
     };
-    Text::from(format!("The documentation, paraphrased: {} ", text::with_full_stop(&claim.quote)))
-        .and(Style::Source, &claim.source)
+    Text::from(format!(
+        "The documentation, paraphrased: {} ",
+        text::with_full_stop(&statement.quote)
+    ))
+    .and(Style::Source, &statement.source)
 }
 
 fn protection(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {

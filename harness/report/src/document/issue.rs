@@ -240,10 +240,10 @@ fn expected(report: &Report<'_>, finding: &Finding<'_>) -> Vec<Block> {
     let titles =
         finding.guarantees.iter().map(|&guarantee| sentence(&report.guarantee_title(guarantee)));
     let mut blocks = vec![Block::Paragraph(Vec::from_iter(titles).join(" ").into())];
-    if let Some(claim) = report.claim(finding) {
-        let quote = text::with_full_stop(&claim.quote);
+    if let Some(statement) = report.statement(finding) {
+        let quote = text::with_full_stop(&statement.quote);
         let text = Text::from(format!("The documentation, paraphrased: {quote} "));
-        blocks.push(Block::Paragraph(text.and(Style::Source, &claim.source)));
+        blocks.push(Block::Paragraph(text.and(Style::Source, &statement.source)));
     }
     if matches!(finding.status, Status::Waived(_)) {
         let caveat = "The store is not known to promise this with these settings.";

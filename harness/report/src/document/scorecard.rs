@@ -1,7 +1,7 @@
 //! The page of a scorecard.
 
 use deposed_analysis::Impact;
-use deposed_analysis::validation::CellResult;
+use deposed_analysis::validation::EntryResult;
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Color, Document, Entry, Style, Text, Tile};
@@ -10,7 +10,7 @@ use crate::scorecard::wording::{NO_TRIAL, clause, clock_time};
 use crate::scorecard::{Scorecard, ScorecardFinding};
 use crate::text::{self, count, counted};
 
-/// The number of challenges below which a cell that held is not colored.
+/// The number of challenges below which an entry that held is not colored.
 const FEW_CHALLENGES: u64 = 3;
 
 /// Builds the page. What a design review asks comes first, and then the table that it follows from.
@@ -49,11 +49,13 @@ fn not_shown(card: &Scorecard) -> Vec<Block> {
 }
 
 fn badge(card: &Scorecard) -> (Color, &'static str) {
-    let mut cells = card.judgement.guarantees.cells();
+    let mut entries = card.judgement.guarantees.entries();
     match card.verdict() {
         Verdict::Invalid => Color::badge(card.worst_impact().unwrap_or_default()),
         Verdict::Unknown => (Color::Verdict(Verdict::Unknown), "Unknown"),
-        _ if cells.any(|(.., cell)| matches!(cell, CellResult::Waived { anomalies: 1.., .. })) => {
+        _ if entries
+            .any(|(.., entry)| matches!(entry, EntryResult::Waived { anomalies: 1.., .. })) =>
+        {
             (Color::Verdict(Verdict::Unknown), "Valid, with waived anomalies")
         }
         Verdict::Valid => (Color::Verdict(Verdict::Valid), "Valid"),
@@ -93,14 +95,14 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
     let rows = table.rows.iter().map(|row| {
         (
             Text::from(row.guarantee.title()),
-            row.cells.iter().map(|cell| entry(card, cell)).collect(),
+            row.entries.iter().map(|entry| grid_entry(card, entry)).collect(),
         )
     });
     let mut untested: Vec<(&str, &str, Vec<&str>)> = Vec::new();
-    for (guarantee, family, cell) in table.cells() {
-        let why = match cell {
-            CellResult::NotChallenged { why } => why.as_deref().unwrap_or(NO_TRIAL),
-            CellResult::NotApplicable { why: Some(why) } => why,
+    for (guarantee, family, entry) in table.entries() {
+        let why = match entry {
+            EntryResult::NotChallenged { why } => why.as_deref().unwrap_or(NO_TRIAL),
+            EntryResult::NotApplicable { why: Some(why) } => why,
             _ => continue,
         };
         let guarantee = guarantee.title();
@@ -109,8 +111,8 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
             None => untested.push((guarantee, why, vec![family])),
         }
     }
-    let held = table.cells().filter_map(|(guarantee, family, cell)| {
-        let CellResult::Held { trials, challenges } = cell else { return None };
+    let held = table.entries().filter_map(|(guarantee, family, entry)| {
+        let EntryResult::Held { trials, challenges } = entry else { return None };
         let faults = Vec::from_iter(challenges.iter().map(|(fault, n)| format!("{n} {fault}")));
         let [guarantee, family] = [guarantee.title(), family].map(String::from);
         Some([guarantee, family, count(*trials), faults.join(", ")])
@@ -130,30 +132,30 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
                 .into(),
         ),
         Block::Collapsed(
-            "The faults behind each cell that held".into(),
+            "The faults behind each entry that held".into(),
             vec![Block::table(["Guarantee", "Family", "Trials", "Challenges"], held)],
         ),
         Block::Collapsed(
-            "Why cells were not challenged".into(),
+            "Why entries were not challenged".into(),
             vec![Block::table(["Guarantee", "Faults", "Reason"], reasons)],
         ),
     ]
 }
 
-fn entry(card: &Scorecard, cell: &CellResult) -> Entry {
-    let (color, detail) = match cell {
-        CellResult::Held { trials, .. } => match cell.challenges() {
+fn grid_entry(card: &Scorecard, entry: &EntryResult) -> Entry {
+    let (color, detail) = match entry {
+        EntryResult::Held { trials, .. } => match entry.challenges() {
             0 => (Some(Verdict::Valid), counted(*trials, "trial").into()),
             n => (
                 (n >= FEW_CHALLENGES).then_some(Verdict::Valid),
                 format!("{}\u{a0}×", count(n)).into(),
             ),
         },
-        CellResult::InDoubt { trials } | CellResult::SeenOnce { trials } => {
+        EntryResult::InDoubt { trials } | EntryResult::SeenOnce { trials } => {
             let numbers = Vec::from_iter(trials.iter().map(ToString::to_string));
             (Some(Verdict::Unknown), format!("trial {}", numbers.join(", ")).into())
         }
-        CellResult::Violated { findings, .. } => {
+        EntryResult::Violated { findings, .. } => {
             let mut numbers = Vec::from_iter(findings.iter().filter_map(|id| card.number_of(id)));
             numbers.sort_unstable();
             let noun = ["", "finding", "findings"][numbers.len().min(2)];
@@ -163,16 +165,16 @@ fn entry(card: &Scorecard, cell: &CellResult) -> Entry {
             });
             let worst = numbers.first().map(|number| card.findings[number - 1].impact);
             let color = Some(Color::Impact(worst.unwrap_or_default()));
-            return Entry { color, label: cell.label(), detail: links };
+            return Entry { color, label: entry.label(), detail: links };
         }
-        CellResult::Waived { anomalies: 0, .. } => (None, Text::default()),
-        CellResult::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
-        CellResult::NotChallenged { .. } | CellResult::Unsupported => {
+        EntryResult::Waived { anomalies: 0, .. } => (None, Text::default()),
+        EntryResult::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
+        EntryResult::NotChallenged { .. } | EntryResult::Unsupported => {
             (Some(Verdict::Unknown), Text::default())
         }
-        CellResult::NotApplicable { .. } => (None, Text::default()),
+        EntryResult::NotApplicable { .. } => (None, Text::default()),
     };
-    Entry { color: color.map(Color::Verdict), label: cell.label(), detail }
+    Entry { color: color.map(Color::Verdict), label: entry.label(), detail }
 }
 
 fn finding(number: usize, finding: &ScorecardFinding) -> Block {

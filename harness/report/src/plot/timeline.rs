@@ -101,7 +101,7 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
     let legend = [
         (!report.faults.is_empty(), "fault", "fault"),
         (report.faults.iter().any(|f| f.effect() != Effect::Proven), "unproven", "unproven fault"),
-        (!timeline.terms.is_empty(), "leader", "claims to lead"),
+        (!timeline.terms.is_empty(), "leader", "reports leading"),
         (upgrade.is_some(), "old-build", &old),
         (upgrade.is_some(), "new-build", &new),
         (has_dual, "dual", "two leaders serve"),

@@ -74,7 +74,7 @@ fn block(block: &Block) -> Markup {
         Block::Table(head, rows) => html! {
             div.scroll { table {
                 thead { tr { @for name in head { th { (plain(name)) } } } }
-                tbody { @for row in rows { tr { @for cell in row { td { (styled(cell)) } } } } }
+                tbody { @for row in rows { tr { @for entry in row { td { (styled(entry)) } } } } }
             } }
         },
         Block::Matrix(head, rows) => html! {

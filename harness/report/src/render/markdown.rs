@@ -40,7 +40,7 @@ fn blocks(all: &[Block], stem: &str, figures: &mut Figures) -> String {
             }
             Block::Table(head, rows) => table(
                 head.iter(),
-                rows.iter().map(|row| row.iter().map(|cell| styled(cell, true)).collect()),
+                rows.iter().map(|row| row.iter().map(|entry| styled(entry, true)).collect()),
             ),
             Block::Matrix(head, rows) => {
                 let entry = |Entry { label, detail, .. }: &Entry| {
@@ -88,7 +88,7 @@ fn styled(text: &Text, in_table: bool) -> String {
         Style::Strong | Style::Colored(_) => format!("**{}**", escape(text)),
         Style::Source if is_link(text) => format!("<{text}>"),
         Style::Link(target) => format!("[{}]({})", escape(text), local_link(target)),
-        // A pipe would end the table cell, and the rest of the code would be read as markup.
+        // A pipe would end the table entry, and the rest of the code would be read as markup.
         Style::Code if !(in_table && text.contains('|')) => {
             let code = text::cut(text, TEXT_MAX);
             let fence = fence(&code, 1);

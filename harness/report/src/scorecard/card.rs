@@ -58,7 +58,7 @@ pub struct Scorecard {
     pub judgement: Judgement,
     /// The violations, one for each cause, the worst first.
     pub findings: Vec<ScorecardFinding>,
-    /// What the store promises and assumes.
+    /// The store's promises and assumptions.
     pub declared: Guarantees,
     /// The kinds of fault that its description declines, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -14,4 +14,4 @@ pub use card::{
     CrashPointTable, Depth, Failovers, Omission, RemedyResult, SCORECARD_FILE, SCORECARD_SCHEMA,
     Scorecard, ScorecardFinding,
 };
-use deposed_analysis::validation::CellResult;
+use deposed_analysis::validation::EntryResult;

@@ -1,6 +1,6 @@
 //! The answers that a design review asks of a scorecard, in the words that all its formats share.
 
-use deposed_analysis::validation::{CellResult, Column};
+use deposed_analysis::validation::{Column, EntryResult};
 use deposed_analysis::{Impact, Status};
 use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily;
@@ -26,7 +26,7 @@ const HARMS: [(Guarantee, &str); 7] = [
 ];
 
 impl Scorecard {
-    /// Returns the cells that could not be filled, what the store survived, what its failovers cost, and what was assumed, with labels.
+    /// Returns the entries that could not be filled, what the store survived, what its failovers cost, and what was assumed, with labels.
     pub(crate) fn answers(&self) -> Vec<(&'static str, String)> {
         let timers = assumptions::timers(&self.timers);
         let unfilled = Vec::from_iter(
@@ -67,19 +67,20 @@ impl Scorecard {
 
     /// One fault challenges many guarantees, so a sum over a column would count it many times.
     fn challenges_in(&self, family: &str) -> u64 {
-        self.safety_cells(family).map(CellResult::challenges).max().unwrap_or(0)
+        self.safety_entries(family).map(EntryResult::challenges).max().unwrap_or(0)
     }
 
-    fn safety_cells<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a CellResult> {
-        let cells = self.judgement.guarantees.cells().filter(move |cell| cell.1 == family);
-        cells.filter(|cell| Impact::is_safety(cell.0)).map(|cell| cell.2)
+    fn safety_entries<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a EntryResult> {
+        let entries = self.judgement.guarantees.entries().filter(move |entry| entry.1 == family);
+        entries.filter(|entry| Impact::is_safety(entry.0)).map(|entry| entry.2)
     }
 
     /// Returns the guarantees whose anomalies were seen, but waived.
     pub(super) fn waived_and_broken(&self) -> impl Iterator<Item = Guarantee> {
-        let is_broken = |cell: &CellResult| matches!(cell, CellResult::Waived { anomalies: 1.. });
+        let is_broken =
+            |entry: &EntryResult| matches!(entry, EntryResult::Waived { anomalies: 1.. });
         let rows = self.judgement.guarantees.rows.iter();
-        rows.filter(move |row| row.cells.iter().any(is_broken)).map(|row| row.guarantee)
+        rows.filter(move |row| row.entries.iter().any(is_broken)).map(|row| row.guarantee)
     }
 
     /// Names the families of faults that challenged the store's safety, and did not break it.
@@ -89,12 +90,12 @@ impl Scorecard {
         for family in &self.judgement.guarantees.families {
             let is_suspect = violations().any(|finding| finding.families.contains(family));
             let challenges = self.challenges_in(family);
-            let has_bad_news = self.safety_cells(family).any(|cell| {
+            let has_bad_news = self.safety_entries(family).any(|entry| {
                 matches!(
-                    cell,
-                    CellResult::Violated { .. }
-                        | CellResult::InDoubt { .. }
-                        | CellResult::Waived { anomalies: 1.. }
+                    entry,
+                    EntryResult::Violated { .. }
+                        | EntryResult::InDoubt { .. }
+                        | EntryResult::Waived { anomalies: 1.. }
                 )
             });
             if challenges > 0 && !is_suspect && !has_bad_news {
@@ -171,17 +172,17 @@ impl Scorecard {
 
     fn has_row(&self, guarantee: Guarantee) -> bool {
         // A store without a leader has this row too, but no trial can have a result in it.
-        let says_nothing = |cell: &CellResult| {
+        let says_nothing = |entry: &EntryResult| {
             guarantee == Guarantee::OneLeader
                 && matches!(
-                    cell,
-                    CellResult::NotApplicable { .. }
-                        | CellResult::InDoubt { .. }
-                        | CellResult::Unsupported
+                    entry,
+                    EntryResult::NotApplicable { .. }
+                        | EntryResult::InDoubt { .. }
+                        | EntryResult::Unsupported
                 )
         };
         let mut rows = self.judgement.guarantees.rows.iter();
-        rows.any(|row| row.guarantee == guarantee && !row.cells.iter().all(says_nothing))
+        rows.any(|row| row.guarantee == guarantee && !row.entries.iter().all(says_nothing))
     }
 
     /// Says whether a guarantee was seen to break under a family of faults.
@@ -193,29 +194,29 @@ impl Scorecard {
                 found.families.is_empty() || found.families.iter().any(|own| own == family)
             })
         };
-        let is_suspect = self.judgement.guarantees.cells().any(|(own, _, cell)| {
+        let is_suspect = self.judgement.guarantees.entries().any(|(own, _, entry)| {
             own == guarantee
-                && matches!(cell, CellResult::Violated { findings } if findings.iter().any(may_be_cause))
+                && matches!(entry, EntryResult::Violated { findings } if findings.iter().any(may_be_cause))
         });
-        match self.judgement.guarantees.cell(guarantee, family) {
-            Some(CellResult::Violated { .. }) => "seen".into(),
-            Some(CellResult::Waived { anomalies: 1.. }) => "seen, and waived".into(),
+        match self.judgement.guarantees.entry(guarantee, family) {
+            Some(EntryResult::Violated { .. }) => "seen".into(),
+            Some(EntryResult::Waived { anomalies: 1.. }) => "seen, and waived".into(),
             _ if is_suspect => "perhaps: see the findings".into(),
-            Some(cell @ (CellResult::InDoubt { .. } | CellResult::SeenOnce { .. })) => {
-                cell.label().into()
+            Some(entry @ (EntryResult::InDoubt { .. } | EntryResult::SeenOnce { .. })) => {
+                entry.label().into()
             }
-            Some(held @ CellResult::Held { .. }) => {
+            Some(held @ EntryResult::Held { .. }) => {
                 format!("not in {}", counted(held.challenges(), "challenge"))
             }
-            Some(CellResult::Waived { .. })
+            Some(EntryResult::Waived { .. })
                 if self.waived_and_broken().any(|broken| broken == guarantee) =>
             {
                 "waived; seen under other or mixed faults".into()
             }
-            Some(CellResult::Waived { .. }) => "waived".into(),
-            Some(CellResult::Unsupported) => "not tested on these nodes".into(),
-            Some(CellResult::NotApplicable { .. }) => "does not apply".into(),
-            Some(CellResult::NotChallenged { .. }) | None => "not challenged".into(),
+            Some(EntryResult::Waived { .. }) => "waived".into(),
+            Some(EntryResult::Unsupported) => "not tested on these nodes".into(),
+            Some(EntryResult::NotApplicable { .. }) => "does not apply".into(),
+            Some(EntryResult::NotChallenged { .. }) | None => "not challenged".into(),
         }
     }
 }

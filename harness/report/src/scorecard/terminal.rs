@@ -1,6 +1,6 @@
 //! The short form of a scorecard for a terminal of 80 columns.
 
-use super::{CellResult, Scorecard};
+use super::{EntryResult, Scorecard};
 use crate::text::{COLUMNS, LABEL, clean, counted, cut, paragraph, with_full_stop};
 
 /// The width of the column of guarantees.
@@ -50,7 +50,7 @@ impl Scorecard {
         text + &paragraph(crate::text::verdict(self.verdict()), &sentences.join(" "))
     }
 
-    /// Draws one mark for each cell. The names of the columns form a staircase above them.
+    /// Draws one mark for each entry. The names of the columns form a staircase above them.
     fn table(&self) -> String {
         let table = &self.judgement.guarantees;
         if table.rows.is_empty() {
@@ -61,21 +61,21 @@ impl Scorecard {
             let line = format!(" {:GUARANTEE$} {}{family}", "", "| ".repeat(column));
             text += &(cut(&line, COLUMNS) + "\n");
         }
-        let mark = |cell: &CellResult| match cell {
-            CellResult::Held { .. } if (1..10).contains(&cell.challenges()) => {
-                format!(" {}", cell.challenges())
+        let mark = |entry: &EntryResult| match entry {
+            EntryResult::Held { .. } if (1..10).contains(&entry.challenges()) => {
+                format!(" {}", entry.challenges())
             }
-            CellResult::Held { .. } => " +".into(),
-            CellResult::InDoubt { .. } => " ?".into(),
-            CellResult::SeenOnce { .. } => " o".into(),
-            CellResult::Violated { .. } => " X".into(),
-            CellResult::Waived { .. } => " w".into(),
-            CellResult::NotChallenged { .. } => " !".into(),
-            CellResult::Unsupported => " -".into(),
-            CellResult::NotApplicable { .. } => " .".into(),
+            EntryResult::Held { .. } => " +".into(),
+            EntryResult::InDoubt { .. } => " ?".into(),
+            EntryResult::SeenOnce { .. } => " o".into(),
+            EntryResult::Violated { .. } => " X".into(),
+            EntryResult::Waived { .. } => " w".into(),
+            EntryResult::NotChallenged { .. } => " !".into(),
+            EntryResult::Unsupported => " -".into(),
+            EntryResult::NotApplicable { .. } => " .".into(),
         };
         for row in &table.rows {
-            let marks = String::from_iter(row.cells.iter().map(mark));
+            let marks = String::from_iter(row.entries.iter().map(mark));
             text += &format!(" {:GUARANTEE$}{marks}\n", cut(row.guarantee.title(), GUARANTEE));
         }
         text + " (1-9 held in so many challenges, + in ten or more, or without faults,\n  \

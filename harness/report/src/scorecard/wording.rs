@@ -6,11 +6,11 @@ use deposed_analysis::validation::{Column, Judgement, TrialGap};
 use deposed_checkers::Verdict;
 
 use super::title::failure;
-use super::{CellResult, CrashPointTable, Depth, Scorecard, ScorecardFinding};
+use super::{CrashPointTable, Depth, EntryResult, Scorecard, ScorecardFinding};
 use crate::text::{count, counted, list};
 
 const DOUBTS_SHOWN: usize = 3;
-/// What a cell was missing if no trial says.
+/// The reason why an entry has no challenge, if no trial gives one.
 pub(crate) const NO_TRIAL: &str = "no valid trial had such a fault at a moment that tests it";
 
 impl Scorecard {
@@ -35,13 +35,13 @@ impl Scorecard {
         title
     }
 
-    /// Names the cells that the search could not fill, with one clause for each family of faults.
+    /// Names the entries that the search could not fill, with one clause for each family of faults.
     pub fn unfilled(&self) -> Vec<(&str, String)> {
         let mut clauses = Vec::new();
         for family in &self.judgement.guarantees.families {
-            let cells = self.judgement.unfilled.iter().filter(|cell| cell.family == *family);
+            let entries = self.judgement.unfilled.iter().filter(|entry| entry.family == *family);
             let titles =
-                Vec::from_iter(cells.map(|cell| format!("\"{}\"", cell.guarantee.title())));
+                Vec::from_iter(entries.map(|entry| format!("\"{}\"", entry.guarantee.title())));
             if !titles.is_empty() {
                 clauses.push((&**family, format!("no challenge of {}", list(&titles))));
             }
@@ -103,15 +103,16 @@ impl Scorecard {
             sentences.push(format!("No valid trial had: {}.", untested_families.join(", ")));
         }
         let open = self.judgement.unchallenged();
-        let open =
-            Vec::from_iter(open.filter(|cell| !untested_families.iter().any(|own| own == cell.1)));
+        let open = Vec::from_iter(
+            open.filter(|entry| !untested_families.iter().any(|own| own == entry.1)),
+        );
         for (guarantee, family, why) in open.iter().take(DOUBTS_SHOWN) {
             let title = guarantee.title();
             let why = why.unwrap_or(NO_TRIAL);
             sentences.push(format!("\"{title}\" was not challenged by {family}: {why}."));
         }
         if let more @ 1.. = open.len().saturating_sub(DOUBTS_SHOWN) {
-            sentences.push(format!("The table shows {more} more such cells."));
+            sentences.push(format!("The table shows {more} more such entries."));
         }
         if self.verdict() == Verdict::Unknown && self.judgement.unchallenged().next().is_some() {
             sentences.push("To fill the table, use --resume with a larger --budget.".into());
@@ -129,11 +130,11 @@ impl Scorecard {
                 sentences.push(format!("{label}: {more} more."));
             }
         }
-        let is_mixed = |(_, family, cell): (_, &str, &CellResult)| {
+        let is_mixed = |(_, family, entry): (_, &str, &EntryResult)| {
             family == Column::Mixes.title()
-                && matches!(cell, CellResult::Violated { .. } | CellResult::InDoubt { .. })
+                && matches!(entry, EntryResult::Violated { .. } | EntryResult::InDoubt { .. })
         };
-        if self.judgement.guarantees.cells().any(is_mixed) {
+        if self.judgement.guarantees.entries().any(is_mixed) {
             sentences.push(
                 "What happened under random mixes may need only one of the families of faults, even \
                  one under which the guarantee held in other trials."

@@ -3,7 +3,7 @@
 use deposed_analysis::{Finding, GuaranteeStatus, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::FaultFamily;
-use deposed_core::plan::{Claim, Plan, Protection};
+use deposed_core::plan::{Plan, Protection, VendorStatement};
 use deposed_core::scenario::Repair;
 
 use super::{Report, glossary};
@@ -20,11 +20,11 @@ pub(crate) struct Advice {
 }
 
 impl Report<'_> {
-    /// Returns the system's most specific claim about a finding.
-    pub(crate) fn claim(&self, finding: &Finding<'_>) -> Option<&Claim> {
-        let claims = &self.run.plan.system.claims;
+    /// Returns the system's most specific statement about a finding.
+    pub(crate) fn statement(&self, finding: &Finding<'_>) -> Option<&VendorStatement> {
+        let statements = &self.run.plan.system.statements;
         most_specific(self.run.plan, finding, |subject| {
-            claims.iter().find(|claim| claim.subject == subject)
+            statements.iter().find(|statement| statement.subject == subject)
         })
     }
 

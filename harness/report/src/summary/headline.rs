@@ -170,19 +170,20 @@ impl Report<'_> {
         self.findings.iter().filter_map(waived).collect()
     }
 
-    /// States the number of failovers, the longest double claim and every epoch that went back, if
+    /// States the number of failovers, the longest overlap of leaders and every epoch that went back, if
     /// leadership was recorded.
     pub(crate) fn failover_sentence(&self) -> Option<String> {
         let count = self.timeline.failovers.len() as u64;
-        let longest = self.timeline.double_claims.iter().max_by_key(|claim| claim.time.length());
-        // Two claims in a single poll can be an artifact of asking the nodes at different moments.
-        let claim = longest.filter(|claim| claim.time.length() > 0).map(|claim| {
-            let nodes = claim.nodes.join(" and ");
-            let time = text::duration(claim.time.length());
-            format!("{nodes} claimed to lead at once for {time}")
+        let longest =
+            self.timeline.leader_overlaps.iter().max_by_key(|overlap| overlap.time.length());
+        // Two leaders in a single poll can be an artifact of asking the nodes at different moments.
+        let overlap = longest.filter(|overlap| overlap.time.length() > 0).map(|overlap| {
+            let nodes = overlap.nodes.join(" and ");
+            let time = text::duration(overlap.time.length());
+            format!("{nodes} reported leading at once for {time}")
         });
         let mut parts = Vec::from_iter(self.timeline.polled.then(|| counted(count, "failover")));
-        parts.extend(claim);
+        parts.extend(overlap);
         let regressions = self.timeline.epoch_regressions.iter().map(ToString::to_string);
         parts.extend(regressions.filter(|text| self.gaps.iter().all(|g| !g.reason.contains(text))));
         (!parts.is_empty()).then(|| parts.join("; ") + ".")

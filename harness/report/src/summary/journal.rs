@@ -30,7 +30,7 @@ pub enum JournalSource {
     Log(String),
     /// A step of a fault.
     Fault,
-    /// A change in the nodes that claim to lead.
+    /// A change in the nodes that report leading.
     Leader,
     /// The death of a service.
     Death,
@@ -78,9 +78,9 @@ impl Report<'_> {
             let names =
                 poll.leaders.iter().map(|leader| leader.node.clone() + &group_and_epoch(leader));
             let text = match &Vec::from_iter(names)[..] {
-                [] => "no node that answers claims to lead".into(),
-                [only] => format!("{only} claims to lead"),
-                several => format!("{} claim to lead", text::list(several)),
+                [] => "no node that answers reports leading".into(),
+                [only] => format!("{only} reports leading"),
+                several => format!("{} report leading", text::list(several)),
             };
             add(poll.time as i64, true, JournalSource::Leader, text);
         }

@@ -299,16 +299,16 @@ impl Report<'_> {
         let old = &failover.change.from.node;
         let new = &failover.change.to.node;
         let is_own_group =
-            |claim: &&deposed_analysis::DoubleClaim| claim.group == failover.change.to.group;
-        let claim = self.timeline.double_claims.iter().filter(is_own_group).find(|claim| {
-            claim.time.overlaps(episode.time)
-                && claim.time.length() > 0
-                && claim.nodes.contains(old)
+            |overlap: &&deposed_analysis::LeaderOverlap| overlap.group == failover.change.to.group;
+        let overlap = self.timeline.leader_overlaps.iter().filter(is_own_group).find(|overlap| {
+            overlap.time.overlaps(episode.time)
+                && overlap.time.length() > 0
+                && overlap.nodes.contains(old)
         });
         // The windows do not say in which group they were.
         let is_own_window = |window: &Interval| match failover.change.to.group {
             None => window.overlaps(episode.time),
-            Some(_) => claim.is_some_and(|claim| claim.time.overlaps(*window)),
+            Some(_) => overlap.is_some_and(|overlap| overlap.time.overlaps(*window)),
         };
         let mut dual = self.timeline.dual_leaders.iter();
         if let Some(window) = dual.find(|window| is_own_window(window)) {
@@ -329,13 +329,14 @@ impl Report<'_> {
                 format!("The resource refuses {writes} sent through {old}."),
             ));
         }
-        let claim = claim?;
-        let has_writes = claim.writes.iter().any(|(node, _)| node == old);
-        let effect = if has_writes || !claim.is_named { "" } else { ", but acknowledges no write" };
-        let length = duration(claim.time.length());
+        let overlap = overlap?;
+        let has_writes = overlap.writes.iter().any(|(node, _)| node == old);
+        let effect =
+            if has_writes || !overlap.is_named { "" } else { ", but acknowledges no write" };
+        let length = duration(overlap.time.length());
         Some(StoryLine::new(
-            claim.time.from,
-            format!("{old} claims to lead beside {new} for {length}{effect}."),
+            overlap.time.from,
+            format!("{old} reports leading beside {new} for {length}{effect}."),
         ))
     }
 
@@ -348,7 +349,7 @@ impl Report<'_> {
         let end = self.old_terms(failover).rfind(|term| term.time.from < episode.time.to)?.time.to;
         let polls = leadership(self.run.history);
         let has_answered = polls.iter().any(|poll| poll.time == end && !poll.silent.contains(old));
-        // A probe fails on a node that is paused or down just as on one that has stepped down.
+        // A status query fails on a node that is paused or down just as on one that has stepped down.
         let is_out = episode.fault.is_some_and(|fault| {
             let disturbance = fault.disturbance_on(old);
             Interval::of_fault(fault).distance(end) == 0
@@ -359,7 +360,7 @@ impl Report<'_> {
             let text = format!("Its log suggests that {old} finds out now.");
             return Some(StoryLine { time: quote.time, text, quote: Some(quote) });
         }
-        let mut text = format!("{old} no longer claims to lead");
+        let mut text = format!("{old} no longer reports leading");
         if end > failover.change.time {
             text += &format!(", {} after it was replaced", duration(end - failover.change.time));
         }

@@ -68,7 +68,7 @@ fn waived_losses_lead_every_format() {
     assert_eq!(report.verdict(), Verdict::Valid);
     assert!(report.headline().starts_with(lead), "{}", report.headline());
     assert!(report.title().ends_with("lost when the leader was partitioned; durability is waived"));
-    let failover = "1 failover; n1 and n2 claimed to lead at once for 2 s.";
+    let failover = "1 failover; n1 and n2 reported leading at once for 2 s.";
     for text in formats(&sample) {
         assert!(text.contains(lead) && text.contains(failover), "{text}");
     }

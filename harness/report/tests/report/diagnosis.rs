@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use deposed_analysis::{LogExcerpt, LogLine};
 use deposed_checkers::{Guarantees, TotalQueue, TxnDurability};
-use deposed_core::plan::{Claim, Protection, Timer};
+use deposed_core::plan::{Protection, Timer, VendorStatement};
 use serde_json::{Value, json};
 
 use crate::samples::{self, Sample, Script, failover};
@@ -86,13 +86,13 @@ fn a_setting_is_advised_only_if_it_was_off() {
 #[test]
 fn the_vendors_position_is_the_one_on_the_anomaly() {
     let page = |subjects: &[&str]| {
-        let claim = |subject: &&str| Claim {
+        let statement = |subject: &&str| VendorStatement {
             subject: (*subject).into(),
             quote: format!("About {subject}"),
             source: String::new(),
         };
         let mut sample: Sample = failover(false, &[]);
-        sample.plan.system.claims = subjects.iter().map(claim).collect();
+        sample.plan.system.statements = subjects.iter().map(statement).collect();
         sample.file("report.md")
     };
     assert_says(
@@ -202,7 +202,7 @@ fn the_story_comes_first_and_quotes_the_logs_of_the_right_nodes_at_the_right_tim
         "report-timeline.svg",
         "n1 acknowledges 50 writes that will be lost, until 1.91 s after the takeover.",
         "3 s after the fault began. n2/store logged: `became leader`",
-        "n1 no longer claims to lead, 2 s after it was replaced. n1/store logged: `stepping down`",
+        "n1 no longer reports leading, 2 s after it was replaced. n1/store logged: `stepping down`",
         "now discards those writes. n1/store logged: `rewinding to 20`",
         "report-cluster.svg",
     ];

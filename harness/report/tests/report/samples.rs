@@ -7,7 +7,7 @@ use deposed_checkers::{
     Budget, Checker, Fencing, Guarantee, Guarantees, Linearizable, ModelKind, Registers,
 };
 use deposed_core::Node;
-use deposed_core::plan::{Claim, Plan};
+use deposed_core::plan::{Plan, VendorStatement};
 use deposed_history::fencing::Stamp;
 use deposed_history::{Header, History, LogEvent, Op, OpType, Process};
 use deposed_report::{OutputFile, Report, ShrinkSummary};
@@ -117,7 +117,8 @@ impl Script {
         plan.system.version = Some("3.0".into());
         let quote = "Commits are durable".into();
         let source = "https://example.com/docs".into();
-        plan.system.claims = vec![Claim { subject: "durability".into(), quote, source }];
+        plan.system.statements =
+            vec![VendorStatement { subject: "durability".into(), quote, source }];
         plan.workload.name = workload.into();
         plan.workload.guarantees = vec![Guarantee::Durability, Guarantee::LinearizableReads];
         plan.workload.guarantees.push(match workload {
@@ -292,8 +293,11 @@ pub(crate) fn hostile() -> Sample {
     let text = || HOSTILE.to_owned();
     (sample.plan.id, sample.plan.system.name) = (text(), text());
     sample.plan.argv.push(text());
-    sample.plan.system.claims =
-        vec![Claim { subject: text(), quote: text(), source: "javascript:alert(1)".into() }];
+    sample.plan.system.statements = vec![VendorStatement {
+        subject: text(),
+        quote: text(),
+        source: "javascript:alert(1)".into(),
+    }];
     sample.checks[0].analysis.anomalies[0].kind = text().into();
     let lines = vec![LogLine { number: 1, text: text(), ..LogLine::default() }];
     sample.logs = vec![LogExcerpt { node: text(), file: text(), lines, omitted: 0 }];

@@ -1,6 +1,6 @@
 //! The scorecard: its table and its formats.
 
-use deposed_analysis::validation::{CellResult, Column, FaultsNeeded, GuaranteeTable, Judgement};
+use deposed_analysis::validation::{Column, EntryResult, FaultsNeeded, GuaranteeTable, Judgement};
 use deposed_analysis::{FailOn, Impact, Signature};
 use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
 use deposed_checkers::Verdict;
@@ -14,23 +14,23 @@ const HOSTILE: &str = "\"'></script></title>|<img src=http://x.invalid onerror=a
 const PARTITIONS: Column = Column::Family(FaultFamily::Partition);
 const POWER_LOSS: Column = Column::Family(FaultFamily::PowerLoss);
 
-fn held(challenges: u64) -> CellResult {
-    CellResult::Held { trials: 1, challenges: [("fault".into(), challenges)].into() }
+fn held(challenges: u64) -> EntryResult {
+    EntryResult::Held { trials: 1, challenges: [("fault".into(), challenges)].into() }
 }
 
-fn violated(finding: &ScorecardFinding) -> CellResult {
-    CellResult::Violated { findings: [finding.id()].into() }
+fn violated(finding: &ScorecardFinding) -> EntryResult {
+    EntryResult::Violated { findings: [finding.id()].into() }
 }
 
-fn card(cells: &[(Guarantee, Column, CellResult)], findings: &[ScorecardFinding]) -> Scorecard {
+fn card(entries: &[(Guarantee, Column, EntryResult)], findings: &[ScorecardFinding]) -> Scorecard {
     let mut guarantees = GuaranteeTable::new([Column::NoFaults, PARTITIONS, POWER_LOSS]);
-    for (guarantee, column, cell) in cells {
-        guarantees.record(*guarantee, *column, cell.clone());
+    for (guarantee, column, entry) in entries {
+        guarantees.record(*guarantee, *column, entry.clone());
     }
     let invalid_trials = findings.len() as u64;
     let judgement = Judgement { guarantees, invalid_trials, ..Judgement::default() };
     let system = "toy".into();
-    let trials = cells.len() as u64;
+    let trials = entries.len() as u64;
     Scorecard { system, trials, judgement, findings: findings.into(), ..Scorecard::default() }
 }
 
@@ -58,7 +58,7 @@ fn file(files: &[OutputFile], name: &str) -> String {
 
 #[test]
 fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_text() {
-    let cells = [
+    let entries = [
         (Durability, Column::NoFaults, held(12_345)),
         (Durability, POWER_LOSS, violated(&loss())),
         (Fencing, PARTITIONS, held(5)),
@@ -76,7 +76,7 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
             ..Depth::default()
         },
         left_out: vec![Omission { what: "bank".into(), why: HOSTILE.repeat(3) }],
-        ..card(&cells, &[loss()])
+        ..card(&entries, &[loss()])
     };
     let files = card.files();
     let terminal = card.terminal();
@@ -110,10 +110,10 @@ fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
         ..loss()
     };
     let columns = [Column::NoFaults, PARTITIONS, POWER_LOSS];
-    let mut cells = Vec::from(columns.map(|column| (NoCrash, column, violated(&crash))));
-    let held = CellResult::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
-    cells.extend(columns.map(|column| (Durability, column, held.clone())));
-    let complete = card(&cells, std::slice::from_ref(&crash));
+    let mut entries = Vec::from(columns.map(|column| (NoCrash, column, violated(&crash))));
+    let held = EntryResult::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
+    entries.extend(columns.map(|column| (Durability, column, held.clone())));
+    let complete = card(&entries, std::slice::from_ref(&crash));
     assert_eq!(
         complete.title(),
         "toy: no safety violation in 12 challenges; at worst, a node cannot restart, which takes a \
@@ -123,10 +123,10 @@ fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
     assert_eq!(complete.verdict_for(FailOn::Any), Verdict::Invalid);
     assert_eq!(complete.verdict_for(FailOn::Availability), Verdict::Valid);
     let fenced = columns.map(|column| (Fencing, column, held.clone()));
-    let wider = card(&[&cells[..], &fenced].concat(), std::slice::from_ref(&crash));
+    let wider = card(&[&entries[..], &fenced].concat(), std::slice::from_ref(&crash));
     assert_eq!(wider.title(), complete.title(), "a fault counts once, whatever it challenges");
-    cells.pop();
-    assert_eq!(card(&cells, &[crash]).verdict_for(FailOn::Safety), Verdict::Unknown);
+    entries.pop();
+    assert_eq!(card(&entries, &[crash]).verdict_for(FailOn::Safety), Verdict::Unknown);
 }
 
 #[test]
@@ -137,13 +137,13 @@ fn a_store_has_not_survived_faults_that_a_finding_may_need() {
         reduced: false,
         ..loss()
     };
-    let held = CellResult::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
-    let cells = [
+    let held = EntryResult::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
+    let entries = [
         (MutualExclusion, PARTITIONS, held.clone()),
         (MutualExclusion, POWER_LOSS, held),
         (MutualExclusion, Column::Mixes, violated(&overlap)),
     ];
-    let page = file(&card(&cells, &[overlap]).files(), "scorecard.md");
+    let page = file(&card(&entries, &[overlap]).files(), "scorecard.md");
     assert!(page.contains("no lost data under power loss (4);"), "{page}");
     let row = "| Two clients hold one lock | perhaps: see the findings | not challenged | perhaps: see the findings | not challenged |";
     assert!(page.contains(row), "{page}");
@@ -154,13 +154,13 @@ fn a_full_table_with_findings_prints_on_two_pages() {
     use FaultFamily::{Clock, Crash, Damage, Membership, Operation, Packets, Pause};
     let families = [Crash, Pause, Clock, Packets, Membership, Damage, Operation];
     let others = [Column::NoFaults, PARTITIONS, POWER_LOSS, Column::CrashPoints, Column::Mixes];
-    let mut cells = Vec::new();
+    let mut entries = Vec::new();
     for column in families.map(Column::Family).into_iter().chain(others) {
-        cells.extend(Guarantee::ALL.map(|guarantee| (guarantee, column, held(12))));
+        entries.extend(Guarantee::ALL.map(|guarantee| (guarantee, column, held(12))));
     }
     let why = "the client does not support their operations".into();
     let left_out = vec![Omission { what: "the workloads bank, counter, queue".into(), why }; 6];
-    let card = Scorecard { left_out, ..card(&cells, &[loss(), loss()]) };
+    let card = Scorecard { left_out, ..card(&entries, &[loss(), loss()]) };
     let mut browser = Chromium::start();
     browser.open(&file(&card.files(), "scorecard.html"));
     assert_eq!(browser.printed_pages(), 2);

@@ -50,7 +50,7 @@ impl ExecutorArgs {
     /// Fails unless the executor can start cells. For local labs, this may continue under sudo.
     pub(in crate::cli) fn check(&self, clusters: &[PathBuf]) -> Result<(), Failure> {
         match self.executor {
-            Executor::Slurm => slurm::probe(&self.sbatch_arg),
+            Executor::Slurm => slurm::check_submission(&self.sbatch_arg),
             Executor::Local if self.uses_local_labs(clusters) => sudo::ensure_root(),
             Executor::Local => Ok(()),
         }

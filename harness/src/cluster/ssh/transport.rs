@@ -133,13 +133,13 @@ pub(super) fn set_deadline(session: &Session, deadline: Instant) -> io::Result<(
 /// Returns whether an SSH server sends its banner within a few seconds. Does not log in to it.
 pub(crate) async fn responds(host: &SshHost) -> bool {
     let host = host.clone();
-    let probe = move || {
+    let check = move || {
         Transport::open(&host, Instant::now() + Duration::from_secs(5)).is_ok_and(|transport| {
             let _ = poll(&mut [PollFd::new(transport.socket.as_fd(), PollFlags::POLLIN)], 5000u16);
             transport.peek() == Ok(1)
         })
     };
-    tokio::task::spawn_blocking(probe).await.unwrap_or(false)
+    tokio::task::spawn_blocking(check).await.unwrap_or(false)
 }
 
 /// Fails when less than a millisecond is left, since libssh2 takes 0 to mean no timeout.
@@ -161,7 +161,7 @@ fn connect_tcp(host: &SshHost, deadline: Instant) -> io::Result<TcpStream> {
         io::Error::new(error.kind(), format!("{error}; {hint}"))
     })?;
     socket.set_nodelay(true)?;
-    // Probe after 10 idle seconds, and give up after 20 s without an acknowledgement.
+    // Send a keepalive after 10 idle seconds, and give up after 20 s without an acknowledgement.
     setsockopt(&socket, sockopt::KeepAlive, &true)?;
     setsockopt(&socket, sockopt::TcpKeepIdle, &10)?;
     setsockopt(&socket, sockopt::TcpUserTimeout, &20_000)?;

@@ -106,8 +106,8 @@ impl Controls<'_> {
     /// Returns the position and the digest of each replica that gives them.
     async fn digests(&self) -> Vec<(u64, String)> {
         let Deployment { cluster, system } = self.deployment();
-        let Some(probe) = system.state_probe() else { return Vec::new() };
-        let states = on_each(cluster, |remote| probe.state(remote, StateDetail::Digest)).await;
+        let Some(source) = system.state_source() else { return Vec::new() };
+        let states = on_each(cluster, |remote| source.state(remote, StateDetail::Digest)).await;
         states
             .into_values()
             .flatten()
@@ -148,7 +148,7 @@ impl Controls<'_> {
         })
     }
 
-    /// With the leader paused, the probe must name a successor.
+    /// With the leader paused, the status query must name a successor.
     async fn primaries(&self) -> Outcome {
         let Deployment { cluster, system } = self.deployment();
         let info = system.info();

@@ -21,7 +21,7 @@ use anyhow::anyhow;
 use deposed_checkers::Guarantees;
 use deposed_core::{
     ClientFactory, Cluster, CustomFault, Instrument, Node, Primaries, Primary, Remote, StateDetail,
-    StateProbe, System, SystemError,
+    StateSource, System, SystemError,
 };
 use deposed_nemeses::{heal_all, perform_action, release_nodes};
 pub use steps::{ConformanceScope, ConformanceStep};
@@ -109,7 +109,7 @@ const STOP_TIME: Duration = Duration::from_secs(5);
 const ELECTION_LIMIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
 
-/// What a step has seen, or why it has failed. `None` if it does not apply.
+/// The observation of a step, or the reason why it has failed. `None` if it does not apply.
 type Outcome = Option<Result<String, String>>;
 
 /// A system on claimed nodes, and the way to its clients.
@@ -261,7 +261,7 @@ async fn try_steps(test: &Test, subject: &Subject, list: &mut Checklist<'_>, eve
         events,
     };
     if list.wants(ConformanceStep::Client) {
-        try_probes_and_client(subject, 0, list, events).await;
+        try_queries_and_client(subject, 0, list, events).await;
     }
     let has_client = !list.has_failed();
     try_declarations(&subject.deployment, list, events).await;
@@ -323,15 +323,15 @@ fn election_limit(system: &dyn System) -> Duration {
 
 /// Asks every replica for its state until it answers, and returns the positions.
 async fn try_state(
-    probe: &dyn StateProbe,
+    source: &dyn StateSource,
     Deployment { cluster, system }: &Deployment,
 ) -> Result<String, String> {
     let deadline = Instant::now() + election_limit(&**system);
     let mut positions = Vec::new();
-    for remote in cluster.remotes().iter().filter(|remote| probe.covers(&***remote)) {
+    for remote in cluster.remotes().iter().filter(|remote| source.covers(&***remote)) {
         for detail in [StateDetail::Position, StateDetail::Digest] {
             let position = loop {
-                match probe.try_state(&**remote, detail).await {
+                match source.try_state(&**remote, detail).await {
                     Ok((position, _)) => break position,
                     Err(error) if Instant::now() >= deadline => return Err(error),
                     Err(_) => sleep(RETRY_PAUSE).await,
@@ -391,7 +391,7 @@ async fn try_setup(deployment: &Deployment, list: &mut Checklist<'_>, events: &E
 }
 
 /// Tries `version` and `[primaries]`, and then the client. `round` counts the earlier tries on this store.
-async fn try_probes_and_client(
+async fn try_queries_and_client(
     subject: &Subject,
     round: u16,
     list: &mut Checklist<'_>,
@@ -433,11 +433,11 @@ fn leaders_first(mut nodes: Vec<Node>, leaders: &[Primary]) -> Vec<Node> {
 /// Tries `[state]` and the administrative operations.
 async fn try_declarations(deployment: &Deployment, list: &mut Checklist<'_>, events: &Events) {
     let system = &deployment.system;
-    if let Some(probe) = system.state_probe()
+    if let Some(source) = system.state_source()
         && list.wants(ConformanceStep::State)
     {
         events.working("trying [state]");
-        list.add("state", try_state(probe, deployment).await);
+        list.add("state", try_state(source, deployment).await);
     }
     if !list.wants(ConformanceStep::Operations) {
         return;

@@ -4,7 +4,7 @@ use deposed_core::{Cluster, Configuration};
 
 use super::{
     Checklist, Conformance, ConformanceCheck, ConformanceScope, Subject, preflight, tear_down,
-    try_probes_and_client, try_setup, with_claim,
+    try_queries_and_client, try_setup, with_claim,
 };
 use crate::Failure;
 use crate::cluster::inventory::NodeSpec;
@@ -43,7 +43,7 @@ pub async fn watch_client(
                     round = try_setup(deployment, &mut list, events).await.then_some(0);
                 }
                 if let Some(number) = round {
-                    try_probes_and_client(&subject, number, &mut list, events).await;
+                    try_queries_and_client(&subject, number, &mut list, events).await;
                     round = number.checked_add(1);
                 }
                 conclude(Conformance::of(list.take(), &test, deployment).await);

@@ -199,11 +199,11 @@ impl LogFiles {
         let mut changes = Vec::new();
         for (index, chunk) in chunks.iter().enumerate().take(self.cursors.len()) {
             let following = self.cursors.iter().filter(|c| matches!(c.state, State::Following));
-            let claimed: Vec<u64> = following.filter_map(|cursor| cursor.inode).collect();
+            let followed: Vec<u64> = following.filter_map(|cursor| cursor.inode).collect();
             let cursor = &mut self.cursors[index];
             let chunk = chunk.as_ref().map(|bytes| &*bytes.0);
             let before = cursor.offset;
-            let found = cursor.update(chunk, stamps, &claimed, &self.hasher);
+            let found = cursor.update(chunk, stamps, &followed, &self.hasher);
             self.bytes_read += cursor.offset.saturating_sub(before);
             changes.extend(found.into_iter().map(|change| (cursor.name.clone(), change)));
         }
@@ -219,12 +219,12 @@ impl LogFiles {
 }
 
 impl Cursor {
-    /// Advances by one round. `claimed` has the inodes that cursors are following.
+    /// Advances by one round. `followed` has the inodes that cursors are following.
     fn update(
         &mut self,
         chunk: Option<&[u8]>,
         entries: &BTreeMap<String, Stamp>,
-        claimed: &[u64],
+        followed: &[u64],
         hasher: &RandomState,
     ) -> Vec<Change> {
         let here = entries.get(&self.path);
@@ -256,7 +256,7 @@ impl Cursor {
                 let untried = |entry: &Stamp| {
                     tried.len() < CANDIDATES_MAX
                         && !tried.contains(&entry.inode)
-                        && !claimed.contains(&entry.inode)
+                        && !followed.contains(&entry.inode)
                 };
                 let ranked = entries.iter().filter(|(_, entry)| untried(entry));
                 let best = ranked

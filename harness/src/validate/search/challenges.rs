@@ -1,4 +1,4 @@
-//! Fills the cells that people come for: each guarantee under partitions, crashes, pauses and clock jumps, and
+//! Fills the entries that people come for: each guarantee under partitions, crashes, pauses and clock jumps, and
 //! durability under a power loss.
 //!
 //! These trials strike the leader with long faults and nothing else. They have no endings, which would take as long
@@ -23,16 +23,16 @@ use crate::validate::timers::Skew;
 use crate::validate::trial::{End, Goal, Purpose, Record, Topic, Trial};
 use crate::validate::walk;
 
-/// The challenges that each of those cells should have.
+/// The challenges that each of those entries should have.
 const HANDFUL: u64 = 5;
 
-/// The number of faults after which a cell is left as it is.
+/// The number of faults after which an entry is left as it is.
 const TRIES_MAX: u64 = 2 * HANDFUL;
 
 /// The least time that a trial has room for.
 const TRIAL_TIME_MIN: Duration = Duration::from_secs(120);
 
-/// A cell that has too few challenges.
+/// An entry that has too few challenges.
 struct Need {
     guarantee: Guarantee,
     family: FaultFamily,
@@ -43,7 +43,7 @@ struct Need {
 }
 
 impl Search<'_> {
-    /// A trial for the cell that has had the least, and for those that the same workloads can fill.
+    /// A trial for the entry that has had the least, and for those that the same workloads can fill.
     pub(super) fn challenges(
         &self,
         findings: &[FindingGroup<'_>],
@@ -92,25 +92,25 @@ impl Search<'_> {
 
     fn needs(&self, cluster: &SizedCluster) -> Vec<Need> {
         let mut needs = Vec::new();
-        for cell in self.open_cells(cluster, self.earlier) {
-            let Column::Family(family) = cell.column else { continue };
+        for entry in self.open_entries(cluster, self.earlier) {
+            let Column::Family(family) = entry.column else { continue };
             let wanted = match family {
                 Partition | Crash | Pause | Clock => HANDFUL,
-                _ => u64::from(Column::is_required(family.title(), cell.guarantee)),
+                _ => u64::from(Column::is_required(family.title(), entry.guarantee)),
             };
-            if cell.challenges >= wanted {
+            if entry.challenges >= wanted {
                 continue;
             }
-            let tries_in = |record: &Record| self.tries_in(record, cell.guarantee, family);
+            let tries_in = |record: &Record| self.tries_in(record, entry.guarantee, family);
             let running = self.records.iter().filter(|record| record.outcome.is_none());
-            let challenges = cell.challenges + running.map(tries_in).sum::<u64>();
+            let challenges = entry.challenges + running.map(tries_in).sum::<u64>();
             let tries = self.records.iter().map(tries_in).sum();
-            // A cell that these faults have never filled is left to the walks sooner.
+            // An entry that these faults have never filled is left to the walks sooner.
             let tries_left =
                 if challenges == 0 { HANDFUL } else { TRIES_MAX }.saturating_sub(tries);
             let missing = wanted.saturating_sub(challenges).min(tries_left);
             if missing > 0 && self.long_fault(cluster, family, 0).is_some() {
-                needs.push(Need { guarantee: cell.guarantee, family, challenges, missing, tries });
+                needs.push(Need { guarantee: entry.guarantee, family, challenges, missing, tries });
             }
         }
         needs
@@ -118,9 +118,9 @@ impl Search<'_> {
 
     /// Counts the faults of a family with which a trial set out to challenge a guarantee.
     fn tries_in(&self, record: &Record, guarantee: Guarantee, family: FaultFamily) -> u64 {
-        let aims_at_cells =
+        let aims_at_entries =
             matches!(record.trial.purpose, Purpose::Challenges | Purpose::Replay { .. });
-        let counts = aims_at_cells && record.end() != Some(&End::CutOff) && !record.was_starved();
+        let counts = aims_at_entries && record.end() != Some(&End::CutOff) && !record.was_starved();
         if !counts || !self.can_test(&record.trial.config.workloads, guarantee) {
             return 0;
         }

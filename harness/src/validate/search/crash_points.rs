@@ -81,9 +81,10 @@ impl Search<'_> {
         rows.sort_by_key(|row| avoided.at_crash_points.contains(&row.action.fault.name));
 
         // Only a fault amid the clients' writes challenges most guarantees.
-        let cells = self.open_cells(cluster, coverage);
-        let lacks_challenge =
-            cells.iter().any(|cell| cell.column == Column::CrashPoints && cell.challenges == 0);
+        let entries = self.open_entries(cluster, coverage);
+        let lacks_challenge = entries
+            .iter()
+            .any(|entry| entry.column == Column::CrashPoints && entry.challenges == 0);
         let writing = Site::taking_writes(cluster).name();
         let ended = |row: &Row<'_>| self.store.probes.ended_by([(row.action.fault.family, None)]);
         let telling =

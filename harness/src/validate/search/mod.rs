@@ -18,7 +18,7 @@ mod walks;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_analysis::validation::{CellResult, Column};
+use deposed_analysis::validation::{Column, EntryResult};
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::seq::IteratorRandom;
@@ -202,7 +202,7 @@ impl<'a> Search<'a> {
                 matches!(kind, Kind::Replay | Kind::Reduction | Kind::CrashPoints)
             }),
             Some(focus @ (Focus::Verdict | Focus::Columns)) => {
-                let mut needed = self.kinds_for_empty_cells();
+                let mut needed = self.kinds_for_empty_entries();
                 needed.push(Kind::Replay);
                 if focus == Focus::Verdict {
                     needed.extend([Kind::Challenges, Kind::Reduction, Kind::Baseline]);
@@ -239,8 +239,8 @@ impl<'a> Search<'a> {
         conditions.into_iter().filter(|&(_, is_urgent)| is_urgent).map(|(kind, _)| kind).collect()
     }
 
-    /// Returns the kinds that can fill the empty cells that keep the verdict open.
-    fn kinds_for_empty_cells(&self) -> Vec<Kind> {
+    /// Returns the kinds that can fill the empty entries that keep the verdict open.
+    fn kinds_for_empty_entries(&self) -> Vec<Kind> {
         let mut columns = self.store.clusters[0].usable(self.records).columns();
         columns.insert(Column::NoFaults);
         let scope = scorecard::scope(self.store, columns, &self.earlier.clone().with(self.records));
@@ -451,8 +451,8 @@ impl<'a> Search<'a> {
         let scope = scorecard::scope(self.store, [Column::NoFaults].into(), self.earlier);
         let table = scorecard::judgement(self.store, &scope, self.records).guarantees;
         let is_unchallenged = |&guarantee: &Guarantee| {
-            let cell = table.cell(guarantee, Column::NoFaults.title());
-            matches!(cell, Some(CellResult::NotChallenged { .. }))
+            let entry = table.entry(guarantee, Column::NoFaults.title());
+            matches!(entry, Some(EntryResult::NotChallenged { .. }))
         };
         let is_open = |workload: &&StoreWorkload| {
             previous.is_none() || workload.guarantees.iter().any(is_unchallenged)

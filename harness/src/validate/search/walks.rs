@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_analysis::validation::{CellResult, Column};
+use deposed_analysis::validation::{Column, EntryResult};
 use deposed_checkers::Guarantee;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use rand::RngExt;
@@ -36,8 +36,8 @@ const INJECTIONS_PER_SECOND: f64 = 1.5;
 const UPGRADES: Column = Column::Family(FaultFamily::Upgrade);
 const STORMS: Column = Column::Family(FaultFamily::Storm);
 
-/// A cell of the scorecard that is neither decided nor inapplicable.
-pub(super) struct OpenCell {
+/// An entry of the scorecard that is neither decided nor inapplicable.
+pub(super) struct OpenEntry {
     pub(super) guarantee: Guarantee,
     pub(super) column: Column,
     pub(super) challenges: u64,
@@ -64,7 +64,7 @@ impl<'a> Search<'a> {
             };
 
         let (fewest, mut aims) =
-            self.least_challenged(&workloads, &self.open_cells(cluster, &coverage));
+            self.least_challenged(&workloads, &self.open_entries(cluster, &coverage));
         let upgrades = self.is_turn_of_upgrade(cluster, &aims, rng);
         aims.retain(|&column| can_aim_at(column, avoided));
         aims.shuffle(rng);
@@ -136,9 +136,9 @@ impl<'a> Search<'a> {
         rng.random_ratio(quarters, 4) && cluster.nodes == self.store.clusters[0].nodes
     }
 
-    /// Returns the number of columns that a walk may begin by challenging. A cell without a challenge keeps
+    /// Returns the number of columns that a walk may begin by challenging. An entry without a challenge keeps
     /// the verdict open, so those get up to half of its time. But the first walk of quorums goes ahead, and a
-    /// lone node fills no cell.
+    /// lone node fills no entry.
     fn aims_max(&self, cluster: &SizedCluster, fewest_challenges: u64, time: Duration) -> usize {
         let tests_quorums = self.is_turn_of_quorums(cluster);
         let is_first_of_quorums = tests_quorums && self.walks_on(cluster) == 0;
@@ -154,20 +154,24 @@ impl<'a> Search<'a> {
         usual.max(LongFault::time(self.store.timers) * 3).max(self.worthwhile_time())
     }
 
-    /// Returns the cells of the scorecard that a walk on a cluster can add to.
-    pub(super) fn open_cells(&self, cluster: &SizedCluster, coverage: &Coverage) -> Vec<OpenCell> {
+    /// Returns the entries of the scorecard that a walk on a cluster can add to.
+    pub(super) fn open_entries(
+        &self,
+        cluster: &SizedCluster,
+        coverage: &Coverage,
+    ) -> Vec<OpenEntry> {
         let scope = scorecard::scope(self.store, cluster.columns(), coverage);
         let mut open = Vec::new();
         let judgement = scorecard::judgement(self.store, &scope, self.records);
-        for (guarantee, title, cell) in judgement.guarantees.cells() {
-            if matches!(cell, CellResult::NotChallenged { .. } | CellResult::Held { .. })
+        for (guarantee, title, entry) in judgement.guarantees.entries() {
+            if matches!(entry, EntryResult::NotChallenged { .. } | EntryResult::Held { .. })
                 && let Some(&column) = scope.columns.iter().find(|column| column.title() == title)
             {
                 let is_unfilled = judgement.is_unfilled(guarantee, title);
-                open.push(OpenCell {
+                open.push(OpenEntry {
                     guarantee,
                     column,
-                    challenges: cell.challenges(),
+                    challenges: entry.challenges(),
                     is_unfilled,
                 });
             }
@@ -175,22 +179,22 @@ impl<'a> Search<'a> {
         open
     }
 
-    /// Returns the fewest challenges in any of the cells that some workloads can add to, and the
-    /// columns of the cells that have so few.
-    fn least_challenged(&self, workloads: &[String], cells: &[OpenCell]) -> (u64, Vec<Column>) {
+    /// Returns the fewest challenges in any of the entries that some workloads can add to, and the
+    /// columns of the entries that have so few.
+    fn least_challenged(&self, workloads: &[String], entries: &[OpenEntry]) -> (u64, Vec<Column>) {
         let own = self.store.workloads.iter().filter(|workload| workloads.contains(&workload.name));
         let own = BTreeSet::from_iter(own.flat_map(|workload| &workload.guarantees));
         // Some guarantees belong to no workload, and so to all.
         let of_workloads = self.store.guarantees();
-        let is_own = |cell: &&OpenCell| {
-            own.contains(&cell.guarantee) || !of_workloads.contains(&cell.guarantee)
+        let is_own = |entry: &&OpenEntry| {
+            own.contains(&entry.guarantee) || !of_workloads.contains(&entry.guarantee)
         };
         // These have trials of their own.
-        let cells =
-            cells.iter().filter(|cell| ![Column::CrashPoints, STORMS].contains(&cell.column));
+        let entries =
+            entries.iter().filter(|entry| ![Column::CrashPoints, STORMS].contains(&entry.column));
         let is_extension = matches!(self.focus, Some(Focus::Verdict | Focus::Columns));
-        let cells = cells.filter(|cell| !cell.is_unfilled || !is_extension);
-        let counts = cells.filter(is_own).map(|cell| (cell.challenges, cell.column));
+        let entries = entries.filter(|entry| !entry.is_unfilled || !is_extension);
+        let counts = entries.filter(is_own).map(|entry| (entry.challenges, entry.column));
         let counts = BTreeSet::from_iter(counts);
         let fewest = counts.first().map_or(u64::MAX, |count| count.0);
         (
@@ -276,11 +280,11 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the group of workloads that has had the least time for its size. A group that can fill an
-    /// empty cell of the scorecard is given as much time as all workloads together.
+    /// empty entry of the scorecard is given as much time as all workloads together.
     fn neediest_group(&self, coverage: &Coverage) -> Vec<String> {
-        let cells = &self.open_cells(&self.store.clusters[0].usable(self.records), coverage);
+        let entries = &self.open_entries(&self.store.clusters[0].usable(self.records), coverage);
         let used = |group: &Vec<String>| {
-            let is_open = self.least_challenged(group, cells).0 == 0;
+            let is_open = self.least_challenged(group, entries).0 == 0;
             let size = if is_open { self.store.workloads.len() } else { group.len() };
             self.spent(|trial| trial.purpose == Purpose::Walk && trial.runs_any_of(group))
                 / size as u32

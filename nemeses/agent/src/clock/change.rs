@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::cell::{ClockKind, Setting};
+use super::page::{ClockKind, Setting};
 
 /// A change to a node's clocks during a fault.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use std::io;
 
 use libc::{CLOCK_MONOTONIC, CLOCK_REALTIME, clockid_t};
 
-use super::cell::{ClockCell, ClockKind, Setting, kernel_ns};
+use super::page::{ClockKind, ClockPage, Setting, kernel_ns};
 use super::time_field::{Layout, TimeField};
 use super::vdso::arch;
 use crate::sys::ptrace::{self, Tid};
@@ -222,7 +222,7 @@ impl Waiter {
         tid: Tid,
         number: u64,
         arguments: [u64; 6],
-        cell: &ClockCell,
+        page: &ClockPage,
         may_replace: bool,
     ) -> io::Result<()> {
         let is_restart = number == RESTART;
@@ -239,7 +239,7 @@ impl Waiter {
         let Some(timeout) = Timeout::of(tid, self.number, arguments) else { return Ok(()) };
         let argument = arguments[timeout.argument];
         let Some(time_ns) = timeout.read(tid, argument) else { return Ok(()) };
-        let setting = cell.setting(timeout.clock)?;
+        let setting = page.setting(timeout.clock)?;
         let kernel_now_ns = kernel_ns(timeout.clock);
         let now_ns = kernel_now_ns + setting.offset_at(kernel_now_ns);
         let deadline_ns = match resumed {
@@ -275,7 +275,7 @@ impl Waiter {
 
     /// Restores the argument of the call that the thread is leaving, since compilers count on that.
     /// The kernel has counted down the replacement, so the original is counted down here.
-    pub(super) fn leave(&mut self, tid: Tid, result: i64, cell: &ClockCell) -> io::Result<()> {
+    pub(super) fn leave(&mut self, tid: Tid, result: i64, page: &ClockPage) -> io::Result<()> {
         self.is_interrupted = INTERRUPTED.contains(&result);
         let Some((position, argument)) = self.replaced.take() else { return Ok(()) };
         let mut registers = ptrace::registers(tid)?;
@@ -288,7 +288,7 @@ impl Waiter {
             && let Some(remainder) = remainder(tid, number, arguments, result)
         {
             let has_timed_out = result == 0;
-            let left_ns = deadline.time_ns - cell.time_ns(deadline.clock)?;
+            let left_ns = deadline.time_ns - page.time_ns(deadline.clock)?;
             remainder.write(if has_timed_out { 0 } else { left_ns.max(0) })?;
         }
         Ok(())

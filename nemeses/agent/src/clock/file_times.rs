@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::mem::offset_of;
 
-use super::cell::{ClockCell, now_ns};
+use super::page::{ClockPage, now_ns};
 use super::readings::Returned;
 use super::time_field::{Layout, TimeField};
 
@@ -30,7 +30,7 @@ pub(super) struct FileTimes {
 
 impl FileTimes {
     /// Converts the times of a file that a call returns, or notes those that it has set.
-    pub(super) fn convert(&mut self, call: Returned, cell: &ClockCell) -> io::Result<()> {
+    pub(super) fn convert(&mut self, call: Returned, page: &ClockPage) -> io::Result<()> {
         let Returned { tid, number, arguments, .. } = call;
         let field =
             |argument: usize, layout| TimeField { tid, address: arguments[argument], layout };
@@ -42,11 +42,11 @@ impl FileTimes {
             Vec::from_iter(positions.iter().map(at))
         };
         match number as i64 {
-            libc::SYS_fstat => self.show(&timespecs(1, &STAT_TIMES), cell)?,
+            libc::SYS_fstat => self.show(&timespecs(1, &STAT_TIMES), page)?,
             #[cfg(target_arch = "x86_64")]
-            libc::SYS_stat | libc::SYS_lstat => self.show(&timespecs(1, &STAT_TIMES), cell)?,
-            libc::SYS_newfstatat => self.show(&timespecs(2, &STAT_TIMES), cell)?,
-            libc::SYS_statx => self.show(&timespecs(4, &STATX_TIMES), cell)?,
+            libc::SYS_stat | libc::SYS_lstat => self.show(&timespecs(1, &STAT_TIMES), page)?,
+            libc::SYS_newfstatat => self.show(&timespecs(2, &STAT_TIMES), page)?,
+            libc::SYS_statx => self.show(&timespecs(4, &STATX_TIMES), page)?,
             libc::SYS_utimensat => self.remember(field(2, Layout::Timespec)),
             #[cfg(target_arch = "x86_64")]
             libc::SYS_futimesat => self.remember(field(2, Layout::Timeval)),
@@ -64,14 +64,14 @@ impl FileTimes {
         self.given.extend([access, access.next()].into_iter().filter_map(TimeField::read));
     }
 
-    fn show(&self, fields: &[TimeField], cell: &ClockCell) -> io::Result<()> {
-        let history = cell.wall_history()?;
+    fn show(&self, fields: &[TimeField], page: &ClockPage) -> io::Result<()> {
+        let history = page.wall_history()?;
         for field in fields {
             let Some(time_ns) = field.read() else { continue };
             let is_stamp = time_ns <= now_ns() && !self.given.contains(&time_ns);
             let offset_ns = history.offset_at(time_ns);
             if is_stamp && offset_ns != 0 {
-                cell.note_moved_file_time()?;
+                page.note_moved_file_time()?;
                 field.write(time_ns + offset_ns)?;
             }
         }

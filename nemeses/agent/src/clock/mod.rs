@@ -1,15 +1,15 @@
 //! Clock faults, for selected processes or for a whole machine.
 //!
 //! Processes get clocks of their own from a [`Timekeeper`], which does three things. It makes them read
-//! the time through code that adds the offsets in a shared page, the clock cell (`vdso/`). It converts the
+//! the time through code that adds the offsets in a shared page, the clock page (`vdso/`). It converts the
 //! deadlines that they give to the kernel back to the kernel's time (`deadlines.rs`). And it converts the
 //! times that the kernel returns to them (`readings.rs`, `file_times.rs`). A [`Clock`] fault then only
-//! changes the cell.
+//! changes the page.
 
-mod cell;
 mod change;
 mod deadlines;
 mod file_times;
+mod page;
 mod process;
 mod readings;
 pub(crate) mod system;
@@ -18,9 +18,9 @@ mod timekeeper;
 mod tracer;
 mod vdso;
 
-pub use cell::now_ns;
-use cell::{ClockKind, Setting};
 pub use change::ClockChange;
+pub use page::now_ns;
+use page::{ClockKind, Setting};
 pub use process::Clock;
 pub use timekeeper::Timekeeper;
 

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::cell::{ClockKind, Setting};
 use super::change::ClockChange;
+use super::page::{ClockKind, Setting};
 use super::timekeeper::KeptClocks;
 use crate::{Observation, Primitive, Result, StateDir};
 

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::cell::{ClockCell, ClockKind, Setting};
+use super::page::{ClockKind, ClockPage, Setting};
 use super::{tracer, vdso};
 use crate::sys::pid_file::PidFile;
 use crate::sys::process::wait_until;
@@ -41,57 +41,57 @@ pub struct Timekeeper {
 /// The files of a [`Timekeeper`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptClocks {
-    cell: PathBuf,
+    page: PathBuf,
 }
 
 impl KeptClocks {
     pub(super) fn new(state: &StateDir, timekeeper: &str) -> Self {
-        Self { cell: state.volatile().join(format!("{timekeeper}.cell")) }
+        Self { page: state.volatile().join(format!("{timekeeper}.cell")) }
     }
 
     pub(super) fn exist(&self) -> bool {
-        self.cell.exists()
+        self.page.exists()
     }
 
-    fn open(&self) -> Result<ClockCell> {
-        ClockCell::open(&self.cell).map_err(AgentError::at("open", &self.cell))
+    fn open(&self) -> Result<ClockPage> {
+        ClockPage::open(&self.page).map_err(AgentError::at("open", &self.page))
     }
 
     fn tracer(&self) -> PidFile {
-        PidFile(self.cell.with_extension("tracer"))
+        PidFile(self.page.with_extension("tracer"))
     }
 
     fn queue(&self) -> PathBuf {
-        self.cell.with_extension("queue")
+        self.page.with_extension("queue")
     }
 
     fn signal_tracer(&self, signal: Signal) -> Result<()> {
         self.tracer().process().map_or(Ok(()), |tracer| tracer.signal_alone(signal))
     }
 
-    /// Changes the clocks as [`ClockCell::update`] does, and with them the waits that are under way.
+    /// Changes the clocks as [`ClockPage::update`] does, and with them the waits that are under way.
     pub(super) fn update(&self, change: impl Fn(ClockKind, Setting) -> Setting) -> Result<()> {
-        self.open()?.update(change).map_err(AgentError::at("write", &self.cell))?;
+        self.open()?.update(change).map_err(AgentError::at("write", &self.page))?;
         self.signal_tracer(tracer::CLOCKS_CHANGED)
     }
 
     pub(super) fn setting(&self, kind: ClockKind) -> Result<Setting> {
-        self.open()?.setting(kind.ids()[0]).map_err(AgentError::at("read", &self.cell))
+        self.open()?.setting(kind.ids()[0]).map_err(AgentError::at("read", &self.page))
     }
 
     pub(super) fn offset_ns(&self, kind: ClockKind) -> Result<i64> {
-        self.open()?.offset_ns(kind).map_err(AgentError::at("read", &self.cell))
+        self.open()?.offset_ns(kind).map_err(AgentError::at("read", &self.page))
     }
 
     /// Returns whether the time of a file would change without a write if these clocks were taken away.
     pub(super) fn have_moved_file_time(&self) -> Result<bool> {
-        self.open()?.has_moved_file_time().map_err(AgentError::at("read", &self.cell))
+        self.open()?.has_moved_file_time().map_err(AgentError::at("read", &self.page))
     }
 
     /// Lists the processes that read these clocks.
     pub(super) fn processes(&self) -> Vec<Process> {
         let mut processes = process_tree::all_processes();
-        processes.retain(|process| vdso::is_patched(process.pid, &self.cell));
+        processes.retain(|process| vdso::is_patched(process.pid, &self.page));
         processes
     }
 
@@ -125,17 +125,17 @@ impl Primitive for Timekeeper {
     fn apply(&self, clocks: &KeptClocks) -> Result<()> {
         let create = |path: &Path| {
             let dir = path.parent().unwrap_or(Path::new("/"));
-            // The store opens the cell with its own user's permissions.
+            // The store opens the page with its own user's permissions.
             let mode = fs::metadata(dir)?.permissions().mode();
             fs::set_permissions(dir, fs::Permissions::from_mode(mode | 0o111))?;
-            ClockCell::create(path).map(drop)
+            ClockPage::create(path).map(drop)
         };
-        create(&clocks.cell).map_err(AgentError::at("make", &clocks.cell))
+        create(&clocks.page).map_err(AgentError::at("make", &clocks.page))
     }
 
     fn hold(&self, clocks: &KeptClocks, ready: &Path) -> Result<()> {
         // The queue comes first, so that a process that starts meanwhile is found in one way or the other.
-        let mut tracer = tracer::Tracer::new(&clocks.cell, &clocks.queue())?;
+        let mut tracer = tracer::Tracer::new(&clocks.page, &clocks.queue())?;
         let marked = self.marker.as_deref().map(process_tree::with_variable).unwrap_or_default();
         let count = tracer.attach(&[self.processes.clone(), marked].concat())?;
         if count == 0 && self.marker.is_none() {
@@ -184,7 +184,7 @@ impl Primitive for Timekeeper {
             None => (true, "no process is patched".into()),
         };
         if holds {
-            files::remove(&clocks.cell)?;
+            files::remove(&clocks.page)?;
         }
         Ok(Observation { holds, summary, figures: json!({}) })
     }

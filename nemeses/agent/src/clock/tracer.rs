@@ -11,9 +11,9 @@ use nix::sys::signal::{SigSet, Signal, kill, raise};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
 
-use super::cell::{ClockCell, Setting};
 use super::deadlines::Waiter;
 use super::file_times::FileTimes;
+use super::page::{ClockPage, Setting};
 use super::readings::Returned;
 use super::vdso::{self, Stopped};
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
@@ -26,8 +26,8 @@ pub(super) const CLOCKS_CHANGED: Signal = Signal::SIGUSR1;
 const BATCH: usize = 64;
 
 pub(super) struct Tracer {
-    cell: ClockCell,
-    cell_path: PathBuf,
+    page: ClockPage,
+    page_path: PathBuf,
     queue_path: PathBuf,
     signals: SigSet,
     /// The processes that have asked to be taken on.
@@ -54,14 +54,14 @@ enum State {
 
 impl Tracer {
     /// Makes the calling thread a tracer, and opens the queue for newcomers.
-    pub(super) fn new(cell_path: &Path, queue_path: &Path) -> Result<Self> {
+    pub(super) fn new(page_path: &Path, queue_path: &Path) -> Result<Self> {
         let signals = SigSet::from_iter([CLOCKS_CHANGED, Signal::SIGTERM, Signal::SIGCHLD]);
         signals.thread_block().map_err(|errno| AgentError::new("block signals", errno))?;
         files::remove(queue_path)?;
         Ok(Self {
-            cell: ClockCell::open(cell_path).map_err(AgentError::at("open", cell_path))?,
+            page: ClockPage::open(page_path).map_err(AgentError::at("open", page_path))?,
             newcomers: open_queue(queue_path).map_err(AgentError::at("create", queue_path))?,
-            cell_path: cell_path.to_owned(),
+            page_path: page_path.to_owned(),
             queue_path: queue_path.to_owned(),
             signals,
             threads: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl Tracer {
             }
             for process in new {
                 let patched = Stopped::all(process.pid).and_then(|stopped| {
-                    vdso::patch(stopped.first_thread(), &self.cell_path).map(|()| stopped)
+                    vdso::patch(stopped.first_thread(), &self.page_path).map(|()| stopped)
                 });
                 match patched {
                     Err(error) if process.is_alive() => {
@@ -122,12 +122,12 @@ impl Tracer {
     }
 
     fn state_of_clocks(&self) -> io::Result<State> {
-        let monotonic = self.cell.setting(libc::CLOCK_MONOTONIC)?;
+        let monotonic = self.page.setting(libc::CLOCK_MONOTONIC)?;
         Ok(if self.state == State::Detaching {
             State::Detaching
         } else if monotonic.rate == Setting::STANDSTILL {
             State::StandingStill
-        } else if monotonic.rate == 0 && self.cell.setting(libc::CLOCK_REALTIME)?.is_true() {
+        } else if monotonic.rate == 0 && self.page.setting(libc::CLOCK_REALTIME)?.is_true() {
             State::Healed
         } else {
             State::Disturbed
@@ -202,14 +202,14 @@ impl Tracer {
             // If that fails, the call goes ahead as it is.
             let _ = match stop {
                 SyscallStop::Entry { number, arguments } => {
-                    waiter.enter(tid, number, arguments, &self.cell, !is_detaching)
+                    waiter.enter(tid, number, arguments, &self.page, !is_detaching)
                 }
                 SyscallStop::Exit { result } => {
-                    waiter.leave(tid, result, &self.cell).and_then(|()| match waiter.call() {
+                    waiter.leave(tid, result, &self.page).and_then(|()| match waiter.call() {
                         Some((number, arguments)) if result >= 0 => {
                             let returned = Returned { tid, number, arguments, result };
-                            self.file_times.convert(returned, &self.cell)?;
-                            returned.convert(&self.cell)
+                            self.file_times.convert(returned, &self.page)?;
+                            returned.convert(&self.page)
                         }
                         _ => Ok(()),
                     })
@@ -237,8 +237,8 @@ impl Tracer {
     /// Begins to follow a thread that is new or runs a new program.
     fn take_on(&mut self, tid: Tid) -> io::Result<()> {
         let pid = tid.cast_unsigned();
-        let is_patched = vdso::is_patched(pid, &self.cell_path)
-            || self.state != State::Detaching && vdso::patch(tid, &self.cell_path).is_ok();
+        let is_patched = vdso::is_patched(pid, &self.page_path)
+            || self.state != State::Detaching && vdso::patch(tid, &self.page_path).is_ok();
         self.threads.insert(tid, Waiter::new(tid).ok().filter(|_| is_patched));
         // The next stop shows whether its process has been paused meanwhile.
         ptrace::stop_again(tid)

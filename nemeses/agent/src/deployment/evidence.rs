@@ -56,7 +56,7 @@ pub struct ProcessDetails {
     pub pid: u32,
     /// Its live threads. There is at least one.
     pub threads: Vec<ThreadStatus>,
-    /// Whether it runs a program without mapping the clock cell of a timekeeper.
+    /// Whether it runs a program without mapping the clock page of a timekeeper.
     pub sees_true_time: bool,
 }
 
@@ -77,9 +77,9 @@ fn details(Process { pid, .. }: Process) -> Option<ProcessDetails> {
     let threads = Vec::from_iter(tasks.iter().filter_map(|task| ThreadStatus::read(task)));
     let maps = fs::read(format!("/proc/{pid}/maps")).unwrap_or_default();
     let maps = String::from_utf8_lossy(&maps);
-    let is_cell = |line: &str| line.contains("/timekeeper-") && line.ends_with(".cell");
+    let is_page = |line: &str| line.contains("/timekeeper-") && line.ends_with(".cell");
     // A process that is starting a program or is exiting has no stack.
-    let sees_true_time = maps.contains("[stack]") && !maps.lines().any(is_cell);
+    let sees_true_time = maps.contains("[stack]") && !maps.lines().any(is_page);
     (!threads.is_empty()).then_some(ProcessDetails { pid, threads, sees_true_time })
 }
 

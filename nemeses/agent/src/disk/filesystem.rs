@@ -155,9 +155,9 @@ impl FileSystem {
 
     /// Returns whether a file can be created and synced.
     pub(super) fn is_writable(&self) -> bool {
-        let probe = self.point.join(".deposed-probe");
-        let written = File::create(&probe).and_then(|file| file.sync_all());
-        written.and_then(|()| fs::remove_file(&probe)).is_ok()
+        let test_file = self.point.join(".deposed-write-test");
+        let written = File::create(&test_file).and_then(|file| file.sync_all());
+        written.and_then(|()| fs::remove_file(&test_file)).is_ok()
     }
 
     /// Finds a process that uses the file system and is not `known`.

@@ -126,7 +126,7 @@ mod tests {
         };
         let before = SystemTime::UNIX_EPOCH;
         let after = SystemTime::now() + TICK * 2;
-        drop((create("config", before), create(".deposed-probe", after)));
+        drop((create("config", before), create(".deposed-write-test", after)));
         assert!(!footprint.observe().holds);
         let open = create("sub/wal", before);
         assert!(footprint.observe().summary.ends_with("sub/wal"));

@@ -16,7 +16,7 @@ use crate::sys::files;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
 /// The disk counts as full when a write of this many bytes fails.
-const PROBE: usize = 64 << 10;
+const TEST_BYTES: usize = 64 << 10;
 
 /// The largest and the smallest allocation, in bytes.
 const MAX_CHUNK: u64 = 1 << 30;
@@ -47,8 +47,8 @@ impl DiskFullUndo {
         self.file_system.point.join(".deposed-full")
     }
 
-    fn probe(&self) -> PathBuf {
-        self.file_system.point.join(".deposed-probe")
+    fn test_file(&self) -> PathBuf {
+        self.file_system.point.join(".deposed-write-test")
     }
 
     /// Extends the filler file until no space is left.
@@ -67,11 +67,12 @@ impl DiskFullUndo {
         Ok(())
     }
 
-    /// Writes and syncs a probe file.
+    /// Writes and syncs a test file.
     fn try_write(&self) -> io::Result<()> {
-        let written = File::create(self.probe())
-            .and_then(|mut file| file.write_all(&[0x55; PROBE]).and_then(|()| file.sync_all()));
-        let _ = fs::remove_file(self.probe());
+        let written = File::create(self.test_file()).and_then(|mut file| {
+            file.write_all(&[0x55; TEST_BYTES]).and_then(|()| file.sync_all())
+        });
+        let _ = fs::remove_file(self.test_file());
         written
     }
 }
@@ -117,8 +118,10 @@ impl Primitive for DiskFull {
             holds: full,
             summary: match written {
                 Err(error) if !full => error.to_string(),
-                Err(_) => format!("{} MiB taken, no room for {} KiB", taken >> 20, PROBE >> 10),
-                Ok(()) => format!("there still was room for {} KiB", PROBE >> 10),
+                Err(_) => {
+                    format!("{} MiB taken, no room for {} KiB", taken >> 20, TEST_BYTES >> 10)
+                }
+                Ok(()) => format!("there still was room for {} KiB", TEST_BYTES >> 10),
             },
             figures: json!({ "taken": taken }),
         })

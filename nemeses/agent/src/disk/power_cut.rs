@@ -140,7 +140,7 @@ fn length(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |found| found.len())
 }
 
-/// Returns whether `store` runs in an image and `other` does so too, as a probe does. Its working
+/// Returns whether `store` runs in an image and `other` does so too, as a status query does. Its working
 /// directory may be on the disk, but it soon lets go of it.
 fn is_in_image_of(store: u32, other: u32) -> bool {
     let root =

@@ -47,7 +47,7 @@ pub struct Container {
     pub workdir: String,
     /// The image's `VOLUME`s.
     pub volumes: Vec<String>,
-    /// The services. A command that belongs to none, such as a probe, sees the mounts of all and
+    /// The services. A command that belongs to none, such as a status query, sees the mounts of all and
     /// runs as the user of the first.
     pub services: Vec<ContainerService>,
 }

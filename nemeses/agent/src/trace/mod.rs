@@ -232,7 +232,7 @@ pub struct Report {
     pub tracer: Option<Process>,
     /// The call at which the trigger fired, once it has.
     pub hit: Option<Hit>,
-    /// What became of that call, as a clause, if it was torn or made to fail.
+    /// The fate of that call, as a clause, if it was torn or made to fail.
     pub interference: Option<String>,
     /// The threads that were killed, or the one that is held or failed. Their `pid` is a thread id.
     pub threads: Vec<Process>,

@@ -141,14 +141,14 @@ impl<'a> RoleAssignment<'a> {
     /// Returns the replica with the lowest position, unless all have the same. One that does not
     /// answer has the lowest.
     async fn lowest_position(&self, holding: &[String]) -> Option<String> {
-        let probe = self.run.cx.system.state_probe()?;
+        let source = self.run.cx.system.state_source()?;
         let ask = |remote| async move {
-            let sampling = sample_states(probe, vec![remote], StateDetail::Position, &self.events);
+            let sampling = sample_states(source, vec![remote], StateDetail::Position, &self.events);
             let states = timeout(POSITION_TIMEOUT, sampling).await.unwrap_or_default();
             (states.first().map(|state| state.position), remote.node().name.to_string())
         };
         let replicas =
-            self.free_remotes(holding).into_iter().filter(|remote| probe.covers(*remote));
+            self.free_remotes(holding).into_iter().filter(|remote| source.covers(*remote));
         let positions = join_all(Vec::from_iter(replicas.map(ask))).await;
         let lowest = positions.iter().min()?;
         let highest = positions.iter().max()?;

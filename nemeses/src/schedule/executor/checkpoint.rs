@@ -1,6 +1,6 @@
 //! The checkpoint, in which a healed store proves that it has recovered, before anything is restarted.
 //!
-//! Every service must run and be ready, the clients' [probe](ServiceProbe) must pass, and where convergence is
+//! Every service must run and be ready, the clients' [inspection](InspectionKind) must pass, and where convergence is
 //! promised the replicas must catch up and agree. Each gets twice the recovery time, so that the analysis can tell a
 //! store that is stuck from one that a busy machine slows down, and more for as long as it makes progress. A store
 //! that fails is repaired and checked again. One that needs its [operator](crate::schedule::operator) is not waited for.
@@ -16,8 +16,8 @@ use deposed_core::scenario::{
     Attempt, Duty, ExperimentEvent, ExperimentPart, Load, ReadBackOccasion, Repair, Shortfall,
 };
 use deposed_core::{
-    EventSender, ProbeReport, Remote, ServiceProbe, StateDetail, Stop, SystemError, WaiverForecast,
-    sample_states,
+    EventSender, InspectionKind, InspectionReport, Remote, StateDetail, Stop, SystemError,
+    WaiverForecast, sample_states,
 };
 use deposed_history::disturbance::Processes;
 use deposed_history::fencing::LogEvent;
@@ -92,7 +92,7 @@ impl<'a> Checker<'a> {
 
     /// Samples the replicas before any fault. A later digest is evidence only if it differs from this one.
     pub(super) async fn sample_first_states(&self) {
-        let Some(probe) = self.executor.run.cx.system.state_probe() else { return };
+        let Some(source) = self.executor.run.cx.system.state_source() else { return };
         // Some stores can tell their state only at rest.
         let _paused = self.events.activity().pause();
         let answers = self.positions().await;
@@ -100,7 +100,7 @@ impl<'a> Checker<'a> {
         for remote in
             answers.iter().filter_map(|state| self.executor.run.cx.cluster.remote(&state.node))
         {
-            if !sample_states(probe, vec![&**remote], StateDetail::Digest, &self.events)
+            if !sample_states(source, vec![&**remote], StateDetail::Digest, &self.events)
                 .await
                 .is_empty()
             {
@@ -110,8 +110,8 @@ impl<'a> Checker<'a> {
     }
 
     async fn positions(&self) -> Vec<ReplicaState> {
-        let Some(probe) = self.executor.run.cx.system.state_probe() else { return Vec::new() };
-        sample_states(probe, self.members(), StateDetail::Position, &self.events).await
+        let Some(source) = self.executor.run.cx.system.state_source() else { return Vec::new() };
+        sample_states(source, self.members(), StateDetail::Position, &self.events).await
     }
 
     /// Makes a checkpoint, and repairs the store as far as necessary. With `needs_tracer`, that includes
@@ -132,7 +132,7 @@ impl<'a> Checker<'a> {
             attempt.needs_repair() || ended.elapsed() < STILL_CURRENT
         };
         if !self.latest.as_ref().is_some_and(is_known) {
-            // The probe then asks for the keys and the locks that the load has used last.
+            // The inspection then asks for the keys and the locks that the load has used last.
             load.disturb().await;
             self.prove(Proof::LastRecovery, false).await?;
         }
@@ -141,8 +141,12 @@ impl<'a> Checker<'a> {
         }
         // Checkers treat the reads after this marker as final reads.
         self.record(LogEvent::FinalPhase.to_op()).await;
-        load.probe(ServiceProbe::FinalOperations, Some(self.nodes_up()), demands.convergence_time)
-            .await;
+        load.inspect(
+            InspectionKind::FinalOperations,
+            Some(self.nodes_up()),
+            demands.convergence_time,
+        )
+        .await;
         let proof = Proof::ReadBack(ReadBackOccasion::Final);
         let has_had_repairs =
             self.latest.as_ref().is_some_and(|(attempt, _)| attempt.needs_repair());
@@ -321,9 +325,9 @@ impl<'a> Checker<'a> {
         let Executor { load, demands, .. } = self.executor;
         self.record(ExperimentEvent::ReadBackBegan { occasion }.to_op()).await;
         let report = load
-            .probe(ServiceProbe::ReadBack, Some(self.nodes_up()), demands.convergence_time)
+            .inspect(InspectionKind::ReadBack, Some(self.nodes_up()), demands.convergence_time)
             .await;
-        let ProbeReport { shortfalls, has_evidence, .. } = report.unwrap_or_default();
+        let InspectionReport { shortfalls, has_evidence, .. } = report.unwrap_or_default();
         (attempt.shortfalls, attempt.has_served) = (shortfalls, has_evidence);
     }
 
@@ -348,7 +352,7 @@ impl<'a> Checker<'a> {
                 load.set(Load::Normal, None);
                 let _ = run.cx.system.all_joined(&run.cx.cluster).await;
             } else if run.operator.is_due() && load.order().load == Load::Normal {
-                // The probe would hold back the writes that show an outage, for as long as its reads fail.
+                // The inspection would hold back the writes that show an outage, for as long as its reads fail.
                 let _ =
                     timeout(run.timing.failover_limit, activity.writes_through(None, &[], 1)).await;
             }
@@ -373,8 +377,8 @@ impl<'a> Checker<'a> {
         let is_judged = attempt.after != Some(Repair::Restart);
         let limit = demands.recovery_time * if is_judged { 2 } else { 1 };
         let lock_grace = run.cx.system.info().longest_timer.unwrap_or_default();
-        let Some(ProbeReport { shortfalls, unasked, has_evidence }) =
-            load.probe(ServiceProbe::Service { lock_grace }, None, limit + lock_grace).await
+        let Some(InspectionReport { shortfalls, unasked, has_evidence }) =
+            load.inspect(InspectionKind::Service { lock_grace }, None, limit + lock_grace).await
         else {
             return;
         };
@@ -429,8 +433,8 @@ impl<'a> Checker<'a> {
 
     async fn position_of(&self, remote: &dyn Remote) -> Option<u64> {
         let system = &self.executor.run.cx.system;
-        let probe = system.state_probe().filter(|_| system.is_replica(remote.node()))?;
-        let states = sample_states(probe, vec![remote], StateDetail::Position, &self.events).await;
+        let source = system.state_source().filter(|_| system.is_replica(remote.node()))?;
+        let states = sample_states(source, vec![remote], StateDetail::Position, &self.events).await;
         states.first().map(|state| state.position)
     }
 
@@ -482,7 +486,7 @@ impl<'a> Checker<'a> {
             Ok(Comparison::NoDigests) => {
                 let limit = demands.convergence_time + demands.recovery_time;
                 let report =
-                    load.probe(ServiceProbe::Agreement, None, limit).await.unwrap_or_default();
+                    load.inspect(InspectionKind::Agreement, None, limit).await.unwrap_or_default();
                 self.have_diverged = !report.shortfalls.is_empty();
                 attempt.has_converged = report.has_evidence && !self.have_diverged;
                 attempt.shortfalls.extend(report.shortfalls);

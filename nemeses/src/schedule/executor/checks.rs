@@ -46,7 +46,7 @@ pub(crate) fn errors(
     let mut conditions = scenario.demanded_steps().flat_map(Step::conditions);
     let needs_positions = conditions
         .any(|condition| matches!(condition, Condition::CaughtUp(_) | Condition::Compared));
-    if needs_positions && system.state_probe().is_none() {
+    if needs_positions && system.state_source().is_none() {
         errors.push(format!(
             "`caught-up` and `compared` need the positions of the replicas of {}; add [state] to its description",
             system.name()

@@ -59,11 +59,11 @@ pub(super) async fn until_caught_up(
     nodes: &[String],
     awaits_answers: bool,
 ) {
-    let Some(probe) = cx.system.state_probe() else { return };
+    let Some(source) = cx.system.state_source() else { return };
     let mut target = None;
     let mut pause = POLL_INTERVAL;
     loop {
-        let states = sample_states(probe, remotes.clone(), StateDetail::Position, events).await;
+        let states = sample_states(source, remotes.clone(), StateDetail::Position, events).await;
         target = target.or(states.iter().map(|state| state.position).max());
         let is_done = |node: &String| match states.iter().find(|state| state.node == *node) {
             Some(state) => Some(state.position) >= target,
@@ -93,14 +93,14 @@ pub(super) async fn compare_digests(
     events: &EventSender,
     mut remotes: Vec<&dyn Remote>,
 ) -> Comparison {
-    let Some(probe) = cx.system.state_probe() else { return Comparison::NoDigests };
-    remotes.retain(|remote| probe.covers(*remote));
+    let Some(source) = cx.system.state_source() else { return Comparison::NoDigests };
+    remotes.retain(|remote| source.covers(*remote));
     let _paused = events.activity().pause();
     let mut pause = POLL_INTERVAL;
     let mut differences = Vec::new();
     while remotes.len() > 1 {
         sleep(pause).await;
-        let states = sample_states(probe, remotes.clone(), StateDetail::Digest, events).await;
+        let states = sample_states(source, remotes.clone(), StateDetail::Digest, events).await;
         if states.iter().any(|state| state.digest.is_none()) {
             break;
         }

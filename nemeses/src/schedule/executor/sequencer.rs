@@ -409,9 +409,9 @@ impl<'a> Sequencer<'a> {
         };
         // New writes would soon carry a position that has gone back past its old value.
         if matches!(self.load.order().load, Load::Idle | Load::Reads | Load::Writes(_))
-            && let Some(probe) = self.run.cx.system.state_probe()
+            && let Some(source) = self.run.cx.system.state_source()
         {
-            let sampling = sample_states(probe, free, StateDetail::Position, &self.events);
+            let sampling = sample_states(source, free, StateDetail::Position, &self.events);
             let _ = timeout(POSITION_TIMEOUT, sampling).await;
         }
         self.load.set(load, nodes);

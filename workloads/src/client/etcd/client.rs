@@ -1,4 +1,4 @@
-//! The etcd client's settings, status probe and dispatch of operations.
+//! The etcd client's settings, status query and dispatch of operations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe,
-    ProbeError, SettingError,
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryReport,
+    SettingError, StatusError, StatusQuery,
 };
 use deposed_history::Value;
 use serde_json::json;
@@ -19,7 +19,7 @@ use super::messages::{GrantLease, Status};
 use super::watch::Watcher;
 use crate::client::operation::{ClientOperation, MicroOp};
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client selected by `kind = "etcd"`. All its settings are optional.
 #[rustfmt::skip]
@@ -64,15 +64,15 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
         members,
         held: Arc::default(),
     };
-    let probe = kv.connection.clone().into();
-    Ok(Arc::new(EtcdEndpoint { kv, locks, probe, timeout: config.timeout }))
+    let status_connection = kv.connection.clone().into();
+    Ok(Arc::new(EtcdEndpoint { kv, locks, status_connection, timeout: config.timeout }))
 }
 
 struct EtcdEndpoint {
     kv: Keyspace,
     locks: LockConfig,
     /// Kept open between status queries, because a login is slow and needs a quorum.
-    probe: tokio::sync::Mutex<Connection>,
+    status_connection: tokio::sync::Mutex<Connection>,
     timeout: Duration,
 }
 
@@ -85,27 +85,27 @@ impl Endpoint for EtcdEndpoint {
         Ok(Box::new(EtcdClient { kv, locks, watcher: Watcher::default(), timeout: self.timeout }))
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         Some(self)
     }
 }
 
 #[async_trait]
-impl Probe for EtcdEndpoint {
+impl StatusQuery for EtcdEndpoint {
     /// A member is ready when it can read through a quorum.
-    async fn ready(&self) -> Result<(), ProbeError> {
+    async fn ready(&self) -> Result<(), StatusError> {
         let mut kv = Keyspace { serializable: false, ..self.kv.clone() };
-        kv.connection.allow(2 * PROBE_TIMEOUT);
-        kv.get("ready").await.map(drop).map_err(ProbeError::failed)
+        kv.connection.allow(2 * STATUS_TIMEOUT);
+        kv.get("ready").await.map(drop).map_err(StatusError::failed)
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
-        let mut connection = self.probe.lock().await.clone();
-        let status = connection.allow(PROBE_TIMEOUT).query(Status {}).await;
-        *self.probe.lock().await = connection;
-        let status = status.map_err(ProbeError::failed)?;
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
+        let mut connection = self.status_connection.lock().await.clone();
+        let status = connection.allow(STATUS_TIMEOUT).query(Status {}).await;
+        *self.status_connection.lock().await = connection;
+        let status = status.map_err(StatusError::failed)?;
         let primary = status.leader != 0 && status.leader == status.header.member_id;
-        Ok(PrimaryClaim::own(primary, Some(status.raft_term)))
+        Ok(PrimaryReport::own(primary, Some(status.raft_term)))
     }
 }
 

@@ -5,7 +5,7 @@ import signal
 
 HOST, PORT, TIMEOUT = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]) / 1000
 OPERATIONS = sys.argv[4].split(",")
-PROBE_TIMEOUT = 1.4
+STATUS_TIMEOUT = 1.4
 
 
 class TimedOut(BaseException):
@@ -20,9 +20,9 @@ def raise_timed_out(*_):
 def deadline(session, operation):
     """Limits the time of an operation, with all its requests and the driver's retries."""
     signal.signal(signal.SIGALRM, raise_timed_out)
-    is_probe = operation in ("ready", "primaries")
+    is_status_query = operation in ("ready", "primaries")
     # The timer repeats, since a driver may wait for the server again while it cleans up.
-    signal.setitimer(signal.ITIMER_REAL, PROBE_TIMEOUT if is_probe else max(TIMEOUT, session.patience - 0.5), 0.1)
+    signal.setitimer(signal.ITIMER_REAL, STATUS_TIMEOUT if is_status_query else max(TIMEOUT, session.patience - 0.5), 0.1)
     try:
         yield
     finally:

@@ -391,7 +391,7 @@ client = Client()
 @classified
 def perform(session, name, value):
     global deadline_at
-    deadline_at = time.monotonic() + (PROBE_TIMEOUT if name in ("ready", "primaries") else max(TIMEOUT, session.patience - 0.5))
+    deadline_at = time.monotonic() + (STATUS_TIMEOUT if name in ("ready", "primaries") else max(TIMEOUT, session.patience - 0.5))
     try:
         result = getattr(client, name.replace("-", "_"))(value)
     except KafkaException as error:

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError,
-    RETRIES_SETTING, SettingError,
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, PrimaryReport, RETRIES_SETTING,
+    SettingError, StatusError, StatusQuery,
 };
 use deposed_history::Server;
 use redis::cluster::ClusterClient;
@@ -123,33 +123,33 @@ impl Endpoint for Cluster {
         }
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         Some(self)
     }
 }
 
 #[async_trait]
-impl Probe for Cluster {
-    async fn ready(&self) -> Result<(), ProbeError> {
+impl StatusQuery for Cluster {
+    async fn ready(&self) -> Result<(), StatusError> {
         let reply = self.login.query::<(String,)>(self.home, &[&["PING"]]).await;
-        reply.map(drop).map_err(ProbeError::Failed)
+        reply.map(drop).map_err(StatusError::Failed)
     }
 
     /// The node's own line has its epoch and, if it leads a shard, the slots that name the shard.
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         let (table,): (String,) = self
             .login
             .query(self.home, &[&["CLUSTER", "NODES"]])
             .await
-            .map_err(ProbeError::Failed)?;
+            .map_err(StatusError::Failed)?;
         let own = table.lines().find(|line| line.contains("myself")).unwrap_or_default();
         let fields = Vec::from_iter(own.split_whitespace());
-        let claim = fields.get(8).map(|slots| PrimaryClaim {
+        let report = fields.get(8).map(|slots| PrimaryReport {
             node: None,
             epoch: fields[6].parse().ok(),
             group: Some(format!("slots-{slots}")),
         });
-        Ok(Vec::from_iter(claim))
+        Ok(Vec::from_iter(report))
     }
 }
 

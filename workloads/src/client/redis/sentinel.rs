@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError,
-    SettingError,
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, PrimaryReport, SettingError,
+    StatusError, StatusQuery,
 };
 use deposed_history::Server;
 use futures_util::future::join_all;
@@ -78,32 +78,32 @@ impl Endpoint for SentinelEndpoint {
         Ok(RedisClient::boxed(route, Some(reader), process, self.timeout))
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         Some(self)
     }
 }
 
 #[async_trait]
-impl Probe for SentinelEndpoint {
+impl StatusQuery for SentinelEndpoint {
     /// A node is ready when the Sentinels agree on a master and its own Sentinel could fail over.
     /// A Sentinel learns about replicas only every ten seconds; until it has, every failover that it
     /// leads is aborted with `no-good-slave`.
-    async fn ready(&self) -> Result<(), ProbeError> {
+    async fn ready(&self) -> Result<(), StatusError> {
         let majority = self.sentinels.nodes.len() / 2 + 1;
-        let views = self.sentinels.ask_all().await.map_err(ProbeError::NotReady)?;
+        let views = self.sentinels.ask_all().await.map_err(StatusError::NotReady)?;
         if views.len() < majority || views.iter().any(|view| *view != views[0]) {
-            return Err(ProbeError::NotReady(format!(
+            return Err(StatusError::NotReady(format!(
                 "the Sentinels do not agree on a master: {views:?}"
             )));
         }
         let master = views[0].addr;
-        let (role,) = self.login.query(master, &[&["ROLE"]]).await.map_err(ProbeError::Failed)?;
+        let (role,) = self.login.query(master, &[&["ROLE"]]).await.map_err(StatusError::Failed)?;
         let replicas = replica_count(role)
-            .ok_or_else(|| ProbeError::NotReady(format!("{master} is not a master")))?;
-        let promotable = self.sentinels.promotable_replicas().await.map_err(ProbeError::Failed)?;
+            .ok_or_else(|| StatusError::NotReady(format!("{master} is not a master")))?;
+        let promotable = self.sentinels.promotable_replicas().await.map_err(StatusError::Failed)?;
         let joined = master == self.server || promotable.contains(&self.server.ip().to_string());
         if !joined || promotable.len() < replicas.max(majority - 1) {
-            return Err(ProbeError::NotReady(format!(
+            return Err(StatusError::NotReady(format!(
                 "the Sentinel knows only these healthy replicas: {promotable:?}"
             )));
         }
@@ -111,13 +111,13 @@ impl Probe for SentinelEndpoint {
             .query::<(String,)>(self.server, &[&["PING"]])
             .await
             .map(drop)
-            .map_err(ProbeError::Failed)
+            .map_err(StatusError::Failed)
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         let (role,) =
-            self.login.query(self.server, &[&["ROLE"]]).await.map_err(ProbeError::Failed)?;
-        Ok(PrimaryClaim::own(replica_count(role).is_some(), None))
+            self.login.query(self.server, &[&["ROLE"]]).await.map_err(StatusError::Failed)?;
+        Ok(PrimaryReport::own(replica_count(role).is_some(), None))
     }
 }
 

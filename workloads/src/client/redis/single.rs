@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError,
-    SettingError,
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, PrimaryReport, SettingError,
+    StatusError, StatusQuery,
 };
 
 use super::connection::{Connection, Login, replica_count};
@@ -42,22 +42,22 @@ impl Endpoint for Single {
         Ok(RedisClient::boxed(route, None, process, self.timeout))
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         Some(self)
     }
 }
 
 #[async_trait]
-impl Probe for Single {
-    async fn ready(&self) -> Result<(), ProbeError> {
+impl StatusQuery for Single {
+    async fn ready(&self) -> Result<(), StatusError> {
         let reply = self.login.query::<(String,)>(self.addr, &[&["PING"]]).await;
-        reply.map(drop).map_err(ProbeError::Failed)
+        reply.map(drop).map_err(StatusError::Failed)
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         let (role,) =
-            self.login.query(self.addr, &[&["ROLE"]]).await.map_err(ProbeError::Failed)?;
-        Ok(PrimaryClaim::own(replica_count(role).is_some(), None))
+            self.login.query(self.addr, &[&["ROLE"]]).await.map_err(StatusError::Failed)?;
+        Ok(PrimaryReport::own(replica_count(role).is_some(), None))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The choice of a server for a SQL client, and the status probes.
+//! The choice of a server for a SQL client, and the status queries.
 //!
 //! A client stays on its own node, unless the description has a `primary_query`. Then, like libpq with
 //! `target_session_attrs=primary`, it uses the first server that answers that query with a row, starting
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use deposed_core::{
-    CONFLICT, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, SettingError,
+    CONFLICT, Endpoint, EndpointConfig, PrimaryReport, SettingError, StatusError, StatusQuery,
 };
 use deposed_history::Server;
 
@@ -18,7 +18,7 @@ use super::dialect::{Dialect, statements};
 use super::tables::{TableConnection, Tables};
 use crate::client::ClientOperation;
 use crate::client::driver::{
-    Connection, Destination, Driver, DriverEndpoint, DriverError, nodes, probe,
+    Connection, Destination, Driver, DriverEndpoint, DriverError, nodes, query_status,
 };
 
 /// The age at which a connection to another node is replaced, as a pool would. Otherwise no client
@@ -172,7 +172,7 @@ impl<P: Protocol> Servers<P> {
         let expires = Some(Instant::now() + REMOTE_LIFETIME);
         let mut found = Err(DriverError::Rejected("no server".into()));
         for (node, addr) in &self.nodes {
-            match probe(self.connect(*addr)).await {
+            match query_status(self.connect(*addr)).await {
                 Ok(session) if session.server().is_some_and(|server| !server.leader) => {
                     return Ok(Session { expires, ..session });
                 }
@@ -187,7 +187,7 @@ impl<P: Protocol> Servers<P> {
     async fn find_primary(&self) -> Result<Session, DriverError> {
         let mut reasons = Vec::new();
         for (node, addr) in &self.nodes {
-            match probe(self.connect(*addr)).await {
+            match query_status(self.connect(*addr)).await {
                 Ok(session) if session.server().is_some_and(|server| server.leader) => {
                     return Ok(session);
                 }
@@ -231,20 +231,20 @@ impl<P: Protocol> Driver for Servers<P> {
 }
 
 #[async_trait]
-impl<P: Protocol> Probe for Servers<P> {
-    async fn ready(&self) -> Result<(), ProbeError> {
+impl<P: Protocol> StatusQuery for Servers<P> {
+    async fn ready(&self) -> Result<(), StatusError> {
         let query = async { self.connect(self.own).await?.execute(&self.ready_query).await };
-        probe(query).await.map(drop)
+        query_status(query).await.map(drop)
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         if self.primary_query.is_none() {
-            return Err(ProbeError::Broken(
+            return Err(StatusError::Broken(
                 "[primaries] asks the client, which needs the setting `primary_query` for that"
                     .into(),
             ));
         }
-        let role = probe(self.connect(self.own)).await?.role;
-        Ok(role.map_or_else(Vec::new, |role| PrimaryClaim::own(role.is_primary, role.epoch)))
+        let role = query_status(self.connect(self.own)).await?.role;
+        Ok(role.map_or_else(Vec::new, |role| PrimaryReport::own(role.is_primary, role.epoch)))
     }
 }

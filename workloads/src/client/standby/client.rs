@@ -1,4 +1,4 @@
-//! The `standby` client's settings, status probe and operations.
+//! The `standby` client's settings, status query and operations.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe,
-    ProbeError, SettingError,
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryReport,
+    SettingError, StatusError, StatusQuery,
 };
 use deposed_history::Value;
 use deposed_history::fencing::STALE_TOKEN;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::client::operation::ClientOperation;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of nodes that one operation may be sent to.
 const MAX_HOPS: usize = 3;
 /// The delay after a failure, so that a cluster without a leader does not flood the history.
@@ -66,9 +66,9 @@ impl StandbyEndpoint {
         own.unwrap_or(process as usize % self.nodes.len())
     }
 
-    async fn query_status(&self) -> Result<Reply, ProbeError> {
-        let mut link = Link::new(self.addr, "probe");
-        link.call(&Request::Status, PROBE_TIMEOUT).await.map_err(ProbeError::failed)
+    async fn query_status(&self) -> Result<Reply, StatusError> {
+        let mut link = Link::new(self.addr, "status");
+        link.call(&Request::Status, STATUS_TIMEOUT).await.map_err(StatusError::failed)
     }
 }
 
@@ -93,30 +93,30 @@ impl Endpoint for StandbyEndpoint {
         Ok(Box::new(client))
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
         Some(self)
     }
 }
 
 #[async_trait]
-impl Probe for StandbyEndpoint {
+impl StatusQuery for StandbyEndpoint {
     /// A store node is ready when it knows a leader; a node in another role, when it answers.
-    async fn ready(&self) -> Result<(), ProbeError> {
+    async fn ready(&self) -> Result<(), StatusError> {
         self.query_status().await?;
         if self.nodes.iter().all(|peer| peer.addr != self.addr) {
             return Ok(());
         }
-        let mut link = Link::new(self.addr, "probe");
-        let read = link.call(&Request::Get, PROBE_TIMEOUT).await.map_err(ProbeError::failed)?;
+        let mut link = Link::new(self.addr, "status");
+        let read = link.call(&Request::Get, STATUS_TIMEOUT).await.map_err(StatusError::failed)?;
         match read {
             Reply::Ok { .. } | Reply::NotLeader { leader: Some(_) } => Ok(()),
-            reply => Err(ProbeError::NotReady(format!("no leader: {reply:?}"))),
+            reply => Err(StatusError::NotReady(format!("no leader: {reply:?}"))),
         }
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         Ok(match self.query_status().await? {
-            Reply::Status { leads, term, .. } => PrimaryClaim::own(leads, Some(term)),
+            Reply::Status { leads, term, .. } => PrimaryReport::own(leads, Some(term)),
             _ => Vec::new(),
         })
     }

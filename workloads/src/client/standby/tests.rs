@@ -58,16 +58,16 @@ fn roles_are_spread() {
 
 #[test]
 fn guarantees_follow_the_options() {
-    let claims = |set: &[(&str, &str)]| {
+    let promises = |set: &[(&str, &str)]| {
         load_source(&standby(), &nodes(5), &options(set)).unwrap().guarantees().clone()
     };
-    let quorum = claims(&[]);
+    let quorum = promises(&[]);
     assert!(quorum.mutex && quorum.fencing && quorum.durability && quorum.linearizable_reads);
     assert_eq!(quorum.lease, Some(false));
-    let lease = claims(&[("failover", "lease"), ("fencing", "none")]);
+    let lease = promises(&[("failover", "lease"), ("fencing", "none")]);
     assert_eq!((lease.lease, lease.clock_error_ms), (Some(true), 250));
     assert!(lease.fencing);
-    let timeout = claims(&[("failover", "timeout"), ("fencing", "none"), ("acks", "local")]);
+    let timeout = promises(&[("failover", "timeout"), ("fencing", "none"), ("acks", "local")]);
     assert!(!timeout.fencing && !timeout.durability && !timeout.linearizable_reads);
     let set: BTreeMap<_, _> = [("external".to_owned(), "plain".to_owned())].into();
     let plain = SystemOptions { set, ..SystemOptions::default() };

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use deposed_agent::Process;
 use deposed_agent::session::CLIENT_MARKER;
 use deposed_core::{
-    Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError, Thread,
+    Client, ClientError, Endpoint, EndpointConfig, Node, SettingError, StatusQuery, Thread,
 };
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -21,11 +21,11 @@ use tokio::time::timeout;
 
 use super::fork_server::{Fork, ForkServer};
 use super::pipes::{Pipes, StderrTail};
-use super::probe::{PRIMARIES, ProgramProbe, READY};
 use super::process_tree::{list_leader, new_marker, signal_marked};
 use super::protocol::{NoReply, Program, client_of, greet, prepare, shown_command};
 use super::sessions::{OPEN_SESSION, SessionServer, SessionServers};
 use super::spec::{ClientSource, ClientSpec};
+use super::status::{PRIMARIES, ProgramStatus, READY};
 
 /// The time a program gets to exit once its input or output is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,16 +51,18 @@ impl ClientSpec {
                     argv,
                     dir,
                     spec: self.clone(),
-                    probe: None,
+                    status_query: None,
                     fork_server: Arc::default(),
                     session_servers: Arc::default(),
                     lacks_sessions: Arc::default(),
                 };
-                let is_probed = [READY, PRIMARIES].iter().any(|&op| self.supports.contains(op));
-                let probe = is_probed.then(|| ProgramProbe::new(Arc::new(endpoint.clone())));
-                // The probe has a copy of its own, which was warmed up before the store could answer.
+                let answers_status =
+                    [READY, PRIMARIES].iter().any(|&op| self.supports.contains(op));
+                let status_query =
+                    answers_status.then(|| ProgramStatus::new(Arc::new(endpoint.clone())));
+                // The status query has a copy of its own, which was warmed up before the store could answer.
                 let session_servers = Arc::default();
-                Ok(Arc::new(ProgramEndpoint { probe, session_servers, ..endpoint }))
+                Ok(Arc::new(ProgramEndpoint { status_query, session_servers, ..endpoint }))
             }
         }
     }
@@ -71,7 +73,7 @@ struct ProgramEndpoint {
     argv: Vec<String>,
     dir: Option<PathBuf>,
     spec: ClientSpec,
-    probe: Option<ProgramProbe>,
+    status_query: Option<ProgramStatus>,
     fork_server: Arc<ForkServer>,
     session_servers: Arc<SessionServers>,
     /// Whether a `hello` has shown that each client needs a copy of the program.
@@ -92,8 +94,8 @@ impl Endpoint for ProgramEndpoint {
         self.client(process, Some(thread)).await
     }
 
-    fn probe(&self) -> Option<&dyn Probe> {
-        self.probe.as_ref().map(|probe| probe as _)
+    fn status_query(&self) -> Option<&dyn StatusQuery> {
+        self.status_query.as_ref().map(|status_query| status_query as _)
     }
 }
 

@@ -7,16 +7,16 @@ mod fork_server;
 mod local;
 mod on_nodes;
 mod pipes;
-mod probe;
 mod process_tree;
 mod protocol;
 mod serve;
 mod sessions;
 mod spec;
+mod status;
 
 pub use on_nodes::OnNodes;
-pub(crate) use probe::{PRIMARIES, READY};
 pub use process_tree::{marker_prefix, program_leaders};
 pub use serve::serve_client;
 pub(crate) use spec::own_timeout;
 pub use spec::{ClientSource, ClientSpec};
+pub(crate) use status::{PRIMARIES, READY};

@@ -11,15 +11,15 @@ use deposed_agent::command::{
 };
 use deposed_agent::files::ReadFile;
 use deposed_core::{
-    Client, ClientError, ClientFactory, Cluster, Endpoint, Node, Probe, Remote, RemoteError,
+    Client, ClientError, ClientFactory, Cluster, Endpoint, Node, Remote, RemoteError, StatusQuery,
     SystemError,
 };
 use futures_util::future::try_join_all;
 
-use super::probe::ProgramProbe;
 use super::process_tree::new_marker;
 use super::protocol::{self, NoReply, Program, client_of, shown_command};
 use super::spec::{ClientSource, ClientSpec};
+use super::status::ProgramStatus;
 
 /// The path of this executable's copy on a node.
 const EXECUTABLE: &str = "/var/lib/deposed-agent/client";
@@ -50,9 +50,9 @@ impl OnNodes {
         Ok(Self { clients: try_join_all(installs).await? })
     }
 
-    /// Returns a probe that runs on `node`, whose ports the controller may be unable to reach.
-    pub fn probe(&self, node: &Node) -> Option<Box<dyn Probe>> {
-        Some(Box::new(ProgramProbe::new(self.endpoint(node)?.clone())))
+    /// Returns a status query that runs on `node`, whose ports the controller may be unable to reach.
+    pub fn status_query(&self, node: &Node) -> Option<Box<dyn StatusQuery>> {
+        Some(Box::new(ProgramStatus::new(self.endpoint(node)?.clone())))
     }
 
     fn endpoint(&self, node: &Node) -> Option<&Arc<NodeEndpoint>> {

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use crate::client::shapes::check_reply;
 use deposed_core::{
-    Client, ClientError, ClientKind, EndpointConfig, GARBLED, Invocation, ProbeError,
+    Client, ClientError, ClientKind, EndpointConfig, GARBLED, Invocation, StatusError,
 };
 use deposed_history::Value;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use super::probe::{PRIMARIES, READY};
 use super::protocol::{Hello, Request, VERSION};
+use super::status::{PRIMARIES, READY};
 
 /// Serves requests from standard input with the client named `kind`, connected to `addr`.
 ///
@@ -44,10 +44,12 @@ pub async fn serve_client(
         let patience = patience_ms.map(Duration::from_millis);
         let op =
             Invocation { patience, is_read_back: read_back, ..Invocation::new(f, value.into()) };
-        let result = match (&*op.name, endpoint.probe(), &mut client) {
-            (READY, Some(probe), _) => probe.ready().await.map(|()| Value::Nil).map_err(refusal),
-            (PRIMARIES, Some(probe), _) => {
-                probe.primaries().await.map(|claims| json!(claims).into()).map_err(refusal)
+        let result = match (&*op.name, endpoint.status_query(), &mut client) {
+            (READY, Some(status_query), _) => {
+                status_query.ready().await.map(|()| Value::Nil).map_err(refusal)
+            }
+            (PRIMARIES, Some(status_query), _) => {
+                status_query.primaries().await.map(|reports| json!(reports).into()).map_err(refusal)
             }
             (.., Some(client)) => client.invoke(&op).await,
             (.., None) => match endpoint.connect(process).await {
@@ -82,11 +84,13 @@ pub async fn serve_client(
     Ok(())
 }
 
-/// Turns the failure of a probe into a reply that does not have the program replaced.
-fn refusal(error: ProbeError) -> ClientError {
+/// Turns the failure of a status query into a reply that does not have the program replaced.
+fn refusal(error: StatusError) -> ClientError {
     match error {
-        ProbeError::Failed(reason) | ProbeError::NotReady(reason) => ClientError::Definite(reason),
-        ProbeError::Broken(reason) => ClientError::Protocol(reason),
+        StatusError::Failed(reason) | StatusError::NotReady(reason) => {
+            ClientError::Definite(reason)
+        }
+        StatusError::Broken(reason) => ClientError::Protocol(reason),
     }
 }
 

@@ -18,7 +18,7 @@ pub struct ClientSpec {
     pub nodes: Vec<Node>,
     /// The rendered `client.settings`.
     pub settings: BTreeMap<String, String>,
-    /// The operations that the system declares, and the probes that it asks a program for. A
+    /// The operations that the system declares, and the status queries that it asks a program for. A
     /// program must support all of them.
     pub supports: OpSet,
     /// The time allowed for one operation.

@@ -130,7 +130,7 @@ pub(super) fn render(
         match kind {
             Kind::BuiltIn(kind) => ClientSource::BuiltIn { kind, addr },
             Kind::Program(program) => {
-                supports.extend(probes(file).map(str::to_owned));
+                supports.extend(status_queries(file).map(str::to_owned));
                 let argv = program.command(addr, own_timeout(op_timeout).as_millis(), &supports);
                 ClientSource::Program { on_node: argv.clone(), argv, dir: None, log }
             }
@@ -142,7 +142,7 @@ pub(super) fn render(
         if options.clients_on_nodes && section.on_nodes.is_empty() {
             r.error("client", at, "`--clients on-nodes` needs `on_nodes`, the command on a node");
         }
-        supports.extend(probes(file).map(str::to_owned));
+        supports.extend(status_queries(file).map(str::to_owned));
         let on_node =
             Vec::from_iter(section.on_nodes.iter().map(|word| r.text("client.on_nodes", word)));
         if options.clients_on_nodes {
@@ -165,9 +165,9 @@ pub(super) fn render(
         op_timeout,
     };
     let endpoint = r.check("client", at, spec.endpoint().map_err(|error| error.to_string()))?;
-    if endpoint.probe().is_none() {
+    if endpoint.status_query().is_none() {
         let message =
-            "`client = true` needs a client with a status probe, which this one lacks; use `run`";
+            "`client = true` needs a client with a status query, which this one lacks; use `run`";
         for (_, field, service) in file.services() {
             for (key, check) in service.get_ref().client_checks() {
                 r.error(&format!("{field}.{key}"), check, message);
@@ -181,8 +181,8 @@ pub(super) fn render(
     Some((spec, endpoint))
 }
 
-/// The status probes that the file leaves to the client.
-fn probes(file: &SystemFile) -> impl Iterator<Item = &'static str> {
+/// The status queries that the file leaves to the client.
+fn status_queries(file: &SystemFile) -> impl Iterator<Item = &'static str> {
     let services = file.services();
     let ready =
         services.iter().any(|(.., service)| service.get_ref().client_checks().next().is_some());

@@ -1,10 +1,10 @@
 //! Validation and rendering of a `system.toml` for a cluster. All errors are reported together.
 
-mod claims;
 mod client;
 mod faults;
 mod image;
 mod init;
+mod manual;
 mod options;
 mod services;
 mod shell;
@@ -50,7 +50,7 @@ pub fn load_source(
     let mut summary = summarize(&file, options);
     let mut guarantees = Guarantees::default();
     let mut configs = Vec::new();
-    let mut claims = Vec::new();
+    let mut statements = Vec::new();
     let mut protections = Vec::new();
     let mut timers = Vec::new();
     let mut nodes_by_error = BTreeMap::<_, Vec<&str>>::new();
@@ -59,9 +59,9 @@ pub fn load_source(
     for (index, node) in nodes.iter().enumerate() {
         let mut r = Renderer::new(&file, nodes, index, &values, options);
         render_shared(&file, &mut summary.info, &mut guarantees, &mut r);
-        claims = claims::render(&file, &mut r);
-        protections = claims::protections(&file, &mut r);
-        timers = claims::timers(&file, &mut r);
+        statements = manual::statements(&file, &mut r);
+        protections = manual::protections(&file, &mut r);
+        timers = manual::timers(&file, &mut r);
         let mut config = render_node(&file, source, nodes, options, &mut summary, &mut r);
         if let Some((config, options)) = config.as_mut().zip(upgraded.as_ref()) {
             let mut again = Renderer::new(&file, nodes, index, &values, options);
@@ -122,7 +122,7 @@ pub fn load_source(
         summary,
         options: values,
         guarantees,
-        claims,
+        statements,
         protections,
         timers,
         starts_build: file.starts_build(),
@@ -303,7 +303,7 @@ fn render_node(
     });
     let (client, endpoint) = client::render(file, source, nodes, options, client_log, r)?;
     Some(NodeConfig {
-        node_probe: Default::default(),
+        node_status_query: Default::default(),
         starting: Default::default(),
         new_build: Default::default(),
         commands: std::mem::take(&mut r.commands),

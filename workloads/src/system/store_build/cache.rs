@@ -47,7 +47,7 @@ impl CachedBuild {
 
     /// Returns whether this user may delete the entry. On a shared machine, it may be root's.
     pub fn is_deletable(&self) -> bool {
-        // On a full disk the probe fails for another reason, and deleting is what helps.
+        // On a full disk the test fails for another reason, and deleting is what helps.
         let is_denied = |dir: &Path| {
             tempfile::tempfile_in(dir)
                 .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)

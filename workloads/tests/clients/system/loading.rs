@@ -125,13 +125,13 @@ fn a_spare_address_and_an_interface_are_never_guessed() {
     ] {
         let text = format!(
             "schema = 2\nname = 's'\nsupports = ['read']\nclient.run = ['sh']\n\
-             service = {{ start = 'claim {{{{ node.{field} }}}}', ready.run = 'true' }}"
+             service = {{ start = 'serve {{{{ node.{field} }}}}', ready.run = 'true' }}"
         );
         let load = |nodes: &[Node]| load_source(&source(&text), nodes, &SystemOptions::default());
         let error = load(&ipv6_nodes(1)).err().unwrap().to_string();
         assert!(error.contains(advice), "{error}");
         let nodes = with_virtual_ip(ipv6_nodes(1));
-        assert_eq!(load(&nodes).unwrap().services(&nodes[0])[0].start, format!("claim {value}"));
+        assert_eq!(load(&nodes).unwrap().services(&nodes[0])[0].start, format!("serve {value}"));
     }
 }
 

@@ -75,10 +75,13 @@ async fn a_client_program_reports_readiness_and_primaries() {
     let ask = || system.primaries().unwrap().ask(&f.cluster, f.remote());
 
     reply(r#""type":"fail","error":"loading""#);
-    assert_eq!(system.probe(&f.nodes[0]).await, Err(deposed_core::ProbeError::failed("loading")));
+    assert_eq!(
+        system.check_ready(&f.nodes[0]).await,
+        Err(deposed_core::StatusError::failed("loading"))
+    );
     assert_eq!(ask().await, Err(deposed_core::NoAnswer::Silent));
     reply(r#""type":"ok","value":[{"epoch":7,"group":"a"}]"#);
-    assert_eq!(system.probe(&f.nodes[0]).await, Ok(()));
+    assert_eq!(system.check_ready(&f.nodes[0]).await, Ok(()));
     let node = f.nodes[0].clone();
     let group = Some("a".into());
     assert_eq!(ask().await, Ok(vec![deposed_core::Primary { node, epoch: Some(7), group }]));

@@ -4,7 +4,7 @@ use deposed_checkers::Guarantee;
 use deposed_history::leadership;
 
 use super::{Gap, too_little};
-use crate::{Assessment, DoubleClaim, Doubt, Ending, GapCause, Interval, SECOND, Status};
+use crate::{Assessment, Doubt, Ending, GapCause, Interval, LeaderOverlap, SECOND, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     // After an early end, a missing failover would only restate it.
@@ -25,8 +25,8 @@ pub(super) fn signs_of_two_leaders(assessment: &Assessment<'_>) -> Vec<Gap> {
     }
     let timeline = &assessment.timeline;
     let until = assessment.waivers.judged_until(Guarantee::OneLeader);
-    let claims = timeline.double_claims.iter().filter(|claim| claim.time.from < until);
-    let mut gaps = Vec::from_iter(two_writers(claims));
+    let overlaps = timeline.leader_overlaps.iter().filter(|overlap| overlap.time.from < until);
+    let mut gaps = Vec::from_iter(two_writers(overlaps));
     if let Some(regression) =
         timeline.epoch_regressions.iter().find(|regression| regression.time < until)
     {
@@ -47,7 +47,7 @@ fn required_failovers(assessment: &Assessment<'_>) -> u64 {
     plan.required.failovers.unwrap_or((is_expected && !plan.faults.is_empty()).into())
 }
 
-/// Reports a probe that never named a leader. Faults then miss the leader, whatever the workload.
+/// Reports a status query that never named a leader. Faults then miss the leader, whatever the workload.
 fn no_leader(assessment: &Assessment<'_>) -> Option<Gap> {
     let was_asked = !leadership(assessment.run.history).is_empty();
     // A store on one node need not elect anyone.
@@ -132,25 +132,25 @@ fn old_leader_untested(assessment: &Assessment<'_>) -> Option<Gap> {
     Some(too_little(reason).advice(advice).of(guarantee))
 }
 
-/// Reports the longest period in which two claimants both acknowledged writes. Without epochs in
+/// Reports the longest period in which two reported leaders both acknowledged writes. Without epochs in
 /// the replies, a history cannot tell that from leadership that moved back and forth between polls.
-fn two_writers<'a>(claims: impl Iterator<Item = &'a DoubleClaim>) -> Option<Gap> {
-    let contested = claims.filter(|claim| claim.writes.len() > 1);
-    let claim = contested.max_by_key(|claim| claim.time.length())?;
+fn two_writers<'a>(overlaps: impl Iterator<Item = &'a LeaderOverlap>) -> Option<Gap> {
+    let contested = overlaps.filter(|overlap| overlap.writes.len() > 1);
+    let overlap = contested.max_by_key(|overlap| overlap.time.length())?;
     let list = |words: Vec<String>| words.join(" and ");
-    let nodes = list(claim.writes.iter().map(|(node, _)| node.clone()).collect());
-    let counts = list(claim.writes.iter().map(|(_, count)| count.to_string()).collect());
-    let group = claim.group.as_ref().map(|group| format!(" group {group}")).unwrap_or_default();
-    let [from, to] = [claim.time.from, claim.time.to].map(|at| at as f64 / SECOND as f64);
-    let writes = match claim.is_named {
+    let nodes = list(overlap.writes.iter().map(|(node, _)| node.clone()).collect());
+    let counts = list(overlap.writes.iter().map(|(_, count)| count.to_string()).collect());
+    let group = overlap.group.as_ref().map(|group| format!(" group {group}")).unwrap_or_default();
+    let [from, to] = [overlap.time.from, overlap.time.to].map(|at| at as f64 / SECOND as f64);
+    let writes = match overlap.is_named {
         true => format!("they acknowledged {counts} writes"),
         false => format!("their clients had {counts} writes acknowledged"),
     };
     let reason = format!(
-        "{nodes} claimed to lead{group} at once from {from:.1} s to {to:.1} s and {writes}, which \
+        "{nodes} reported leading{group} at once from {from:.1} s to {to:.1} s and {writes}, which \
          suggests a split brain that the replies do not prove"
     );
-    Some(Gap::new(reason).at(claim.time.from).advice(
+    Some(Gap::new(reason).at(overlap.time.from).advice(
         "have replies name their `node` and `epoch`; if these nodes lead different shards, print \
          group=NAME in [primaries]",
     ))
@@ -213,19 +213,19 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_that_never_names_a_leader_is_a_gap_in_any_workload() {
+    fn a_status_query_that_never_names_a_leader_is_a_gap_in_any_workload() {
         assert_gaps(&plan(false), &[("w:a", ""), ("lead: w:a", "never reported a leader")]);
     }
 
     #[test]
-    fn two_claimants_matter_only_if_both_acknowledge_writes_in_one_group() {
+    fn two_leaders_matter_only_if_both_acknowledge_writes_in_one_group() {
         let contested = "lead:a lead:a+b w:a w:b w:a lead:a";
         assert_gaps(
             &plan(false),
             &[
                 (
                     contested,
-                    "a and b claimed to lead at once from 0.2 s to 1.8 s and they acknowledged 2 and 1",
+                    "a and b reported leading at once from 0.2 s to 1.8 s and they acknowledged 2 and 1",
                 ),
                 ("lead:a lead:a+b via:a via:b lead:b", "their clients had 1 and 1"),
                 ("lead:a w:a lead:a+b fail:a w:b lead:b via:a", ""),

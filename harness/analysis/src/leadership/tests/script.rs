@@ -22,12 +22,12 @@ pub(crate) fn history(script: &str) -> History {
     let mut id = 0;
     for (word, rest) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let (rest, key) = rest.split_once('@').unwrap_or((rest, "k"));
-        let claims = rest.split_terminator('+').map(|claim| {
-            let (name, group) = claim.split_once('/').unzip();
-            let (node, epoch) = name.unwrap_or(claim).split_at(1);
+        let reports = rest.split_terminator('+').map(|report| {
+            let (name, group) = report.split_once('/').unzip();
+            let (node, epoch) = name.unwrap_or(report).split_at(1);
             Leader { node: node.into(), epoch: epoch.parse().ok(), group: group.map(Into::into) }
         });
-        let leaders: Vec<Leader> = claims.collect();
+        let leaders: Vec<Leader> = reports.collect();
         if word == "lead" {
             ops.push(
                 Leadership { leaders, within_ns: SECOND / 4, ..Leadership::default() }.to_op(),

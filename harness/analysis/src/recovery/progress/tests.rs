@@ -348,7 +348,7 @@ fn a_leader_that_is_never_replaced_prevents_valid() {
 }
 
 #[test]
-fn a_store_with_a_failover_time_cannot_claim_to_need_its_leader() {
+fn a_store_with_a_failover_time_cannot_declare_that_it_needs_its_leader() {
     let mut story = Story::new();
     let leaders = vec![deposed_history::Leader { node: "n1".into(), ..Default::default() }];
     story.push(deposed_history::Leadership { leaders, ..Default::default() }.to_op());

@@ -34,7 +34,7 @@ deposed_clock_code:
     mov w19, w0
     mov x20, x1
     adr x22, .Ldeposed_code
-    add x22, x22, #{cell}
+    add x22, x22, #{page}
 3:  ldarb w21, [x22]
     tbnz w21, #0, 3b                            // odd during an update
     mov w0, w19
@@ -91,7 +91,7 @@ deposed_clock_code:
     .popsection
 "#,
     size = const super::CODE_SIZE,
-    cell = const super::CELL_AT,
+    page = const super::CLOCK_PAGE_AT,
     offsets = const super::OFFSETS_AT,
 );
 

@@ -16,9 +16,9 @@ compile_error!("process clock faults are implemented only for x86-64 and aarch64
 pub(in crate::clock) use processor::*;
 
 /// The distances from the code to a private page that takes the last offset of each clock, and to the
-/// cell. They are multiples of the largest page size.
+/// clock page. They are multiples of the largest page size.
 pub(super) const OFFSETS_AT: u64 = 1 << 16;
-pub(super) const CELL_AT: u64 = 2 << 16;
+pub(super) const CLOCK_PAGE_AT: u64 = 2 << 16;
 
 const CODE_SIZE: usize = 512;
 

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use libc::{MAP_ANONYMOUS, MAP_FIXED, MAP_PRIVATE, MAP_SHARED, PROT_EXEC, PROT_READ, PROT_WRITE};
 
-use super::arch::{self, CELL_AT, OFFSETS_AT};
+use super::arch::{self, CLOCK_PAGE_AT, OFFSETS_AT};
 use super::error::Error;
 use super::image::{Image, parse_range};
 use super::tracee::{Borrowed, Stopped, as_tracer};
@@ -47,22 +47,22 @@ fn mappings(pid: u32, file: &str) -> Vec<Mapping> {
     all
 }
 
-/// Returns the address of the wrappers of an earlier patch, and the path of their cell.
+/// Returns the address of the wrappers of an earlier patch, and the path of their page.
 fn wrappers(pid: u32) -> Option<(u64, String)> {
-    let is_cell = |mapping: &Mapping| {
+    let is_page = |mapping: &Mapping| {
         mapping.permissions == "r--s"
             && mapping.path.contains("/timekeeper")
             && mapping.path.contains(".cell")
     };
-    let cell = mappings(pid, "maps").into_iter().find(is_cell)?;
-    Some((cell.range.start - CELL_AT, cell.path))
+    let page = mappings(pid, "maps").into_iter().find(is_page)?;
+    Some((page.range.start - CLOCK_PAGE_AT, page.path))
 }
 
-/// Returns whether a process reads its clocks from `cell`.
-pub(in crate::clock) fn is_patched(pid: u32, cell: &Path) -> bool {
+/// Returns whether a process reads its clocks from `page`.
+pub(in crate::clock) fn is_patched(pid: u32, page: &Path) -> bool {
     let Some((code_at, path)) = wrappers(pid) else { return false };
     let function = || image(pid).ok()?.function(arch::FUNCTIONS[0]);
-    Path::new(&path) == cell && function().is_some_and(|at| (code_at..code_at + PAGE).contains(&at))
+    Path::new(&path) == page && function().is_some_and(|at| (code_at..code_at + PAGE).contains(&at))
 }
 
 /// Returns the offset that a patched process got when it last read a clock, in nanoseconds.
@@ -94,9 +94,9 @@ fn functions(pid: u32, image: &Image, code_at: u64) -> Result<Vec<(u64, u64)>, E
     Ok(entries.filter_map(|(name, entry)| Some((real(name)?, code_at + entry))).collect())
 }
 
-/// Patches a process, and thereby the children that it forks, to use `cell`. The calling thread must
+/// Patches a process, and thereby the children that it forks, to use `page`. The calling thread must
 /// have stopped all its threads, of which `tid` is one. The process must have permission to read the file.
-pub(in crate::clock) fn patch(tid: Tid, cell: &Path) -> Result<(), Error> {
+pub(in crate::clock) fn patch(tid: Tid, page: &Path) -> Result<(), Error> {
     let pid = tid.cast_unsigned();
     let image = image(pid)?;
     let no_instruction =
@@ -105,18 +105,19 @@ pub(in crate::clock) fn patch(tid: Tid, cell: &Path) -> Result<(), Error> {
     let anonymous = MAP_PRIVATE | MAP_ANONYMOUS;
     let code_at = match wrappers(pid) {
         Some((code_at, _)) => code_at,
-        None => map(&mut thread, 0..CELL_AT + PAGE, PROT_READ | PROT_EXEC, anonymous, None)?,
+        None => map(&mut thread, 0..CLOCK_PAGE_AT + PAGE, PROT_READ | PROT_EXEC, anonymous, None)?,
     };
-    let page = |distance| code_at + distance..code_at + distance + PAGE;
-    map(&mut thread, page(OFFSETS_AT), PROT_READ | PROT_WRITE, anonymous | MAP_FIXED, None)?;
+    let page_at = |distance| code_at + distance..code_at + distance + PAGE;
+    map(&mut thread, page_at(OFFSETS_AT), PROT_READ | PROT_WRITE, anonymous | MAP_FIXED, None)?;
 
     // The path lies behind the offsets, of which there are twelve.
     let path_at = code_at + OFFSETS_AT + 128;
-    thread.write(path_at, &[cell.as_os_str().as_encoded_bytes(), &[0]].concat())?;
+    thread.write(path_at, &[page.as_os_str().as_encoded_bytes(), &[0]].concat())?;
     let flags = (libc::O_RDONLY | libc::O_CLOEXEC) as u64;
     let file =
         thread.system_call("openat", libc::SYS_openat, &[libc::AT_FDCWD as u64, path_at, flags])?;
-    let mapped = map(&mut thread, page(CELL_AT), PROT_READ, MAP_SHARED | MAP_FIXED, Some(file));
+    let mapped =
+        map(&mut thread, page_at(CLOCK_PAGE_AT), PROT_READ, MAP_SHARED | MAP_FIXED, Some(file));
     thread.system_call("close", libc::SYS_close, &[file])?;
     mapped?;
 

@@ -12,7 +12,7 @@ pub(in crate::clock) const SYSTEM_CALL: &[u8] = &[0x0f, 0x05];
 /// The alignment of instructions, in bytes.
 pub(in crate::clock) const ALIGNMENT: usize = 1;
 
-// Position-independent code that is copied into the target. `cell.rs` describes what it reads.
+// Position-independent code that is copied into the target. `page.rs` describes what it reads.
 std::arch::global_asm!(
     r#"
     .pushsection .rodata.deposed_clock, "a", @progbits
@@ -35,7 +35,7 @@ deposed_clock_code:
     push r12
     mov ebx, edi
     mov rbp, rsi
-3:  movzx r12d, byte ptr [rip + .Ldeposed_code + {cell}]
+3:  movzx r12d, byte ptr [rip + .Ldeposed_code + {page}]
     test r12b, 1                                // odd during an update
     jnz 3b
     mov edi, ebx
@@ -45,7 +45,7 @@ deposed_clock_code:
     jnz 5f
     imul r8, [rbp], 1000000000
     add r8, [rbp + 8]                           // t, the kernel's time in ns
-    lea rcx, [rip + .Ldeposed_code + {cell}]
+    lea rcx, [rip + .Ldeposed_code + {page}]
     mov r10, rbx
     shl r10, 5
     lea r10, [rcx + r10 + 64]                   // the clock's offset, base and rate
@@ -109,7 +109,7 @@ deposed_clock_code:
     .popsection
 "#,
     size = const super::CODE_SIZE,
-    cell = const super::CELL_AT,
+    page = const super::CLOCK_PAGE_AT,
     offsets = const super::OFFSETS_AT,
 );
 

@@ -33,7 +33,7 @@ use crate::sys::files;
 use crate::sys::sockets::ServicePort;
 use crate::{AgentError, Process, Request, Result};
 
-/// What the node must know about a service. Its commands may contain secrets.
+/// A service as its node knows it. Its commands may contain secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     /// The systemd unit to attach to, instead of running the commands.

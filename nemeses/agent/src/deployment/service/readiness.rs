@@ -31,7 +31,7 @@ pub struct AwaitReady {
     pub within: Duration,
 }
 
-/// What a ready service must show, besides having a process.
+/// The condition that a ready service must meet, besides having a process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadyCheck {

@@ -73,7 +73,7 @@ impl Entry {
             if !self.connections.is_cut_off(&packet, share) {
                 return output.passed.push(packet);
             }
-            // A handshake may be that of a probe, so it is no evidence that a client was cut off.
+            // A handshake may be that of a status query, so it is no evidence that a client was cut off.
             if packet.headers.is_some_and(|headers| headers.opens_connection) {
                 return output.dropped.push(packet);
             }

@@ -23,7 +23,7 @@ const NAMED_KEYS_MAX: usize = 2;
 const WAITS_OF_READ_BACK: u64 = 3;
 
 /// A generator on the threads of the nodes that are up.
-pub(super) struct ReadBackProbe {
+pub(super) struct ReadBackInspection {
     /// `None` once it is exhausted.
     generator: Option<Box<dyn Generator>>,
     threads: Vec<Thread>,
@@ -50,7 +50,7 @@ struct Request {
     by_node: BTreeMap<Arc<str>, bool>,
 }
 
-impl ReadBackProbe {
+impl ReadBackInspection {
     pub(super) fn new(generator: Box<dyn Generator>, threads: Vec<Thread>) -> Self {
         Self { waits: WAITS_OF_READ_BACK, ..Self::of_final_operations(Some(generator), threads) }
     }

@@ -1,4 +1,4 @@
-//! The reads of a probe. They repeat requests of the workload that have succeeded, so any checker accepts them.
+//! The reads of an inspection. They repeat requests of the workload that have succeeded, so any checker accepts them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::streak::{FAILURES_MIN, Streak};
 use super::{Call, RETRY_NS, Seat, WorkloadName};
 
 /// Some reads, each of which is made through every node until it is done.
-pub(super) struct ReadProbe {
+pub(super) struct ReadInspection {
     reads: Vec<Read>,
 }
 
@@ -50,8 +50,8 @@ struct Asking {
     failures: Streak,
 }
 
-impl ReadProbe {
-    /// Creates the probe for the keys from before the strike, in the workloads of some seats.
+impl ReadInspection {
+    /// Creates the inspection for the keys from before the strike, in the workloads of some seats.
     pub(super) fn of_old_keys(experience: &Experience, seats: &[&Seat]) -> Self {
         Self::new(&experience.old_reads, seats, |workload| {
             if experience.may_all_nodes_serve(Access::Read, workload) {
@@ -62,7 +62,7 @@ impl ReadProbe {
         })
     }
 
-    /// Creates the probe that compares the nodes' answers about the latest keys.
+    /// Creates the inspection that compares the nodes' answers about the latest keys.
     pub(super) fn comparing(experience: &Experience, seats: &[&Seat]) -> Self {
         Self::new(&experience.latest_reads, seats, |workload| {
             experience.do_all_nodes_serve(Access::Read, workload).then_some(Aim::AllNodesAgree)

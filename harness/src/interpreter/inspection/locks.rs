@@ -1,4 +1,4 @@
-//! The requests of a probe for the locks that were held during a fault, and whose leases have run out.
+//! The requests of an inspection for the locks that were held during a fault, and whose leases have run out.
 //!
 //! A workload takes "locked" for an answer and moves on to fresh locks, so it never notices one that stays
 //! held for ever. But a client library may renew a lease by itself. So a lock is owed only once nobody can
@@ -14,9 +14,9 @@ use serde_json::json;
 use super::streak::Streak;
 use super::{Call, RETRY_NS, Seat, WorkloadName};
 
-/// The most locks that one probe asks for.
+/// The most locks that one inspection asks for.
 const LOCKS_MAX: usize = 8;
-/// The time for which a probe waits for a thread that can ask for a lock or release it.
+/// The time for which an inspection waits for a thread that can ask for a lock or release it.
 const THREAD_WAIT_NS: u64 = 2_000_000_000;
 
 /// The latest grant of a lock that has not been released. Times are in nanoseconds.
@@ -52,17 +52,17 @@ impl Grant {
 pub(super) struct Grants {
     by_key: BTreeMap<Value, Grant>,
     is_disturbed: bool,
-    /// The time at which the last probe chose its locks.
-    probed_at: u64,
+    /// The time at which the last inspection chose its locks.
+    inspected_at: u64,
 }
 
 impl Grants {
     pub(super) fn set_disturbed(&mut self, is_disturbed: bool, now: u64) {
         if is_disturbed && !self.is_disturbed {
             // A lease that met a fault and outlasted that checkpoint is left for the next one.
-            let is_unprobed =
-                |grant: &Grant| grant.has_met_fault && !grant.has_expired(self.probed_at);
-            self.by_key.retain(|_, grant| !grant.has_expired(now) || is_unprobed(grant));
+            let is_uninspected =
+                |grant: &Grant| grant.has_met_fault && !grant.has_expired(self.inspected_at);
+            self.by_key.retain(|_, grant| !grant.has_expired(now) || is_uninspected(grant));
             self.by_key.values_mut().for_each(|grant| grant.has_met_fault = true);
         }
         self.is_disturbed = is_disturbed;
@@ -121,9 +121,9 @@ impl Grants {
 }
 
 /// The expired locks that have not been granted again.
-pub(super) struct LockProbe {
+pub(super) struct LockInspection {
     open: Vec<Wanted>,
-    /// The locks that the probe has been granted, each with the thread and the request that release it.
+    /// The locks that the inspection has been granted, each with the thread and the request that release it.
     releases: Vec<(Thread, Invocation)>,
     /// The refusals of locks that were granted too late.
     late: Vec<(Value, Streak)>,
@@ -151,7 +151,7 @@ struct Wanted {
     refusals: Streak,
 }
 
-impl LockProbe {
+impl LockInspection {
     pub(super) fn new(grants: &Grants, seats: &[&Seat], grace_ns: u64, now: u64) -> Self {
         let mut open = Vec::new();
         for (key, grant) in
@@ -178,7 +178,7 @@ impl LockProbe {
         Self { open, releases: Vec::new(), late: Vec::new(), unasked: Vec::new(), began_at: now }
     }
 
-    /// Forgets the locks that anyone has been granted, has renewed or has released since the probe began.
+    /// Forgets the locks that anyone has been granted, has renewed or has released since the inspection began.
     pub(super) fn drop_settled(&mut self, grants: &Grants, now: u64) {
         let has_changed = |wanted: &Wanted| {
             let current = grants.by_key.get(&wanted.key);
@@ -251,7 +251,7 @@ impl LockProbe {
         None
     }
 
-    /// Notes the completion of one of the probe's operations, which `grants` has already seen.
+    /// Notes the completion of one of the inspection's operations, which `grants` has already seen.
     pub(super) fn observe(&mut self, call: &Call<'_>, grants: &Grants) {
         let Some(wanted) = self.open.iter_mut().find(|wanted| wanted.thread == Some(call.thread))
         else {
@@ -286,7 +286,7 @@ impl LockProbe {
     pub(super) fn conclude(self, grants: &mut Grants, recovery_ns: u64) -> Option<Shortfall> {
         let mut all =
             Vec::from_iter(self.late.into_iter().map(|(key, refusals)| (key, refusals, true)));
-        grants.probed_at = self.began_at;
+        grants.inspected_at = self.began_at;
         for wanted in self.open {
             grants.by_key.remove(&wanted.key);
             all.push((wanted.key, wanted.refusals, false));

@@ -1,6 +1,6 @@
-//! Finds two nodes that claimed to lead in the same epoch, in a store whose epochs have one leader each.
+//! Finds two nodes that reported leading in the same epoch, in a store whose epochs have one leader each.
 //!
-//! This is Raft's Election Safety (Ongaro and Ousterhout, 2014, figure 3). Unlike two claims at the same
+//! This is Raft's Election Safety (Ongaro and Ousterhout, 2014, figure 3). Unlike two reports at the same
 //! time, which are normal while an old leader is cut off, it does not depend on when the polls were made. It
 //! also shows a vote that was given twice when the clients happened to lose nothing by it.
 
@@ -13,32 +13,36 @@ const NAME: &str = "epoch-claims";
 const EXAMPLES_MAX: usize = 3;
 
 /// The checker.
-pub(super) struct EpochClaims;
+pub(super) struct EpochLeaders;
 
-impl Checker for EpochClaims {
+impl Checker for EpochLeaders {
     fn name(&self) -> &str {
         NAME
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let mut first_claims = BTreeMap::<(Option<String>, u64), (String, Position)>::new();
+        let mut first_reports = BTreeMap::<(Option<String>, u64), (String, Position)>::new();
         let mut contested = BTreeSet::new();
         let mut anomalies = Vec::new();
         for op in history.ops() {
-            for claim in Leadership::parse(op).into_iter().flat_map(|poll| poll.leaders) {
-                let Some(epoch) = claim.epoch else { continue };
-                let key = (claim.group.clone(), epoch);
-                let (first, first_poll) =
-                    first_claims.entry(key.clone()).or_insert((claim.node.clone(), op.position()));
-                if *first != claim.node && contested.insert(key) {
+            for report in Leadership::parse(op).into_iter().flat_map(|poll| poll.leaders) {
+                let Some(epoch) = report.epoch else { continue };
+                let key = (report.group.clone(), epoch);
+                let (first, first_poll) = first_reports
+                    .entry(key.clone())
+                    .or_insert((report.node.clone(), op.position()));
+                if *first != report.node && contested.insert(key) {
                     let polls = [*first_poll, op.position()];
-                    assert!(is_witness(history, polls), "unconfirmed: two claims to epoch {epoch}");
-                    anomalies.push(explain(first, &claim, epoch, polls));
+                    assert!(
+                        is_witness(history, polls),
+                        "unconfirmed: two leaders of epoch {epoch}"
+                    );
+                    anomalies.push(explain(first, &report, epoch, polls));
                 }
             }
         }
         anomalies.truncate(EXAMPLES_MAX);
-        let summary = format!("the polls show {} epochs", first_claims.len());
+        let summary = format!("the polls show {} epochs", first_reports.len());
         let mut analysis = Analysis::from_findings(NAME, summary, anomalies, Vec::new());
         analysis.anomaly_count = contested.len() as u64;
         analysis.about(Guarantee::OneLeader)
@@ -53,7 +57,7 @@ fn explain(first: &str, second: &Leader, epoch: u64, polls: [Position; 2]) -> An
     Anomaly {
         kind: AnomalyKind::DualLeader,
         key: None,
-        summary: format!("{first} and {second} both claimed to lead in epoch {epoch}{group}"),
+        summary: format!("{first} and {second} both reported leading in epoch {epoch}{group}"),
         sentences: vec![
             format!("A poll found {first} to lead in epoch {epoch}{group}."),
             format!("The same poll or a later one found {second} to lead in that epoch."),
@@ -80,26 +84,26 @@ mod tests {
 
     use super::*;
 
-    /// Tries all series of three polls, in which each of two nodes may claim an epoch or a group.
+    /// Tries all series of three polls, in which each of two nodes may report an epoch or a group.
     #[test]
     fn the_sweep_agrees_with_trying_all_pairs() {
-        let claims = [None, Some((None, None)), Some((Some(1), None)), Some((Some(2), None))];
-        let claims = [&claims[..], &[Some((Some(1), Some("shard")))]].concat();
+        let reports = [None, Some((None, None)), Some((Some(1), None)), Some((Some(2), None))];
+        let reports = [&reports[..], &[Some((Some(1), Some("shard")))]].concat();
         let mut invalid = 0;
-        for code in 0..claims.len().pow(6) {
+        for code in 0..reports.len().pow(6) {
             let poll = |number: u32| {
-                let claim_of = |(index, node): (u32, &str)| {
-                    let digit = code / claims.len().pow(2 * number + index) % claims.len();
-                    let (epoch, group) = claims[digit]?;
+                let report_of = |(index, node): (u32, &str)| {
+                    let digit = code / reports.len().pow(2 * number + index) % reports.len();
+                    let (epoch, group) = reports[digit]?;
                     Some(Leader { node: node.into(), epoch, group: group.map(Into::into) })
                 };
-                let leaders = (0..).zip(["a", "b"]).filter_map(claim_of).collect();
+                let leaders = (0..).zip(["a", "b"]).filter_map(report_of).collect();
                 Leadership { leaders, ..Leadership::default() }.to_op()
             };
             let history = History::from_ops(Header::default(), &[0, 1, 2].map(poll));
             let polls = || history.ops().map(|op| op.position());
             let expected = polls().any(|a| polls().any(|b| is_witness(&history, [a, b])));
-            let verdict = EpochClaims.check(&history, &Budget::unlimited()).verdict;
+            let verdict = EpochLeaders.check(&history, &Budget::unlimited()).verdict;
             assert_eq!(verdict == Verdict::Invalid, expected, "{code}");
             invalid += usize::from(expected);
         }

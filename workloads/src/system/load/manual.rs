@@ -1,24 +1,24 @@
-//! `[claims]`, `[protections]` and `[timers]`: what a description repeats from the vendor's manual.
+//! `[vendor_statements]`, `[protections]` and `[timers]`: what a description repeats from the vendor's manual.
 
-use deposed_core::plan::{Claim, Protection, Timer};
+use deposed_core::plan::{Protection, Timer, VendorStatement};
 
 use super::template::Renderer;
 use crate::system::schema::SystemFile;
 
-/// Renders each `statement (source)`. A claim that renders as nothing does not apply to these options.
-pub(super) fn render(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Claim> {
-    let claim = |(subject, template): (&String, _)| {
-        let text = r.text(&format!("claims.{subject}"), template);
+/// Renders each `statement (source)`. A statement that renders as nothing does not apply to these options.
+pub(super) fn statements(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<VendorStatement> {
+    let statement = |(subject, template): (&String, _)| {
+        let text = r.text(&format!("vendor_statements.{subject}"), template);
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let cited = text.strip_suffix(')').and_then(|text| text.rsplit_once(" ("));
         let (quote, source) = cited.unwrap_or((&text, ""));
-        (!quote.is_empty()).then(|| Claim {
+        (!quote.is_empty()).then(|| VendorStatement {
             subject: subject.clone(),
             quote: quote.into(),
             source: source.into(),
         })
     };
-    file.claims.iter().filter_map(claim).collect()
+    file.vendor_statements.iter().filter_map(statement).collect()
 }
 
 /// Validates that each protection has two states, and sets options to values that they accept.

@@ -53,7 +53,7 @@ pub(super) enum Dependency<'h> {
 
 /// One violation.
 #[derive(Debug, Clone)]
-pub(super) enum Claim<'h> {
+pub(super) enum Violation<'h> {
     /// Nobody had sent the record when it was delivered.
     Unwritten(Sighting<'h>),
     /// A record was delivered although its writer failed or never asked to commit.

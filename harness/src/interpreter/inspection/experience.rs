@@ -88,7 +88,7 @@ pub(super) struct Experience {
     pub(super) was_disturbed: bool,
     by_node: BTreeMap<(Access, Arc<str>), Tally>,
     by_workload: BTreeMap<(Access, WorkloadName), Tally>,
-    /// Reads are left out, since the probe makes its own. The standbys must not hide what a primary serves.
+    /// Reads are left out, since the inspection makes its own. The standbys must not hide what a primary serves.
     by_function: BTreeMap<(WorkloadName, String), TallyByNode>,
     /// The nodes that each workload has asked for a write, at any time.
     pub(super) asked_to_write: BTreeSet<(WorkloadName, Arc<str>)>,

@@ -1,4 +1,4 @@
-//! The clock cell: a shared page that holds the offset and rate of each clock.
+//! The clock page: a shared page that holds the offset and rate of each clock.
 //!
 //! Patched processes map it from a file, so a single update changes all their clocks. It is a seqlock:
 //! byte 0 is odd during an update, and a reader starts again if that byte has changed since before it
@@ -149,12 +149,12 @@ impl WallHistory {
     }
 }
 
-/// An open cell. Several processes may use one at a time.
+/// An open page. Several processes may use one at a time.
 #[derive(Debug)]
-pub(super) struct ClockCell(File);
+pub(super) struct ClockPage(File);
 
-impl ClockCell {
-    /// Creates a cell whose clocks are true. It is world-readable, because patched processes open it
+impl ClockPage {
+    /// Creates a page whose clocks are true. It is world-readable, because patched processes open it
     /// themselves.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
@@ -164,12 +164,12 @@ impl ClockCell {
         Ok(Self(file))
     }
 
-    /// Opens an existing cell.
+    /// Opens an existing page.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         OpenOptions::new().read(true).write(true).open(path).map(Self)
     }
 
-    /// Moves the clocks of all processes that are patched with the cell, at once. `change` gets each
+    /// Moves the clocks of all processes that are patched with the page, at once. `change` gets each
     /// clock's setting, with the present moment as its base, and returns the new one.
     pub(super) fn update(&self, change: impl Fn(ClockKind, Setting) -> Setting) -> io::Result<()> {
         self.0.lock()?;
@@ -273,14 +273,14 @@ mod tests {
     #[test]
     fn an_update_starts_from_the_offset_that_a_clock_has_reached() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("cell");
-        let cell = ClockCell::create(&path).unwrap();
-        cell.update(|_, now| Setting { rate: Setting::rate_of_ppm(-1e6), ..now }).unwrap();
+        let path = dir.path().join("page");
+        let page = ClockPage::create(&path).unwrap();
+        page.update(|_, now| Setting { rate: Setting::rate_of_ppm(-1e6), ..now }).unwrap();
         std::thread::sleep(Duration::from_millis(20));
-        cell.update(|_, now| Setting { rate: 0, ..now }).unwrap();
-        let setting = ClockCell::open(&path).unwrap().setting(libc::CLOCK_BOOTTIME).unwrap();
+        page.update(|_, now| Setting { rate: 0, ..now }).unwrap();
+        let setting = ClockPage::open(&path).unwrap().setting(libc::CLOCK_BOOTTIME).unwrap();
         assert!(setting.offset_ns <= -20_000_000 && setting.rate == 0, "{setting:?}");
-        assert!(ClockCell::create(&path).is_err(), "a cell in use must not be replaced");
+        assert!(ClockPage::create(&path).is_err(), "a page in use must not be replaced");
     }
 
     #[test]

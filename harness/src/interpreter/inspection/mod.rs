@@ -1,8 +1,8 @@
-//! The clients' part of a checkpoint.
+//! The inspection: the clients' part of a checkpoint.
 //!
 //! A readiness check passes on a store that has a read-only node, and the final phase uses only fresh keys.
 //! So after every experiment the store has to do again what the [`experience`] of the calm times shows that it
-//! does. The probe begins with [`reads`] of keys from before the strike, which later writes could repair.
+//! does. The inspection begins with [`reads`] of keys from before the strike, which later writes could repair.
 //! Then the workload goes on, and its [`writes`] are watched while expired [`locks`] are asked for.
 //! The run ends with the [`read_back`] of everything.
 
@@ -21,16 +21,16 @@ use std::time::Duration;
 
 use deposed_core::generator::nanos;
 use deposed_core::{
-    ChaCha8Rng, Context, Function, Generator, Invocation, LoadOrder, ProbeReport, ServiceProbe,
-    Thread,
+    ChaCha8Rng, Context, Function, Generator, InspectionKind, InspectionReport, Invocation,
+    LoadOrder, Thread,
 };
 use deposed_history::{Op, OpType, Value};
 
 use self::experience::Experience;
-use self::locks::{Grants, LockProbe};
-use self::read_back::ReadBackProbe;
-use self::reads::ReadProbe;
-use self::writes::WriteProbe;
+use self::locks::{Grants, LockInspection};
+use self::read_back::ReadBackInspection;
+use self::reads::ReadInspection;
+use self::writes::WriteInspection;
 use super::RunSpec;
 use super::load::is_fragile;
 
@@ -149,7 +149,7 @@ fn polls(steps: &Value) -> impl Iterator<Item = &Value> {
     })
 }
 
-/// The limits of a run that its probes apply.
+/// The limits of a run that its inspections apply.
 #[derive(Clone, Copy)]
 pub(super) struct Times {
     pub(super) op_timeout: Duration,
@@ -161,14 +161,14 @@ pub(super) struct Times {
 #[derive(Clone)]
 struct InFlight {
     request: Invocation,
-    /// The number of the order whose probe made it, unless the workload did.
-    probe: Option<u64>,
+    /// The number of the order whose inspection made it, unless the workload did.
+    inspection: Option<u64>,
     invoked_at: u64,
     index: u64,
 }
 
-/// Watches all operations of the main phase, and makes the probes that the executor orders.
-pub(super) struct Prober {
+/// Watches all operations of the main phase, and makes the inspections that the executor orders.
+pub(super) struct Inspector {
     seats: Vec<Seat>,
     recovery_ns: u64,
     convergence_ns: u64,
@@ -177,24 +177,29 @@ pub(super) struct Prober {
     in_flight: Vec<Option<InFlight>>,
     /// The number of the last order that was seen.
     order: u64,
-    probe: Option<Probe>,
-    /// The start of that probe, the amount that it has got done, and the time at which that last grew.
+    inspection: Option<Inspection>,
+    /// The start of that inspection, the amount that it has got done, and the time at which that last grew.
     began_at: u64,
     progress: (usize, u64),
-    /// The time that the probe's reads get through each node on which one has timed out. The data may have grown.
+    /// The time that the inspection's reads get through each node on which one has timed out. The data may have grown.
     patience: BTreeMap<Arc<str>, Duration>,
     times: Times,
     final_phase: Option<Box<dyn Generator>>,
     read_back: Box<dyn Fn() -> Box<dyn Generator> + Send>,
 }
 
-enum Probe {
-    Service { reads: ReadProbe, writes: Box<WriteProbe>, locks: LockProbe, writes_from: u64 },
-    Agreement(ReadProbe),
-    ReadBack(ReadBackProbe),
+enum Inspection {
+    Service {
+        reads: ReadInspection,
+        writes: Box<WriteInspection>,
+        locks: LockInspection,
+        writes_from: u64,
+    },
+    Agreement(ReadInspection),
+    ReadBack(ReadBackInspection),
 }
 
-impl Probe {
+impl Inspection {
     /// Returns a number that grows whenever less remains to do.
     fn progress(&self) -> usize {
         match self {
@@ -205,7 +210,7 @@ impl Probe {
     }
 }
 
-impl Prober {
+impl Inspector {
     pub(super) fn new(
         seats: Vec<Seat>,
         times: Times,
@@ -225,13 +230,13 @@ impl Prober {
             grants: Grants::default(),
             in_flight: vec![None; seats.len()],
             order: 0,
-            probe: None,
+            inspection: None,
             seats,
         }
     }
 
-    /// Takes note of the executor's latest order. Returns the report once its probe is over.
-    pub(super) fn follow(&mut self, order: &LoadOrder, now: u64) -> Option<ProbeReport> {
+    /// Takes note of the executor's latest order. Returns the report once its inspection is over.
+    pub(super) fn follow(&mut self, order: &LoadOrder, now: u64) -> Option<InspectionReport> {
         if order.is_disturbed && !self.experience.was_disturbed {
             for (seat, request, invoked_at) in pending_of_workload(&self.in_flight, &self.seats) {
                 if now.saturating_sub(invoked_at) >= REFUSAL_MAX_NS {
@@ -243,12 +248,12 @@ impl Prober {
         self.grants.set_disturbed(order.is_disturbed, now);
         if order.number != self.order {
             self.order = order.number;
-            self.probe = order.probe.map(|kind| self.begin(kind, order, now));
+            self.inspection = order.inspection.map(|kind| self.begin(kind, order, now));
             (self.began_at, self.progress) = (now, (0, now));
             self.patience.clear();
         }
-        let is_over = match self.probe.as_mut()? {
-            Probe::Service { reads, writes, locks, writes_from } => {
+        let is_over = match self.inspection.as_mut()? {
+            Inspection::Service { reads, writes, locks, writes_from } => {
                 if reads.is_done() {
                     *writes_from = now.min(*writes_from);
                 }
@@ -256,36 +261,38 @@ impl Prober {
                 let pending = pending_of_workload(&self.in_flight, &self.seats);
                 reads.is_done() && writes.is_done(*writes_from, now, pending) && locks.is_done()
             }
-            Probe::Agreement(reads) => reads.is_done() || reads.has_diverged(self.convergence_ns),
-            Probe::ReadBack(read_back) => read_back.is_done(),
+            Inspection::Agreement(reads) => {
+                reads.is_done() || reads.has_diverged(self.convergence_ns)
+            }
+            Inspection::ReadBack(read_back) => read_back.is_done(),
         };
-        let progress = self.probe.as_ref()?.progress();
+        let progress = self.inspection.as_ref()?.progress();
         if progress > self.progress.0 {
             self.progress = (progress, now);
         }
-        if !(is_over || order.is_probe_due && self.has_stalled(now)) {
+        if !(is_over || order.is_inspection_due && self.has_stalled(now)) {
             return None;
         }
-        let probe = self.probe.take()?;
-        let mut report = self.report(probe);
+        let inspection = self.inspection.take()?;
+        let mut report = self.report(inspection);
         // A duty that was left open with too few attempts for a shortfall has not been met either.
         report.has_evidence &= is_over || !report.shortfalls.is_empty();
         Some(report)
     }
 
-    /// Returns whether a probe whose usual time is up has nothing to wait for.
+    /// Returns whether an inspection whose usual time is up has nothing to wait for.
     fn has_stalled(&self, now: u64) -> bool {
         let idle_ns = now.saturating_sub(self.progress.1);
-        match &self.probe {
-            _ if now.saturating_sub(self.began_at) >= nanos(RunSpec::PROBE_LIMIT) => true,
+        match &self.inspection {
+            _ if now.saturating_sub(self.began_at) >= nanos(RunSpec::INSPECTION_LIMIT) => true,
             // A lock is owed only after its lease, so its time begins later than that of the other duties.
-            Some(Probe::Service { locks, .. }) => {
+            Some(Inspection::Service { locks, .. }) => {
                 idle_ns >= self.recovery_ns && !locks.needs_more_time(self.recovery_ns, now)
             }
-            Some(Probe::ReadBack(read_back)) => {
+            Some(Inspection::ReadBack(read_back)) => {
                 idle_ns >= self.convergence_ns.saturating_mul(read_back.waits())
             }
-            Some(Probe::Agreement(_)) | None => true,
+            Some(Inspection::Agreement(_)) | None => true,
         }
     }
 
@@ -294,7 +301,7 @@ impl Prober {
         self.times.recovery.max(self.times.op_timeout)
     }
 
-    fn begin(&mut self, kind: ServiceProbe, order: &LoadOrder, now: u64) -> Probe {
+    fn begin(&mut self, kind: InspectionKind, order: &LoadOrder, now: u64) -> Inspection {
         let working =
             Vec::from_iter(self.seats.iter().filter(|seat| seat.is_among(&order.workloads)));
         let is_up = |seat: &Seat| {
@@ -302,29 +309,28 @@ impl Prober {
         };
         let threads = (0..self.seats.len()).filter(|&thread| is_up(&self.seats[thread])).collect();
         match kind {
-            ServiceProbe::Service { lock_grace } => Probe::Service {
-                reads: ReadProbe::of_old_keys(&self.experience, &working),
-                writes: WriteProbe::new(&self.experience, &working, now).into(),
-                locks: LockProbe::new(&self.grants, &working, nanos(lock_grace), now),
+            InspectionKind::Service { lock_grace } => Inspection::Service {
+                reads: ReadInspection::of_old_keys(&self.experience, &working),
+                writes: WriteInspection::new(&self.experience, &working, now).into(),
+                locks: LockInspection::new(&self.grants, &working, nanos(lock_grace), now),
                 // A store whose reads are stuck must still have time to show what its writes do.
                 writes_from: now.saturating_add(self.recovery_ns / 3),
             },
-            ServiceProbe::Agreement => {
-                Probe::Agreement(ReadProbe::comparing(&self.experience, &working))
+            InspectionKind::Agreement => {
+                Inspection::Agreement(ReadInspection::comparing(&self.experience, &working))
             }
-            ServiceProbe::FinalOperations => Probe::ReadBack(ReadBackProbe::of_final_operations(
-                self.final_phase.take(),
-                threads,
-            )),
-            ServiceProbe::ReadBack => {
-                Probe::ReadBack(ReadBackProbe::new((self.read_back)(), threads))
+            InspectionKind::FinalOperations => Inspection::ReadBack(
+                ReadBackInspection::of_final_operations(self.final_phase.take(), threads),
+            ),
+            InspectionKind::ReadBack => {
+                Inspection::ReadBack(ReadBackInspection::new((self.read_back)(), threads))
             }
         }
     }
 
-    fn report(&mut self, probe: Probe) -> ProbeReport {
-        match probe {
-            Probe::Service { reads, writes, locks, .. } => {
+    fn report(&mut self, inspection: Inspection) -> InspectionReport {
+        match inspection {
+            Inspection::Service { reads, writes, locks, .. } => {
                 let has_evidence =
                     (reads.has_evidence() || writes.has_evidence()) && !writes.has_given_up();
                 let unasked = writes
@@ -336,14 +342,14 @@ impl Prober {
                 let mut shortfalls = writes.shortfalls(self.recovery_ns);
                 shortfalls.extend(reads.shortfalls(self.recovery_ns));
                 shortfalls.extend(locks.conclude(&mut self.grants, self.recovery_ns));
-                ProbeReport { shortfalls, unasked, has_evidence }
+                InspectionReport { shortfalls, unasked, has_evidence }
             }
-            Probe::Agreement(reads) => ProbeReport {
+            Inspection::Agreement(reads) => InspectionReport {
                 unasked: Vec::new(),
                 has_evidence: reads.is_done() && reads.has_evidence(),
                 shortfalls: Vec::from_iter(reads.divergence(self.convergence_ns)),
             },
-            Probe::ReadBack(read_back) => ProbeReport {
+            Inspection::ReadBack(read_back) => InspectionReport {
                 unasked: Vec::new(),
                 has_evidence: read_back.has_evidence(),
                 shortfalls: read_back.shortfalls(&self.experience, self.recovery_ns),
@@ -351,61 +357,64 @@ impl Prober {
         }
     }
 
-    pub(super) const fn is_probing(&self) -> bool {
-        self.probe.is_some()
+    pub(super) const fn is_inspecting(&self) -> bool {
+        self.inspection.is_some()
     }
 
     pub(super) const fn allowed(&self, now: u64) -> Allowed {
-        match &self.probe {
-            Some(Probe::Agreement(_) | Probe::ReadBack(_)) => Allowed::Nothing,
-            Some(Probe::Service { writes_from, .. }) if now < *writes_from => Allowed::TimedThreads,
+        match &self.inspection {
+            Some(Inspection::Agreement(_) | Inspection::ReadBack(_)) => Allowed::Nothing,
+            Some(Inspection::Service { writes_from, .. }) if now < *writes_from => {
+                Allowed::TimedThreads
+            }
             _ => Allowed::Everything,
         }
     }
 
-    /// Returns the probe's next operation, if one is due and a thread is free for it.
+    /// Returns the inspection's next operation, if one is due and a thread is free for it.
     pub(super) fn next(
         &mut self,
         cx: &Context<'_>,
         rng: &mut ChaCha8Rng,
     ) -> Option<(Thread, Invocation)> {
-        let (thread, mut request) = match self.probe.as_mut()? {
-            Probe::Service { reads, locks, writes_from, .. } => {
+        let (thread, mut request) = match self.inspection.as_mut()? {
+            Inspection::Service { reads, locks, writes_from, .. } => {
                 let may_write = cx.time >= *writes_from;
                 let read = reads.next(cx, &self.seats);
                 read.or_else(|| may_write.then(|| locks.next(cx, &self.seats, &self.grants))?)?
             }
-            Probe::Agreement(reads) => reads.next(cx, &self.seats)?,
-            Probe::ReadBack(read_back) => read_back.next(cx, rng)?,
+            Inspection::Agreement(reads) => reads.next(cx, &self.seats)?,
+            Inspection::ReadBack(read_back) => read_back.next(cx, rng)?,
         };
-        request.is_read_back = !matches!(self.probe, Some(Probe::Service { .. }));
+        request.is_read_back = !matches!(self.inspection, Some(Inspection::Service { .. }));
         if is_fragile(&request) {
             request.patience = Some(self.longest_patience());
         } else if read_back::fetches(&request) {
             request.patience = self.patience.get(&self.seats[thread].node).copied();
         }
-        let probe = Some(self.order);
+        let inspection = Some(self.order);
         self.in_flight[thread] =
-            Some(InFlight { request: request.clone(), probe, invoked_at: 0, index: 0 });
+            Some(InFlight { request: request.clone(), inspection, invoked_at: 0, index: 0 });
         Some((thread, request))
     }
 
     /// Notes the operation that the workload is about to invoke.
     pub(super) fn workload_invokes(&mut self, thread: Thread, request: &Invocation) {
         self.in_flight[thread] =
-            Some(InFlight { request: request.clone(), probe: None, invoked_at: 0, index: 0 });
+            Some(InFlight { request: request.clone(), inspection: None, invoked_at: 0, index: 0 });
     }
 
-    /// Returns whether a thread's operation is one of a probe.
+    /// Returns whether a thread's operation is one of an inspection.
     pub(super) fn owns(&self, thread: Thread) -> bool {
-        self.in_flight[thread].as_ref().is_some_and(|flight| flight.probe.is_some())
+        self.in_flight[thread].as_ref().is_some_and(|flight| flight.inspection.is_some())
     }
 
     /// Notes an invocation or a completion.
     pub(super) fn observe(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        let is_own =
-            self.in_flight[thread].as_ref().is_some_and(|flight| flight.probe == Some(self.order));
-        if let Some(Probe::ReadBack(read_back)) = self.probe.as_mut().filter(|_| is_own) {
+        let is_own = self.in_flight[thread]
+            .as_ref()
+            .is_some_and(|flight| flight.inspection == Some(self.order));
+        if let Some(Inspection::ReadBack(read_back)) = self.inspection.as_mut().filter(|_| is_own) {
             read_back.update(cx, thread, event);
         }
         if event.kind == OpType::Invoke {
@@ -415,7 +424,8 @@ impl Prober {
             }
             return;
         }
-        let Some(InFlight { request, probe, invoked_at, index }) = self.in_flight[thread].take()
+        let Some(InFlight { request, inspection, invoked_at, index }) =
+            self.in_flight[thread].take()
         else {
             return;
         };
@@ -428,7 +438,7 @@ impl Prober {
             completion: event,
         };
         self.grants.observe(call);
-        if probe.is_none() {
+        if inspection.is_none() {
             self.experience.observe(call);
         }
         if is_own && call.has_timed_out() {
@@ -437,14 +447,16 @@ impl Prober {
             let patience = self.patience.entry(Arc::clone(&call.seat.node)).or_default();
             *patience = doubled.max(*patience);
         }
-        match &mut self.probe {
-            Some(Probe::Service { reads, locks, .. }) if is_own => {
+        match &mut self.inspection {
+            Some(Inspection::Service { reads, locks, .. }) if is_own => {
                 reads.observe(call);
                 locks.observe(call, &self.grants);
             }
-            Some(Probe::Service { writes, .. }) if probe.is_none() => writes.observe(call),
-            Some(Probe::Agreement(reads)) if is_own => reads.observe(call),
-            Some(Probe::ReadBack(read_back)) if is_own => read_back.observe(call),
+            Some(Inspection::Service { writes, .. }) if inspection.is_none() => {
+                writes.observe(call)
+            }
+            Some(Inspection::Agreement(reads)) if is_own => reads.observe(call),
+            Some(Inspection::ReadBack(read_back)) if is_own => read_back.observe(call),
             _ => {}
         }
     }
@@ -456,7 +468,7 @@ fn pending_of_workload<'a>(
     seats: &'a [Seat],
 ) -> impl Iterator<Item = (&'a Seat, &'a Invocation, u64)> + Clone {
     in_flight.iter().zip(seats).filter_map(|(flight, seat)| {
-        let flight = flight.as_ref().filter(|flight| flight.probe.is_none())?;
+        let flight = flight.as_ref().filter(|flight| flight.inspection.is_none())?;
         Some((seat, &flight.request, flight.invoked_at))
     })
 }

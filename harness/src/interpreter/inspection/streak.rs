@@ -8,7 +8,7 @@ use super::Call;
 /// The number of failures that are more than bad luck.
 pub(super) const FAILURES_MIN: u64 = 3;
 
-/// The attempts that have failed since a probe began. Times are in nanoseconds.
+/// The attempts that have failed since an inspection began. Times are in nanoseconds.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Streak {
     pub(super) attempts: u64,

@@ -1,4 +1,4 @@
-//! Status probes that a client program answers, on the controller or on a node.
+//! Status queries that a client program answers, on the controller or on a node.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -6,33 +6,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Client, ClientError, Endpoint, Invocation, PrimaryClaim, Probe, ProbeError};
+use deposed_core::{
+    Client, ClientError, Endpoint, Invocation, PrimaryReport, StatusError, StatusQuery,
+};
 use deposed_history::Value;
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// The operation behind [`Probe::ready`].
+/// The operation behind [`StatusQuery::ready`].
 pub(crate) const READY: &str = "ready";
-/// The operation behind [`Probe::primaries`].
+/// The operation behind [`StatusQuery::primaries`].
 pub(crate) const PRIMARIES: &str = "primaries";
 /// The time after which a readiness check says that it is the program that keeps it waiting.
 const START_PATIENCE: Duration = Duration::from_secs(2);
 
-/// A probe that keeps one copy of a client program, and replaces it after an unknown result.
+/// A status query that keeps one copy of a client program, and replaces it after an unknown result.
 #[derive(Clone)]
-pub(super) struct ProgramProbe {
+pub(super) struct ProgramStatus {
     programs: Arc<dyn Endpoint>,
     client: Arc<Mutex<Option<Box<dyn Client>>>>,
     is_starting: Arc<AtomicBool>,
 }
 
-impl ProgramProbe {
+impl ProgramStatus {
     pub(super) fn new(programs: Arc<dyn Endpoint>) -> Self {
         Self { programs, client: Arc::default(), is_starting: Arc::default() }
     }
 
-    async fn request(&self, name: &'static str) -> Result<Value, ProbeError> {
+    async fn request(&self, name: &'static str) -> Result<Value, StatusError> {
         let Self { programs, client, is_starting } = self.clone();
         let mut slot = client.lock_owned().await;
         // The task goes on if the caller gives up, so that a slow start is not repeated for ever.
@@ -57,32 +59,32 @@ impl ProgramProbe {
             }
             result
         });
-        exchange.await.map_err(ProbeError::failed)?.map_err(|error| match error {
+        exchange.await.map_err(StatusError::failed)?.map_err(|error| match error {
             ClientError::Protocol(_) | ClientError::WrongShape { .. } => {
-                ProbeError::Broken(error.to_string())
+                StatusError::Broken(error.to_string())
             }
-            _ => ProbeError::failed(error),
+            _ => StatusError::failed(error),
         })
     }
 }
 
 #[async_trait]
-impl Probe for ProgramProbe {
-    async fn ready(&self) -> Result<(), ProbeError> {
+impl StatusQuery for ProgramStatus {
+    async fn ready(&self) -> Result<(), StatusError> {
         let mut request = pin!(self.request(READY));
         match timeout(START_PATIENCE, &mut request).await {
             Ok(result) => result.map(drop),
-            Err(_) if self.is_starting.load(Ordering::Relaxed) => Err(ProbeError::failed(
+            Err(_) if self.is_starting.load(Ordering::Relaxed) => Err(StatusError::failed(
                 "the client is slow to start, and has not yet asked the store",
             )),
             Err(_) => request.await.map(drop),
         }
     }
 
-    async fn primaries(&self) -> Result<Vec<PrimaryClaim>, ProbeError> {
+    async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
         let value = json!(self.request(PRIMARIES).await?);
         serde_json::from_value(value.clone()).map_err(|error| {
-            ProbeError::Broken(format!(
+            StatusError::Broken(format!(
                 "the client answered `{PRIMARIES}` with {value}: {error}; expected a list such as \
                  [] or [{{\"epoch\":7}}]"
             ))

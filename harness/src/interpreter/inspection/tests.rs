@@ -1,4 +1,4 @@
-//! Tests of the probes against a store that is a function, in simulated time.
+//! Tests of the inspections against a store that is a function, in simulated time.
 
 use std::cell::Cell;
 
@@ -13,7 +13,7 @@ use super::*;
 
 const RECOVERY: Duration = Duration::from_secs(5);
 const TICK_NS: u64 = 20_000_000;
-const SERVICE: ServiceProbe = ServiceProbe::Service { lock_grace: Duration::ZERO };
+const SERVICE: InspectionKind = InspectionKind::Service { lock_grace: Duration::ZERO };
 
 type Reply = Result<Value, &'static str>;
 
@@ -47,7 +47,7 @@ impl Generator for ReadEachKey {
 
 /// Three nodes with two clients each, whose operations take no time.
 struct Clients {
-    prober: Prober,
+    inspector: Inspector,
     order: LoadOrder,
     now: u64,
     /// The functions that the workload invokes in turn.
@@ -69,10 +69,10 @@ impl Clients {
             convergence: RECOVERY * 2,
         };
         let read_back = Box::new(|| ReadEachKey::default().boxed());
-        let prober =
-            Prober::new((0..6).map(seat).collect(), times, from_iter([]).boxed(), read_back);
+        let inspector =
+            Inspector::new((0..6).map(seat).collect(), times, from_iter([]).boxed(), read_back);
         Self {
-            prober,
+            inspector,
             order: LoadOrder::default(),
             now: 0,
             functions: &["read", "write"],
@@ -87,23 +87,23 @@ impl Clients {
             ..Op::new(OpType::Invoke, process, &request.f, request.value.clone())
         };
         let cx = &context(self.now);
-        self.prober.observe(cx, thread, &invocation);
+        self.inspector.observe(cx, thread, &invocation);
         let completion = match reply {
             Ok(value) => Op { kind: OpType::Ok, value, ..invocation },
             Err(error) => Op { kind: OpType::Fail, error: error.into(), ..invocation },
         };
-        self.prober.observe(cx, thread, &completion);
+        self.inspector.observe(cx, thread, &completion);
         self.invoked.push(request.f.to_string());
     }
 
-    /// Lets the probe, or else the workload, make one operation. The store gets it with the node's number.
-    fn tick(&mut self, store: &impl Fn(usize, &Invocation) -> Reply) -> Option<ProbeReport> {
+    /// Lets the inspection, or else the workload, make one operation. The store gets it with the node's number.
+    fn tick(&mut self, store: &impl Fn(usize, &Invocation) -> Reply) -> Option<InspectionReport> {
         self.now += TICK_NS;
-        let report = self.prober.follow(&self.order, self.now);
+        let report = self.inspector.follow(&self.order, self.now);
         let rng = &mut ChaCha8Rng::seed_from_u64(1);
-        if let Some((thread, request)) = self.prober.next(&context(self.now), rng) {
+        if let Some((thread, request)) = self.inspector.next(&context(self.now), rng) {
             self.perform(thread, &request, store(thread % 3 + 1, &request));
-        } else if self.prober.allowed(self.now) == Allowed::Everything {
+        } else if self.inspector.allowed(self.now) == Allowed::Everything {
             let tick = (self.now / TICK_NS) as usize;
             let key = Value::Int((self.now / nanos(RECOVERY)) as i64);
             let function = self.functions[tick / 3 % self.functions.len()];
@@ -112,7 +112,7 @@ impl Clients {
                 _ => Value::pair(key, Value::Nil),
             };
             let request = Invocation::new(function, value);
-            self.prober.workload_invokes(tick % 3, &request);
+            self.inspector.workload_invokes(tick % 3, &request);
             self.perform(tick % 3, &request, store(tick % 3 + 1, &request));
         }
         report
@@ -125,17 +125,20 @@ impl Clients {
         (0..300).for_each(|_| _ = self.tick(&store));
     }
 
-    fn probe(
+    fn inspect(
         &mut self,
-        probe: ServiceProbe,
+        inspection: InspectionKind,
         store: impl Fn(usize, &Invocation) -> Reply,
-    ) -> ProbeReport {
+    ) -> InspectionReport {
         self.invoked.clear();
-        self.order =
-            LoadOrder { number: self.order.number + 1, probe: Some(probe), ..self.order.clone() };
+        self.order = LoadOrder {
+            number: self.order.number + 1,
+            inspection: Some(inspection),
+            ..self.order.clone()
+        };
         let end = self.now + nanos(RECOVERY) * 3;
         loop {
-            self.order.is_probe_due = self.now >= end;
+            self.order.is_inspection_due = self.now >= end;
             if let Some(report) = self.tick(&store) {
                 return report;
             }
@@ -160,7 +163,7 @@ fn failures(
 ) -> Vec<String> {
     let mut clients = Clients::new();
     clients.meet_fault(refusing(before));
-    let report = clients.probe(SERVICE, refusing(after));
+    let report = clients.inspect(SERVICE, refusing(after));
     report.shortfalls.iter().map(|shortfall| shortfall.duty.to_string()).collect()
 }
 
@@ -170,8 +173,8 @@ fn a_healthy_store_passes_within_moments_and_is_read_before_it_is_written() {
     clients.meet_fault(healthy);
     let began = clients.now;
     assert_eq!(
-        clients.probe(SERVICE, healthy),
-        ProbeReport { has_evidence: true, ..ProbeReport::default() }
+        clients.inspect(SERVICE, healthy),
+        InspectionReport { has_evidence: true, ..InspectionReport::default() }
     );
     assert!(clients.now - began < 2_000_000_000);
     assert_eq!(clients.invoked[..3], ["read"; 3]);
@@ -183,7 +186,7 @@ fn each_kind_of_operation_that_was_served_is_owed_again() {
     for (has_worked, expected) in [(true, &["every poll failed"][..]), (false, &[])] {
         let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
         clients.meet_fault(refusing(|node, request| !has_worked && is_poll(node, request)));
-        let shortfalls = clients.probe(SERVICE, refusing(is_poll)).shortfalls;
+        let shortfalls = clients.inspect(SERVICE, refusing(is_poll)).shortfalls;
         assert_eq!(
             Vec::from_iter(shortfalls.iter().map(|shortfall| shortfall.duty.to_string())),
             expected
@@ -197,7 +200,7 @@ fn a_kind_of_operation_that_nobody_asks_for_is_reported_as_such() {
     clients.meet_fault(healthy);
     clients.functions = &["read", "write"];
     let poll = Duty::Perform { function: "poll".into(), workload: None };
-    assert_eq!(clients.probe(SERVICE, healthy).unasked, [poll]);
+    assert_eq!(clients.inspect(SERVICE, healthy).unasked, [poll]);
 }
 
 #[test]
@@ -216,7 +219,7 @@ fn a_group_that_gets_nothing_any_more_has_not_recovered() {
     ] {
         let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
         clients.meet_fault(delivering(json!({ "events-0": [[0, 1]], "events-1": [[0, 2]] })));
-        let shortfall = clients.probe(SERVICE, delivering(later)).shortfalls.pop();
+        let shortfall = clients.inspect(SERVICE, delivering(later)).shortfalls.pop();
         assert_eq!(shortfall.map(|shortfall| shortfall.duty), expected);
     }
 }
@@ -232,7 +235,7 @@ fn a_node_whose_watchers_get_nothing_new_has_not_recovered() {
     for (later, failures) in [([3, 3, 3], 0), ([3, 2, 3], 1)] {
         let mut clients = Clients { functions: &["read", "write", "watch"], ..Clients::new() };
         clients.meet_fault(delivering([2, 1, 2]));
-        assert_eq!(clients.probe(SERVICE, delivering(later)).shortfalls.len(), failures);
+        assert_eq!(clients.inspect(SERVICE, delivering(later)).shortfalls.len(), failures);
     }
 }
 
@@ -248,10 +251,10 @@ fn neither_a_refusal_nor_an_event_from_before_the_strike_passes_for_a_delivery()
     for (value, failures) in [(1, 1), (5, 1), (6, 0)] {
         let mut clients = Clients { functions: &["read", "write", "watch"], ..Clients::new() };
         let write = Invocation::new("write", json!(["k", 5]).into());
-        clients.prober.workload_invokes(0, &write);
+        clients.inspector.workload_invokes(0, &write);
         clients.perform(0, &write, healthy(1, &write));
         clients.meet_fault(primary(1, 1));
-        assert_eq!(clients.probe(SERVICE, primary(2, value)).shortfalls.len(), failures);
+        assert_eq!(clients.inspect(SERVICE, primary(2, value)).shortfalls.len(), failures);
     }
 }
 
@@ -272,13 +275,14 @@ fn each_node_owes_what_all_nodes_did_before() {
 }
 
 #[test]
-fn a_probe_goes_on_after_its_usual_time_and_is_no_evidence_if_it_is_cut_short() {
+fn an_inspection_goes_on_after_its_usual_time_and_is_no_evidence_if_it_is_cut_short() {
     let mut clients = Clients::new();
     clients.meet_fault(healthy);
-    clients.order = LoadOrder { number: 1, probe: Some(SERVICE), ..clients.order.clone() };
-    clients.order.is_probe_due = true;
+    clients.order = LoadOrder { number: 1, inspection: Some(SERVICE), ..clients.order.clone() };
+    clients.order.is_inspection_due = true;
     (0..2).for_each(|_| assert_eq!(clients.tick(&healthy), None));
-    let report = clients.prober.follow(&clients.order, clients.now + nanos(RunSpec::PROBE_LIMIT));
+    let report =
+        clients.inspector.follow(&clients.order, clients.now + nanos(RunSpec::INSPECTION_LIMIT));
     assert!(report.is_some_and(|report| report.shortfalls.is_empty() && !report.has_evidence));
 }
 
@@ -293,11 +297,11 @@ fn a_refusal_is_undecided_if_too_little_was_seen_before_the_first_fault() {
         let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
         clients.order.is_disturbed = true;
         clients.meet_fault(healthy);
-        assert_eq!(clients.probe(SERVICE, healthy).unasked, []);
+        assert_eq!(clients.inspect(SERVICE, healthy).unasked, []);
         let broken = refusing(|own, op| *op.f == *function && node.is_none_or(|node| node == own));
         // The calm time after a fault does not make a standby of the node that it has broken.
         for _ in 0..2 {
-            let report = clients.probe(SERVICE, &broken);
+            let report = clients.inspect(SERVICE, &broken);
             assert_eq!((report.unasked, report.shortfalls), (vec![duty.clone()], Vec::new()));
             clients.order.is_disturbed = false;
             clients.meet_fault(&broken);
@@ -309,8 +313,8 @@ fn a_refusal_is_undecided_if_too_little_was_seen_before_the_first_fault() {
 fn a_new_primary_owes_each_kind_of_operation_that_the_old_one_served() {
     let mut clients = Clients { functions: &["read", "write", "poll"], ..Clients::new() };
     clients.meet_fault(refusing(|node, _| node != 1));
-    assert_eq!(clients.probe(SERVICE, refusing(|node, _| node != 2)).unasked, []);
-    let report = clients.probe(SERVICE, refusing(|node, op| node != 2 || &*op.f == "poll"));
+    assert_eq!(clients.inspect(SERVICE, refusing(|node, _| node != 2)).unasked, []);
+    let report = clients.inspect(SERVICE, refusing(|node, op| node != 2 || &*op.f == "poll"));
     assert_eq!(report.shortfalls[0].duty.to_string(), "every poll failed");
 }
 
@@ -326,7 +330,7 @@ fn a_store_that_serves_only_after_the_recovery_time_has_still_failed() {
     clients.meet_fault(healthy);
     let attempts = Cell::new(0);
     let slow = refusing(|_, op| &*op.f == "write" && attempts.replace(attempts.get() + 1) < 200);
-    let [late] = &clients.probe(SERVICE, slow).shortfalls[..] else { panic!("expected one") };
+    let [late] = &clients.inspect(SERVICE, slow).shortfalls[..] else { panic!("expected one") };
     assert!(late.has_ended && late.lasted_ns > nanos(RECOVERY) && !late.needs_repair());
 }
 
@@ -344,10 +348,10 @@ fn an_expired_lock_is_owed_only_once_its_holder_is_known_not_to_have_it() {
         let request = Invocation::new("acquire", lock(json!(null)));
         clients.order.is_disturbed = true;
         clients.tick(&healthy);
-        clients.prober.workload_invokes(4, &request);
+        clients.inspector.workload_invokes(4, &request);
         clients.perform(4, &request, grant());
         clients.meet_fault(healthy);
-        let report = clients.probe(SERVICE, |node, request| match &*request.f {
+        let report = clients.inspect(SERVICE, |node, request| match &*request.f {
             "acquire" => acquire.clone(),
             "release" => release.clone(),
             _ => healthy(node, request),
@@ -367,7 +371,7 @@ fn nodes_have_diverged_only_if_their_different_answers_last() {
         let store = |node, _: &Invocation| {
             Ok(Value::Int((node == 3 && answers.replace(answers.get() + 1) < stale_answers).into()))
         };
-        let report = clients.probe(ServiceProbe::Agreement, store);
+        let report = clients.inspect(InspectionKind::Agreement, store);
         assert_eq!(
             (report.shortfalls.len(), report.has_evidence),
             (has_diverged.into(), !has_diverged)
@@ -384,15 +388,15 @@ fn answers_of_one_server_do_not_show_that_nodes_agree() {
         let store = |node: usize, _: &Invocation| {
             Ok(json!(["log-0", { "values": [], "node": format!("n{}", node.min(servers)) }]).into())
         };
-        assert_eq!(clients.probe(ServiceProbe::Agreement, store).has_evidence, servers > 1);
+        assert_eq!(clients.inspect(InspectionKind::Agreement, store).has_evidence, servers > 1);
     }
 }
 
 #[test]
 fn a_read_back_goes_on_for_as_long_as_it_makes_progress() {
     let mut clients = Clients::new();
-    let report = clients.probe(ServiceProbe::ReadBack, healthy);
-    assert_eq!(report, ProbeReport { has_evidence: true, ..ProbeReport::default() });
+    let report = clients.inspect(InspectionKind::ReadBack, healthy);
+    assert_eq!(report, InspectionReport { has_evidence: true, ..InspectionReport::default() });
     assert_eq!(clients.invoked[..100], ["read"; 100]);
 }
 
@@ -400,8 +404,8 @@ fn a_read_back_goes_on_for_as_long_as_it_makes_progress() {
 fn a_read_back_that_is_stuck_ends_and_names_the_key() {
     let mut clients = Clients::new();
     clients.meet_fault(healthy);
-    let report = clients.probe(
-        ServiceProbe::ReadBack,
+    let report = clients.inspect(
+        InspectionKind::ReadBack,
         refusing(|_, read| read.value == Value::pair("k7", Value::Nil)),
     );
     let [shortfall] = &report.shortfalls[..] else { panic!("{report:?}") };
@@ -425,7 +429,7 @@ fn aborts_that_the_store_asks_to_retry_are_no_failure_to_recover() {
                 healthy(node, request)
             }
         };
-        assert_eq!(clients.probe(SERVICE, aborting).shortfalls.len(), shortfalls, "{error}");
+        assert_eq!(clients.inspect(SERVICE, aborting).shortfalls.len(), shortfalls, "{error}");
     }
 }
 
@@ -436,7 +440,7 @@ fn a_node_that_stops_serving_without_a_fault_does_not_pass_for_a_standby() {
     (0..100).for_each(|_| _ = clients.tick(&healthy));
     (0..1000).for_each(|_| _ = clients.tick(&without_n2));
     clients.order.is_disturbed = true;
-    let report = clients.probe(SERVICE, without_n2);
+    let report = clients.inspect(SERVICE, without_n2);
     assert!(
         report.shortfalls.iter().any(|shortfall| shortfall.duty.node() == Some("n2")),
         "{report:?}"

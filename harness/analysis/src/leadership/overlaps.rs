@@ -1,6 +1,6 @@
-//! Periods in which several nodes claimed to lead the same group.
+//! Periods in which several nodes reported leading the same group.
 //!
-//! That alone is no defect: a leader that is cut off often keeps its claim but cannot commit. It
+//! That alone is no defect: a leader that is cut off often still reports leading but cannot commit. It
 //! matters if more than one of them acknowledged writes.
 
 use deposed_history::{Leadership, groups};
@@ -8,31 +8,31 @@ use deposed_history::{Leadership, groups};
 use super::AcknowledgedWrite;
 use crate::Interval;
 
-/// A period in which the same two or more nodes claimed to lead one group.
+/// A period in which the same two or more nodes reported leading one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DoubleClaim {
+pub struct LeaderOverlap {
     /// The group, if the store has several.
     pub group: Option<String>,
-    /// The claimants.
+    /// The reported leaders.
     pub nodes: Vec<String>,
     /// The time from the first poll that showed them to the last.
     pub time: Interval,
-    /// The claimants that acknowledged writes within that time, and how many. A reply that names no
+    /// The reported leaders that acknowledged writes within that time, and how many. A reply that names no
     /// primary counts for the node of its client.
     pub writes: Vec<(String, u64)>,
     /// Whether all those replies named their primary.
     pub is_named: bool,
-    /// The time in which replies show that two claimants were both acknowledging writes.
+    /// The time in which replies show that two reported leaders were both acknowledging writes.
     pub(crate) both_writing: Option<Interval>,
 }
 
-/// Returns the double claims of all groups in order of time. `end` is the end of the history.
-pub(crate) fn double_claims(
+/// Returns the overlaps of all groups in order of time. `end` is the end of the history.
+pub(crate) fn leader_overlaps(
     polls: &[Leadership],
     writes: &[AcknowledgedWrite<'_>],
     end: u64,
-) -> Vec<DoubleClaim> {
-    let mut claims = Vec::new();
+) -> Vec<LeaderOverlap> {
+    let mut overlaps = Vec::new();
     let groups = Vec::from_iter(groups(polls));
     for &group in &groups {
         let writes = &Vec::from_iter(
@@ -46,14 +46,14 @@ pub(crate) fn double_claims(
             let to = periods.peek().map_or(end, |next| next[0].earliest());
             let time = Interval { from: first.time, to: to.max(first.time) };
             let nodes = Some(nodes(first)).filter(|nodes| nodes.len() > 1);
-            claims.extend(nodes.map(|nodes| DoubleClaim::new(group, nodes, time, writes)));
+            overlaps.extend(nodes.map(|nodes| LeaderOverlap::new(group, nodes, time, writes)));
         }
     }
-    claims.sort_by_key(|claim| claim.time);
-    claims
+    overlaps.sort_by_key(|overlap| overlap.time);
+    overlaps
 }
 
-impl DoubleClaim {
+impl LeaderOverlap {
     fn new(
         group: Option<&str>,
         nodes: Vec<String>,
@@ -102,7 +102,7 @@ mod tests {
             {"time":5,"process":1,"type":"ok","f":"send","value":[["send","a",[0,2]]],"server":{"node":"n2"}}
         "#;
         let history = read_str(text).unwrap().history;
-        let claims = double_claims(&leadership(&history), &acknowledged_writes(&history), 9);
-        assert_eq!(claims[0].writes, [("n2".to_owned(), 1)]);
+        let overlaps = leader_overlaps(&leadership(&history), &acknowledged_writes(&history), 9);
+        assert_eq!(overlaps[0].writes, [("n2".to_owned(), 1)]);
     }
 }

@@ -1,4 +1,4 @@
-//! The watch on the workload's writes during a probe. They reach existing keys and every shard.
+//! The watch on the workload's writes during an inspection. They reach existing keys and every shard.
 //!
 //! For example, a store with three shards serves every write until one primary is killed. After its restart,
 //! a third of the writes fail. Each node still acknowledges some, but no second passes without a failure.
@@ -26,7 +26,7 @@ const UNANSWERED_NS: u64 = 5_000_000_000;
 const ANY_WRITE: Duty = Duty::Write { node: None, workload: None };
 
 /// The duties about writes, and how far the store has met them.
-pub(super) struct WriteProbe {
+pub(super) struct WriteInspection {
     began_at: u64,
     duties: BTreeMap<Duty, Progress>,
     /// The workloads that have had a write acknowledged before, and those among them whose writes every node takes.
@@ -54,7 +54,7 @@ struct Progress {
     failures: Streak,
 }
 
-impl WriteProbe {
+impl WriteInspection {
     pub(super) fn new(experience: &Experience, seats: &[&Seat], now: u64) -> Self {
         let workloads = BTreeSet::from_iter(seats.iter().map(|seat| seat.workload.clone()));
         let mut through_all_nodes = workloads.clone();
