@@ -131,6 +131,18 @@ impl Waived {
         self.has_lifted("committed_reads") && self.has_weak_reads()
     }
 
+    /// Returns the waivers for a checker whose only anomaly of linearizability is `rolled-back-read`. Such a write
+    /// has been lost like any other, although it was not acknowledged.
+    pub(crate) fn for_rolled_back_reads(&self) -> Self {
+        let mut waived = self.clone();
+        if let Some(reason) = self.reason(Guarantee::Durability) {
+            waived.insert(Guarantee::Linearizability, reason);
+        } else if self.permits_uncommitted_reads() {
+            waived.insert(Guarantee::Linearizability, "committed_reads");
+        }
+        waived
+    }
+
     /// Returns whether writes alone still have to be linearizable.
     pub(crate) fn spares_writes(&self) -> bool {
         self.has_weak_reads() && !self.reasons.contains_key(&Guarantee::Linearizability)

@@ -8,6 +8,9 @@
 //! interprocess communication", 1986). The final reads wait for replication, so if those through
 //! all nodes are outdated, the store has lost a change. That does not follow if the key *flaps*: a node
 //! whose final reads go from outdated to current and back may well find the change again.
+//!
+//! A change with an unknown outcome is *rolled back* if it was read before the final phase, and every final read
+//! of its key finds a state that it must have replaced.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +19,13 @@ use deposed_history::{History, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{LISTED_MAX, classify, verify};
-use crate::AnomalyKind::{LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead};
+use crate::AnomalyKind::{
+    LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, RolledBackRead, StaleRead,
+};
 use crate::analysis::{counted, introduction};
-use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Occurrences, Undecided};
+use crate::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Occurrences, Undecided, Waived,
+};
 
 /// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil. A
 /// `cas` of `[key, [old, new]]` counts as a write of `new`. If only one change has left `old`, it replaces that
@@ -26,7 +33,8 @@ use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Occurrences, Undeci
 ///
 /// A key that ends outdated has a `lost-acked-write`, or a `resurrected-value` if the change that it
 /// lacks is a delete. An outdated read of any other key is a `stale-read`, and a value that nobody
-/// wrote is a `read-of-unwritten-value`.
+/// wrote is a `read-of-unwritten-value`. A key that lacks only an unacknowledged change, which was read, has a
+/// `rolled-back-read`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LastWrite;
 
@@ -36,7 +44,12 @@ impl Checker for LastWrite {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        self.analyze(history, budget)
+        self.check_without(&Waived::default(), history, budget)
+    }
+
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
+        let may_be_stale = waived.contains(Guarantee::LinearizableReads);
+        self.analyze(history, may_be_stale, budget).waive(&waived.for_rolled_back_reads())
     }
 }
 
@@ -47,10 +60,68 @@ struct Change<'h> {
     value: ValueRef<'h>,
 }
 
+/// A change that did not fail, and so may have left its value.
+struct Source<'h> {
+    invocation: Position,
+    /// The acknowledgement, or [`Position::NEVER`].
+    end: Position,
+    /// The last `end` of this and the earlier sources of the value.
+    last_end: Position,
+    /// The value that a `cas` expects.
+    old: Option<ValueRef<'h>>,
+}
+
+/// The sources of each key and value, in order of invocation.
+#[derive(Default)]
+struct Sources<'h>(FxHashMap<(ValueRef<'h>, ValueRef<'h>), Vec<Source<'h>>>);
+
+impl<'h> Sources<'h> {
+    /// Returns the sources of a read's value that began before it returned.
+    fn of(&self, read: &Read<'h>) -> &[Source<'h>] {
+        let all = self.0.get(&(read.key, read.value)).map_or(&[][..], Vec::as_slice);
+        &all[..all.partition_point(|source| source.invocation < read.completion)]
+    }
+
+    /// Returns whether a read has found a state that a change to another value replaces if it takes effect.
+    fn is_older(&self, read: &Read<'h>, change: &Source<'h>) -> bool {
+        match self.of(read) {
+            [] => read.value.is_nil(),
+            [_] if change.old == Some(read.value) && !read.value.is_nil() => true,
+            [.., last] => last.last_end < change.invocation,
+        }
+    }
+
+    /// Returns the invocation of a change that a read has seen, if whichever it may have seen is unacknowledged and
+    /// missing in all the `finals` of its key.
+    fn rolled_back(
+        &self,
+        read: &Read<'h>,
+        finals: &[Read<'h>],
+        may_be_stale: bool,
+    ) -> Option<Position> {
+        let fresh_from = read.latest.filter(|_| !may_be_stale).map(|change| change.invocation);
+        let may_be_initial = read.value.is_nil() && fresh_from.is_none();
+        if may_be_initial || read.state != State::Current {
+            return None;
+        }
+        let mut seen = None;
+        for source in self.of(read).iter().rev().filter(|source| Some(source.end) > fresh_from) {
+            let lacks_it =
+                |last: &Read<'h>| last.value != read.value && self.is_older(last, source);
+            if source.end != Position::NEVER || !finals.iter().all(lacks_it) {
+                return None;
+            }
+            seen = Some(source.invocation);
+        }
+        seen
+    }
+}
+
 /// A successful read.
 #[derive(Clone, Copy)]
 struct Read<'h> {
     invocation: Position,
+    completion: Position,
     key: ValueRef<'h>,
     value: ValueRef<'h>,
     /// The change that began last, among those acknowledged before the read began, or else a `cas` that it lacks.
@@ -65,11 +136,10 @@ enum State {
     Unwritten,
 }
 
-/// Judges every successful read. Returns them in order of invocation, and the number of acknowledged
-/// changes.
-fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
-    // For each key and value, when its changes began, each with the last acknowledgement so far.
-    let mut sources = FxHashMap::<_, Vec<(Position, Position)>>::default();
+/// Judges every successful read. Returns them in order of invocation, their sources, and the number of
+/// acknowledged changes.
+fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, Sources<'h>, u64) {
+    let mut sources = Sources::default();
     // For each key and value, the first `cas` that was acknowledged to have changed it, and when.
     let mut swaps = FxHashMap::<_, (Position, Change<'_>)>::default();
     let mut unacknowledged = BTreeMap::new();
@@ -93,19 +163,19 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
             (f @ ("write" | "cas" | "delete"), Some((key, argument)), _)
                 if call.outcome() != Outcome::Fail =>
             {
-                let value = match (f, argument.as_pair()) {
-                    ("write", _) => argument,
-                    ("cas", Some((_, new))) => new,
-                    _ => ValueRef::Nil,
+                let (old, value) = match (f, argument.as_pair()) {
+                    ("write", _) => (None, argument),
+                    ("cas", Some((old, new))) => (Some(old), new),
+                    _ => (None, ValueRef::Nil),
                 };
-                let earlier = sources.entry((key, value)).or_default();
+                let earlier = sources.0.entry((key, value)).or_default();
                 let end = acknowledged.unwrap_or(Position::NEVER);
-                let end = earlier.last().map_or(end, |last| last.1.max(end));
-                earlier.push((invocation, end));
+                let last_end = earlier.last().map_or(end, |last| last.last_end.max(end));
+                earlier.push(Source { invocation, end, last_end, old });
                 if let Some(at) = acknowledged {
                     let change = Change { invocation, value };
                     unacknowledged.insert(at, (key, change));
-                    if let ("cas", Some((old, _))) = (f, argument.as_pair())
+                    if let Some(old) = old
                         && swaps.get(&(key, old)).is_none_or(|first| at < first.0)
                     {
                         swaps.insert((key, old), (at, change));
@@ -117,22 +187,21 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
                 if let Some((key, value)) = history.op(completion).value().as_pair() {
                     let latest = latest.get(&key).copied();
                     let state = State::Current;
-                    reads.push((Read { invocation, key, value, latest, state }, completion));
+                    reads.push(Read { invocation, completion, key, value, latest, state });
                 }
             }
             _ => {}
         }
     }
     let mut judged = Vec::new();
-    for &(read, completion) in &reads {
-        let all = sources.get(&(read.key, read.value)).map_or(&[][..], Vec::as_slice);
-        let begun = &all[..all.partition_point(|source| source.0 < completion)];
+    for read in reads {
+        let begun = sources.of(&read);
         // `None` is the key's initial absence, which ends before everything.
-        let end = begun.last().map(|source| source.1);
+        let end = begun.last().map(|source| source.last_end);
         if let Some(&(at, swap)) = swaps.get(&(read.key, read.value))
             && at < read.invocation
             && begun.len() == 1
-            && begun[0].0 < at
+            && begun[0].invocation < at
             && !read.value.is_nil()
             && swap.value != read.value
         {
@@ -148,7 +217,7 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, u64) {
         };
         judged.push(Read { state, ..read });
     }
-    (judged, changes)
+    (judged, sources, changes)
 }
 
 /// Returns the keys for which an outdated read after `start` is followed by a current one through the
@@ -172,8 +241,8 @@ fn flapping_keys<'h>(
 }
 
 impl LastWrite {
-    fn analyze(self, history: &History, budget: &Budget) -> Analysis {
-        let (reads, changes) = judge_reads(history);
+    fn analyze(self, history: &History, may_be_stale: bool, budget: &Budget) -> Analysis {
+        let (reads, sources, changes) = judge_reads(history);
         let start = final_phase(history).unwrap_or(Position::NEVER);
         let mut answered = FxHashSet::default();
         let mut last_reads = FxHashMap::default();
@@ -193,6 +262,11 @@ impl LastWrite {
         last_reads.retain(|key, _| !flapping.contains(key));
         let mut counts = BTreeMap::new();
         let mut anomalies = Vec::new();
+        let mut report = |kind: AnomalyKind, explain: &dyn Fn() -> Anomaly| {
+            let count = counts.entry(kind).or_insert(0u64);
+            *count += 1;
+            anomalies.extend((*count <= LISTED_MAX as u64).then(explain));
+        };
         let mut lost_writes = Vec::new();
         for read in &reads {
             let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));
@@ -209,10 +283,23 @@ impl LastWrite {
                 }
                 _ => continue,
             };
-            let count = counts.entry(kind.clone()).or_insert(0u64);
-            *count += 1;
-            if *count <= LISTED_MAX as u64 {
-                anomalies.push(explain(history, kind, read));
+            report(kind.clone(), &|| explain(history, kind.clone(), read));
+        }
+        // A key that ends outdated has lost more than that.
+        let mut finals = FxHashMap::<_, Vec<_>>::default();
+        for read in
+            reads.iter().filter(|read| read.completion > start && intact.contains(&read.key))
+        {
+            finals.entry(read.key).or_default().push(*read);
+        }
+        for read in &reads {
+            if let Some(own) = finals.get(&read.key)
+                && let Some(change) = sources.rolled_back(read, own, may_be_stale)
+            {
+                report(RolledBackRead, &|| {
+                    explain_rollback(history, change, read, &last_reads[&read.key])
+                });
+                finals.remove(&read.key);
             }
         }
         let checked = last_reads.values().filter(|read| read.latest.is_some()).count();
@@ -236,7 +323,7 @@ impl LastWrite {
         let mut analysis = Analysis { anomaly_count: counts.values().sum(), ..analysis }.verified(
             history,
             budget,
-            |anomaly| verify::last_write(history, anomaly),
+            |anomaly| verify::last_write(history, anomaly, may_be_stale),
         );
         // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
         if analysis.anomalies.iter().any(|anomaly| anomaly.kind == LostAckedWrite) {
@@ -252,9 +339,39 @@ impl LastWrite {
     }
 }
 
+fn found(value: ValueRef<'_>) -> String {
+    if value.is_nil() { "found it absent".into() } else { format!("found {value}") }
+}
+
+fn explain_rollback(
+    history: &History,
+    change: Position,
+    read: &Read<'_>,
+    last: &Read<'_>,
+) -> Anomaly {
+    let Read { key, value, .. } = *read;
+    let (new, old) = (found(value), found(last.value));
+    let action =
+        if value.is_nil() { format!("delete {key}") } else { format!("write {value} to {key}") };
+    let sentences = vec![
+        introduction(history, 1, change, &format!("tried to {action}, with an unknown outcome")),
+        introduction(history, 2, read.invocation, &format!("read {key} and {new}")),
+        introduction(history, 3, last.invocation, &format!("read {key} and {old}")),
+        "Like every final read, T3 found an older state than T2: that change was rolled back."
+            .into(),
+    ];
+    let summary =
+        format!("a read of {key} {new} after an unacknowledged change, but the last read {old}");
+    let witness = vec![change, read.invocation, last.invocation];
+    Anomaly {
+        key: Some(key.to_value().to_string()),
+        ..Anomaly::new(RolledBackRead, summary, sentences, witness)
+    }
+}
+
 fn explain(history: &History, kind: AnomalyKind, read: &Read<'_>) -> Anomaly {
     let Read { key, value, .. } = *read;
-    let found = if value.is_nil() { "found it absent".into() } else { format!("found {value}") };
+    let found = found(value);
     let introduce_read =
         |number| introduction(history, number, read.invocation, &format!("read {key} and {found}"));
     let anomaly = match read.latest.filter(|_| kind != ReadOfUnwrittenValue) {
@@ -299,13 +416,14 @@ mod tests {
 
     const FINAL_PHASE: u64 = 100;
 
-    /// An operation on one key. A change without a value is a delete.
-    #[derive(Clone, Copy, Debug)]
+    /// An operation on one key. A change without a value is a delete, and one with an `old` value a `cas`.
+    #[derive(Clone, Copy, Debug, PartialEq)]
     struct Timed {
         start: u64,
         end: u64,
         outcome: OpType,
         value: Option<i64>,
+        old: Option<i64>,
     }
 
     /// Builds a history in which each read goes through a node of its own.
@@ -318,10 +436,15 @@ mod tests {
             changes.iter().map(|c| (if c.value.is_some() { "write" } else { "delete" }, c));
         let mut ops = vec![Op { time: FINAL_PHASE, ..LogEvent::FinalPhase.to_op() }];
         for (process, (f, timed)) in (0..).zip(changes.chain(reads.iter().map(|r| ("read", r)))) {
+            let f = if timed.old.is_some() { "cas" } else { f };
+            let keyed = |value: Option<i64>| match timed.old {
+                Some(old) => Value::pair("k", Value::pair(old, value)),
+                None => Value::pair("k", value),
+            };
             let op = |kind, time, value: Option<i64>| Op {
                 time,
                 node: Some(format!("n{}", process % nodes).into()),
-                ..Op::new(kind, Process::Client(process), f, Value::pair("k", value))
+                ..Op::new(kind, Process::Client(process), f, keyed(value))
             };
             ops.push(op(OpType::Invoke, timed.start, timed.value.filter(|_| f != "read")));
             ops.push(op(timed.outcome, timed.end, timed.value));
@@ -331,21 +454,59 @@ mod tests {
         History::from_ops(Header { keyed: true, ..Header::default() }, &ops)
     }
 
-    /// Tries every order in which some of the `pending` changes can take effect before a read.
-    fn oracle(pending: &[Timed], value: Option<i64>, read: &Timed) -> bool {
+    /// Tries every order in which some of the `pending` changes can take effect after the `last` one and before a
+    /// read. Returns the last change of each that leaves the read's value, or `None` for the initial state.
+    fn oracle(pending: &[Timed], last: Option<Timed>, read: &Timed) -> Vec<Option<Timed>> {
         let may_be_next = |op: &Timed| {
             pending.iter().all(|other| other.outcome != OpType::Ok || other.end >= op.start)
         };
-        value == read.value && may_be_next(read)
-            || pending.iter().enumerate().any(|(at, change)| {
-                change.outcome != OpType::Fail
-                    && change.start <= read.end
-                    && may_be_next(change)
-                    && oracle(&[&pending[..at], &pending[at + 1..]].concat(), change.value, read)
-            })
+        let value = last.and_then(|last| last.value);
+        let mut sources =
+            Vec::from_iter((value == read.value && may_be_next(read)).then_some(last));
+        for (at, change) in pending.iter().enumerate() {
+            if change.outcome != OpType::Fail
+                && change.start <= read.end
+                && may_be_next(change)
+                && (change.old.is_none() || change.old == value)
+            {
+                let rest = [&pending[..at], &pending[at + 1..]].concat();
+                sources.extend(oracle(&rest, Some(*change), read));
+            }
+        }
+        sources
     }
 
-    use crate::Waived;
+    fn is_regular(changes: &[Timed], read: &Timed) -> bool {
+        !oracle(changes, None, read).is_empty()
+    }
+
+    /// Returns whether one of the `finals` is legal if one of the `sources` of a read took effect before them.
+    fn is_committed(changes: &[Timed], sources: &[Option<Timed>], finals: &[Timed]) -> bool {
+        sources.iter().any(|&source| {
+            let settled = Vec::from_iter(changes.iter().map(|&change| match change.outcome {
+                OpType::Info if Some(change) == source => {
+                    Timed { outcome: OpType::Ok, end: FINAL_PHASE, ..change }
+                }
+                _ => change,
+            }));
+            finals.iter().any(|last| is_regular(&settled, last))
+        })
+    }
+
+    /// Asserts that the verifier refuses every witness in a legal history.
+    fn refuses_forgeries(history: &History) {
+        let calls = || history.calls().iter().map(|call| call.invocation());
+        let refuses = |kind, witness: &[Position]| {
+            let forged = Anomaly::new(kind, String::new(), Vec::new(), witness.to_vec());
+            assert!(!verify::last_write(history, &forged, false), "{forged:?}");
+        };
+        for (a, b) in calls().flat_map(|a| calls().map(move |b| (a, b))) {
+            for kind in [LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead] {
+                refuses(kind, &[a, b]);
+            }
+            calls().for_each(|c| refuses(RolledBackRead, &[a, b, c]));
+        }
+    }
 
     fn stale_reads() -> Waived {
         crate::Guarantees { linearizable_reads: false, ..Default::default() }.waived_always()
@@ -366,43 +527,37 @@ mod tests {
                     end: start + 1 + below(3),
                     outcome: outcome.unwrap_or(OpType::Ok),
                     value,
+                    old: None,
                 }
             });
             let reads = [below(25), FINAL_PHASE + 1, FINAL_PHASE + 5].map(|start| {
                 let value = changes[below(4).max(below(4)) as usize].value;
-                Timed { start, end: start + 1 + below(3), outcome: OpType::Ok, value }
+                Timed { start, end: start + 1 + below(3), outcome: OpType::Ok, value, old: None }
             });
-            let is_legal = |read: &Timed| oracle(&changes, None, read);
+            let keeps = |visible: &[Timed]| {
+                is_committed(&changes, &oracle(visible, None, &reads[0]), &reads[1..])
+            };
+            let is_legal = reads.iter().all(|read| is_regular(&changes, read)) && keeps(&changes);
             // Without acknowledgements nothing is replaced, so any value that was sent is legal.
             let sent = changes.map(|change| match change.outcome {
                 OpType::Ok => Timed { outcome: OpType::Info, ..change },
                 _ => change,
             });
-            let is_intact = reads.iter().all(|read| oracle(&sent, None, read));
-            let is_lost = !reads[1..].iter().any(is_legal);
+            let is_intact = reads.iter().all(|read| is_regular(&sent, read));
             let history = history(&changes, &reads);
-            for (waived, expected) in [
-                (Waived::default(), reads.iter().all(is_legal)),
-                (stale_reads(), is_intact && !is_lost),
-            ] {
+            for (waived, expected) in
+                [(Waived::default(), is_legal), (stale_reads(), is_intact && keeps(&sent))]
+            {
                 let analysis = LastWrite.check_without(&waived, &history, &Budget::unlimited());
                 assert_eq!(analysis.verdict != Verdict::Invalid, expected, "{seed}: {analysis:?}");
                 assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
                 kinds.extend(analysis.anomalies.into_iter().map(|anomaly| anomaly.kind));
             }
-            if reads.iter().all(is_legal) {
-                let calls = || history.calls().iter().map(|call| call.invocation());
-                let pairs = calls().flat_map(|a| calls().map(move |b| vec![a, b]));
-                for witness in pairs.chain(calls().map(|a| vec![a])) {
-                    for kind in [LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead]
-                    {
-                        let forged = Anomaly::new(kind, String::new(), Vec::new(), witness.clone());
-                        assert!(!verify::last_write(&history, &forged), "{seed}: {forged:?}");
-                    }
-                }
+            if is_legal {
+                refuses_forgeries(&history);
             }
         }
-        assert_eq!(kinds.len(), 4, "{kinds:?}");
+        assert_eq!(kinds.len(), 5, "{kinds:?}");
     }
 
     #[test]
@@ -411,25 +566,35 @@ mod tests {
             crate::Guarantees { regular_reads: true, ..Default::default() }.waived_always();
         let budget = &Budget::unlimited();
         let mut only_regular = 0;
-        for seed in 0..rounds(2000) {
+        for seed in 0..rounds(4000) {
             let mut random = Random::new(seed);
             let mut below = |bound: u64| random.next() % bound;
             let writes = [1, 2, 3].map(|value| {
                 let start = below(12);
                 let outcome = if below(5) == 0 { OpType::Info } else { OpType::Ok };
-                Timed { start, end: start + 1 + below(12), outcome, value: Some(value) }
+                let old = (value > 1 && below(4) == 0).then(|| 1 + below(value as u64 - 1) as i64);
+                Timed { start, end: start + 1 + below(12), outcome, value: Some(value), old }
             });
             let reads = [below(20), below(20), below(20), FINAL_PHASE + 1].map(|start| {
                 let value = writes.get(below(4) as usize).and_then(|write| write.value);
-                Timed { start, end: start + 1, outcome: OpType::Ok, value }
+                Timed { start, end: start + 1, outcome: OpType::Ok, value, old: None }
             });
             let history = history(&writes, &reads);
-            let is_regular = reads.iter().all(|read| oracle(&writes, None, read));
+            let is_legal = reads
+                .iter()
+                .all(|read| is_committed(&writes, &oracle(&writes, None, read), &reads[3..]));
             let analysis = crate::Registers.check_without(&waived, &history, budget);
-            assert_eq!(analysis.verdict != Verdict::Invalid, is_regular, "{seed}: {analysis:?}");
+            assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
+            if is_legal {
+                assert_ne!(analysis.verdict, Verdict::Invalid, "{seed}: {analysis:?}");
+                refuses_forgeries(&history);
+            } else if writes.iter().all(|write| write.old.is_none()) {
+                // A `cas` also orders other changes than the one that it replaces, which only the oracle follows.
+                assert_eq!(analysis.verdict, Verdict::Invalid, "{seed}: {analysis:?}");
+            }
             let is_linearizable =
                 crate::Registers.check(&history, budget).verdict == Verdict::Valid;
-            only_regular += usize::from(is_regular && !is_linearizable);
+            only_regular += usize::from(is_legal && !is_linearizable);
         }
         assert!(only_regular > 0);
     }
@@ -460,7 +625,7 @@ mod tests {
 
     #[test]
     fn a_key_that_flaps_is_neither_lost_nor_intact() {
-        let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1) };
+        let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1), old: None };
         let verdict = |values: &[Option<i64>]| {
             let read = |(start, &value)| Timed { start, end: start + 1, value, ..write };
             let reads = Vec::from_iter((FINAL_PHASE + 1..).step_by(2).zip(values).map(read));
@@ -474,7 +639,7 @@ mod tests {
 
     #[test]
     fn durability_needs_a_final_read() {
-        let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1) };
+        let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1), old: None };
         let verdict = |start| {
             let history = history(&[write], &[Timed { start, end: start + 1, ..write }]);
             LastWrite.check(&history, &Budget::unlimited()).verdict

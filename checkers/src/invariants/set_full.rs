@@ -33,8 +33,8 @@ use crate::analysis::{counted, introduction};
 use crate::id::id_type;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantee,
-    Guarantees, Occurrences, Undecided, Waived,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantees,
+    Occurrences, Undecided, Waived,
 };
 
 /// Checks a grow-only set against all of its reads.
@@ -104,19 +104,12 @@ impl Checker for SetFull {
         self.check_without(&Waived::default(), history, budget)
     }
 
-    /// An element that is rolled back has been lost like any other, although its add was not acknowledged.
     fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
-        let mut waived = waived.clone();
-        if let Some(reason) = waived.reason(Guarantee::Durability) {
-            waived.insert(Guarantee::Linearizability, reason);
-        } else if waived.permits_uncommitted_reads() {
-            waived.insert(Guarantee::Linearizability, "committed_reads");
-        }
         let analysis = with_prefix(history, PrefixViolation::Final, |history| {
             let result = self.analyze(history, waived.has_regular_reads(), budget);
             Checked::by_functions(self.name(), &["add", "read"], history, result)
         });
-        analysis.waive(&waived)
+        analysis.waive(&waived.for_rolled_back_reads())
     }
 }
 

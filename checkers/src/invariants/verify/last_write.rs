@@ -7,11 +7,17 @@ use deposed_history::{History, Position, ValueRef};
 
 use super::{Operation, operations, success_at, successes};
 use crate::Anomaly;
-use crate::AnomalyKind::{LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead};
+use crate::AnomalyKind::{
+    LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, RolledBackRead, StaleRead,
+};
 
 /// Verifies a witness that ends with a read. Unless the value is unwritten, it begins with the change
-/// that the read lacks.
-pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anomaly) -> bool {
+/// that the read lacks. A rolled-back change is followed by the read that saw it, which is fresh unless reads `may_be_stale`.
+pub(in crate::invariants) fn last_write<'h>(
+    history: &'h History,
+    anomaly: &Anomaly,
+    may_be_stale: bool,
+) -> bool {
     let read = anomaly.witness.last().and_then(|&at| success_at(history, "read", at));
     let Some((read, (key, value))) = read.and_then(|read| Some((read, read.result.as_pair()?)))
     else {
@@ -32,7 +38,8 @@ pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anom
             .filter(|(op, left)| Some(*left) == found && op.invocation < read.completion);
         possible.map(|(op, _)| *op).collect()
     };
-    let lacks = |read: &Operation<'h>, change: &Operation<'h>| {
+    // Whether a read found a state that a change has replaced, if that took effect.
+    let is_older = |read: &Operation<'h>, change: &Operation<'h>| {
         let sources = sources(read);
         let swap = of_key(change.argument).and_then(ValueRef::as_pair);
         let has_swapped_it = history.op(change.invocation).f() == "cas"
@@ -40,11 +47,29 @@ pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anom
                 Some(old) == of_key(read.result) && old != new && !old.is_nil()
             })
             && matches!(sources[..], [only] if !change.precedes(only.invocation));
-        change.precedes(read.invocation)
-            && (has_swapped_it || sources.iter().all(|source| source.precedes(change.invocation)))
+        has_swapped_it || sources.iter().all(|source| source.precedes(change.invocation))
+    };
+    let lacks = |read: &Operation<'h>, change: &Operation<'h>| {
+        change.precedes(read.invocation) && is_older(read, change)
+    };
+    let start = final_phase(history).unwrap_or(Position::NEVER);
+    let saw_rollback = |seen: Operation<'h>| {
+        let Some(found) = of_key(seen.result) else { return false };
+        let visible =
+            changes.iter().filter(|(op, _)| !may_be_stale && op.precedes(seen.invocation));
+        let visible = Vec::from_iter(visible.map(|(op, _)| op.invocation));
+        let mut possible = sources(&seen);
+        possible.retain(|source| !visible.iter().any(|&later| source.precedes(later)));
+        let may_be_initial = found.is_nil() && visible.is_empty();
+        let mut finals = successes(history, "read")
+            .filter(|op| op.completion > start && of_key(op.result).is_some());
+        seen.precedes(start)
+            && !may_be_initial
+            && possible.iter().any(|source| source.invocation == anomaly.witness[0])
+            && finals
+                .all(|last| possible.iter().all(|source| !source.is_ok && is_older(&last, source)))
     };
     let ends_outdated = || {
-        let start = final_phase(history).unwrap_or(Position::NEVER);
         let finals = successes(history, "read")
             .filter(|op| op.invocation > start && of_key(op.result).is_some());
         let last_by_node =
@@ -55,6 +80,10 @@ pub(in crate::invariants) fn last_write<'h>(history: &'h History, anomaly: &Anom
     let cited = changes.iter().find(|(op, _)| op.invocation == anomaly.witness[0]);
     match (&anomaly.kind, cited.filter(|(change, _)| lacks(&read, change))) {
         (ReadOfUnwrittenValue, _) => !value.is_nil() && sources(&read).is_empty(),
+        (RolledBackRead, _) => {
+            let seen = anomaly.witness.get(1).and_then(|&at| success_at(history, "read", at));
+            read.invocation > start && seen.is_some_and(saw_rollback)
+        }
         (StaleRead, Some(_)) => true,
         (LostAckedWrite, Some((_, left))) => !left.is_nil() && ends_outdated(),
         (ResurrectedValue, Some((_, left))) => left.is_nil() && ends_outdated(),

@@ -74,8 +74,8 @@ impl Checker for Registers {
         analysis
     }
 
-    /// Reads that may be stale must still return what was written, and the final ones show a loss. [`LastWrite`]
-    /// checks that, and regular reads.
+    /// Reads that may be stale must still return what was written, and the final ones show a loss or a rollback.
+    /// [`LastWrite`] checks that, and regular reads.
     fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         if !waived.spares_writes() {
             let mut analysis = self.check(history, budget).waive(waived);
@@ -512,6 +512,36 @@ mod tests {
             let kinds =
                 Vec::from_iter(analysis.anomalies.iter().map(|anomaly| anomaly.kind.as_str()));
             assert_eq!(kinds.join(" "), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn weak_reads_must_still_be_committed() {
+        let regular = crate::Guarantees { regular_reads: true, ..Default::default() };
+        let stale = crate::Guarantees { linearizable_reads: false, ..Default::default() };
+        for (script, expected) in [
+            ("w1 w2? r2 | r1 R1", "rolled-back-read"),
+            ("w1? r1 | r0", "rolled-back-read"),
+            ("w1? c12? r2 | r1", "rolled-back-read"),
+            ("w1? w2? r2 | r1", ""),
+            ("w1 w2? r2 r1", ""),
+            ("w1 w2? r2 | r1 R2", ""),
+            ("w1 w2? r2 | r1 r2 r1", ""),
+            ("w1 w2? r2 w1 | r1", ""),
+        ] {
+            let kinds = |waived: &Waived| {
+                let analysis =
+                    Registers.check_without(waived, &history(script), &Budget::unlimited());
+                String::from_iter(analysis.anomalies.iter().map(|anomaly| anomaly.kind.as_str()))
+            };
+            for weak in [regular.waived_always(), stale.waived_always()] {
+                assert_eq!(kinds(&weak), expected, "{script}");
+                for setting in ["committed_reads", "durability"] {
+                    let mut weaker = weak.clone();
+                    weaker.lift(setting, setting);
+                    assert_eq!(kinds(&weaker), "", "{script} without {setting}");
+                }
+            }
         }
     }
 

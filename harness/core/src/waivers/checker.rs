@@ -154,7 +154,8 @@ impl WithWaivers<'_> {
         let is_kept = |kind: &AnomalyKind| {
             let is_known =
                 parts.iter().flat_map(|part| &part.anomalies).any(|known| known.kind == *kind);
-            let needs_final_reads = NEED_FINAL_READS.contains(&kind.guarantees()[0]);
+            let needs_final_reads = NEED_FINAL_READS.contains(&kind.guarantees()[0])
+                || *kind == AnomalyKind::RolledBackRead;
             kind.is_loss() || is_complete && needs_final_reads && !is_known
         };
         let reads = read_back.began.position..read_back.ended.position;

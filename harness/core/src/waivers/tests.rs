@@ -233,6 +233,22 @@ fn the_read_back_before_a_probe_must_show_one_branch_of_a_register() {
 }
 
 #[test]
+fn a_probe_does_not_excuse_a_read_that_was_rolled_back_before_it() {
+    let verdict = |read_back| {
+        let unseen =
+            history_of_reads(OpType::Info, &[("write", json!(1))], &[json!(null)], read_back);
+        let mut ops = Vec::from_iter(unseen.ops().map(|op| op.to_op()));
+        // The first read sees the write.
+        ops[3].value = json!(["key", 1]).into();
+        let history = one_each_second(ops);
+        let waivers = waivers("durability=except power-loss; linearizable_reads=false", &history);
+        waivers.apply(Box::new(LastWrite)).check(&history, &Budget::unlimited()).verdict
+    };
+    assert_ne!(verdict(None), Verdict::Invalid);
+    assert_eq!(verdict(Some(ReadBackOccasion::BeforeExperiment)), Verdict::Invalid);
+}
+
+#[test]
 fn a_probe_does_not_excuse_a_delete_that_was_lost_before_it() {
     let writes = [("write", json!(1)), ("delete", json!(null))];
     let verdict = |read_back| {
