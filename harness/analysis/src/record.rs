@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_core::{CollectedLog, Death, MachineSample, Span};
-use deposed_history::History;
+use deposed_history::{History, Position};
 use serde::{Deserialize, Serialize};
 
 use crate::Interval;
@@ -52,9 +52,13 @@ pub struct RunRecord {
     /// The samples of each node's machine, oldest first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines: BTreeMap<String, Vec<MachineSample>>,
-    /// Whether somebody else took a node during the run. Its history then says nothing about the store.
+    /// Whether somebody else took a node during the run, or may have.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_claim: bool,
+    /// The last time at which every node had confirmed a claim that was then lost, in nanoseconds since the start
+    /// of the run. Nothing later is judged, and nothing at all if it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmed_ns: Option<u64>,
     /// Whether a run that had lost the nodes woke up during this one. Its clients may have reached the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_met_predecessor: bool,
@@ -70,6 +74,25 @@ impl RunRecord {
             record: &'a RunRecord,
         }
         Versioned { schema: RUN_SCHEMA, record: self }
+    }
+
+    /// Returns whether all nodes are known to have been the run's own at a time.
+    pub(crate) fn had_claim_at(&self, time_ns: i64) -> bool {
+        !self.has_lost_claim || self.confirmed_ns.is_some_and(|end_ns| time_ns < end_ns as i64)
+    }
+
+    /// Returns the part of the run's history that is judged. After a lost claim that is a prefix, in which the
+    /// open operations are indeterminate.
+    pub fn judged_part(&self, history: History) -> History {
+        if !self.has_lost_claim {
+            return history;
+        }
+        // The store's own records bear the time of the last event, although they were read later.
+        let last_ns = history.ops().next_back().map_or(0, |op| op.time());
+        let judged = history
+            .ops()
+            .take_while(|op| op.time() < last_ns && self.had_claim_at(op.time() as i64));
+        history.prefix(Position::new(judged.count()))
     }
 
     /// Returns the fraction of an interval, up to 1, in which neither the store nor the clients waited

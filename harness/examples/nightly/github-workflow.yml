@@ -24,7 +24,7 @@ jobs:
       - run: deposed suite report deposed/suite.toml
         if: always()
         env: { DEPOSED_WEBHOOK: "${{ secrets.DEPOSED_WEBHOOK }}" }
-      - run: deposed heal --cluster deposed/cluster.toml
+      - run: deposed heal --unattended --cluster deposed/cluster.toml
         if: ${{ !success() }}
       - run: |
           mkdir summary

@@ -17,7 +17,7 @@ nightly:
     - set +e
     - deposed suite report deposed/suite.toml
     - cp "$DEPOSED_RESULTS"/suites/my-nightly/latest/{summary.md,junit.xml} .
-    - deposed heal --cluster deposed/cluster.toml
+    - deposed heal --unattended --cluster deposed/cluster.toml
   artifacts:
     when: always
     paths: [summary.md]

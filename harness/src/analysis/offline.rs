@@ -27,7 +27,7 @@ pub struct Analyzed {
     pub dir: RunDir,
     /// The plan that the run was checked against.
     pub plan: Plan,
-    /// The history.
+    /// The history, as far as it is judged.
     pub history: History,
     /// The result of each checker.
     pub checks: Vec<Check>,
@@ -82,12 +82,6 @@ pub fn analyze(
         )));
     }
     dir.ensure_not_newer()?;
-    if dir.record().is_ok_and(|record| record.has_lost_claim) {
-        return Err(Failure::infrastructure(anyhow!(
-            "{}: somebody else claimed the nodes during this run, so its history says nothing about the store",
-            dir.path().display()
-        )));
-    }
     let history = load_run_history(dir, events)?;
     let mut record = dir.record().unwrap_or_else(|error| {
         events.warn(error.to_string());
@@ -103,6 +97,7 @@ pub fn analyze(
     if let Some(other) = history.header().plan.as_ref().filter(|id| **id != plan.id) {
         record.missing.push(format!("the history belongs to run {other}, not to run {}", plan.id));
     }
+    let history = record.judged_part(history);
     let crashes = Crashes::search(&plan, &record, &history, |log| logs::open(dir, log));
 
     let workload = registry.workload(&plan.workload.name);
@@ -153,16 +148,13 @@ impl Analyzed {
         }
         dir.ensure_not_newer()?;
         let results = dir.results()?;
+        let record = dir.record().unwrap_or_default();
         Ok(Self {
             dir: dir.clone(),
             plan: dir.plan()?,
-            history: load_run_history(dir, events)?,
+            history: record.judged_part(load_run_history(dir, events)?),
             checks: results.checks,
-            record: RunRecord {
-                ending: results.ending,
-                missing: results.missing,
-                ..dir.record().unwrap_or_default()
-            },
+            record: RunRecord { ending: results.ending, missing: results.missing, ..record },
             crashes: results.crashes,
             logs: results.logs,
             shrink: read_shrink(dir, events),

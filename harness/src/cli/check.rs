@@ -19,7 +19,7 @@ use super::values::GuaranteeArgs;
 use super::{ResultsArgs, duration, note, out};
 use crate::analysis::{analyze, load_history, run_checker};
 use crate::lookup::find_run;
-use crate::run_dir::{RunDir, resolve_inside};
+use crate::run_dir::{HISTORY, RunDir, RunRecord, resolve_inside};
 use crate::{Failure, Registry, exit};
 
 /// Number of anomalies explained per checker on a terminal.
@@ -98,6 +98,15 @@ fn jepsen_history(dir: &Path) -> Option<PathBuf> {
     RunDir::open(dir).is_none().then_some(file)
 }
 
+/// Returns the record of the run whose history a file is, compressed or not.
+fn record_beside(history: &Path) -> Option<RunRecord> {
+    let history = history.canonicalize().ok()?;
+    if !history.file_name()?.to_str()?.starts_with(HISTORY) {
+        return None;
+    }
+    RunDir::open(history.parent()?)?.record().ok()
+}
+
 impl Args {
     /// Applies the flags that override a plan's budgets and guarantees.
     fn apply(&self, mut plan: Plan) -> Result<Plan, Failure> {
@@ -156,6 +165,8 @@ impl Args {
         let chosen = self.model.as_ref().map(|name| model(name, self.keyed)).transpose()?;
         let history =
             load_history(path, &ReadOptions { format: self.format, keyed: self.keyed }, &events)?;
+        let record = record_beside(path).unwrap_or_default();
+        let history = record.judged_part(history);
         let waivers = match history.header().plan {
             Some(_) => Waivers::new(guarantees, &history),
             None => Waivers::with_unknown_faults(guarantees),
@@ -185,10 +196,18 @@ impl Args {
                 )));
             }
         }
-        let checks: Vec<_> = checkers
+        let mut checks: Vec<_> = checkers
             .iter()
             .map(|checker| run_checker(&history, &**checker, &plan.limits, &events))
             .collect();
+        if record.has_lost_claim {
+            note(
+                "the run lost its claim on the nodes: only the part before that is judged, and cannot be valid",
+            );
+            for Check { analysis, .. } in &mut checks {
+                analysis.verdict = analysis.verdict.max(Verdict::Unknown);
+            }
+        }
         self.print(&checks, None)
     }
 

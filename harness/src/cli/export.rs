@@ -11,7 +11,7 @@ use crate::{Failure, Registry, exit};
 
 /// Write a bug report for the store's maintainers: an issue.md, and an archive that replays it.
 ///
-/// The archive has the system's description and client, the test and the evidence. Known keys,
+/// The archive has the system's description and client, the test, the history and logs. Known keys,
 /// secrets and local paths are removed, and the lines that may hold others are printed. Read both
 /// files before you send them.
 ///
@@ -33,6 +33,10 @@ pub(super) struct Args {
     /// A further secret to remove from both files, wherever it occurs. May be repeated
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
     redact: Vec<String>,
+    /// Also pack the core dumps, the data directories and other binary evidence. Keys and secrets cannot be
+    /// removed from those
+    #[arg(long)]
+    with_data: bool,
     #[command(flatten)]
     results: ResultsArgs,
 }
@@ -41,13 +45,18 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let results = &args.results.results;
     let reproduction = Reproduction::find(results, &args.target, args.finding.as_deref())?;
     let dir = args.out.clone().unwrap_or_else(|| results.join("exports").join(reproduction.name()));
-    let exported = export(&reproduction, &dir, &args.redact, registry, &stderr_events())?;
+    let exported =
+        export(&reproduction, &dir, &args.redact, args.with_data, registry, &stderr_events())?;
     let mut summary = vec![
         format!("issue    {}", exported.issue.display()),
         format!("archive  {} ({} KiB)", exported.archive.display(), exported.bytes.div_ceil(1024)),
     ];
     if !exported.system_files.is_empty() {
         summary.push(format!("with     {}", exported.system_files.join(" ")));
+    }
+    if !exported.binary_evidence.is_empty() {
+        summary.push("\nThis was left out, since it may hold keys that cannot be removed; --with-data packs it:".into());
+        summary.extend(exported.binary_evidence.iter().map(|name| format!("  {name}")));
     }
     summary.extend(advice(&exported.review));
     out(&visible(&lines(summary)))?;
@@ -62,7 +71,10 @@ fn advice(review: &Review) -> Vec<String> {
         advice.extend(review.lines.iter().map(|line| format!("  {}: {}", line.place, line.text)));
     }
     if !review.binary_files.is_empty() {
-        advice.push("\nThese files are not text, and were searched only for known secrets:".into());
+        advice.push(
+            "\nThese files are not text, and may hold keys and secrets that no search finds:"
+                .into(),
+        );
         advice.extend(review.binary_files.iter().map(|path| format!("  {path}")));
     }
     advice.push(

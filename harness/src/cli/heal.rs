@@ -9,7 +9,7 @@ use super::duration;
 use super::hosts::Hosts;
 use super::output::{lines, out, stderr_events};
 use crate::cluster::inventory::{ClusterArgs, NodeSpec};
-use crate::runner::{HealOptions, Healing, IfInUse, KeptStores};
+use crate::runner::{HealOptions, Healing, IfInUse};
 use crate::suite::dir::write_json;
 use crate::{Failure, exit, runner};
 
@@ -26,9 +26,12 @@ pub(super) struct Args {
     /// Wait for at most this time until nobody else claims the cluster
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "force")]
     wait: Option<Duration>,
-    /// Overrule all claims: a run in progress ends without a verdict, and a colleague's kept store is removed
+    /// Overrule all claims: a run in progress fails, and a colleague's kept store is removed
     #[arg(long)]
     force: bool,
+    /// For scripts and timers: count every kept store as a claim, also one of this account, as a night does
+    #[arg(long, conflicts_with = "force")]
+    unattended: bool,
     /// Never power-cycle a host that hangs, for example because it runs a store that deposed did not set up
     #[arg(long)]
     no_power_cycle: bool,
@@ -46,11 +49,12 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let if_in_use =
         if args.force { IfInUse::Force } else { IfInUse::Wait(args.wait.unwrap_or_default()) };
+    let claimant = runner::healer(args.unattended);
     let healings = if args.dry_run {
-        runtime.block_on(runner::preview_heal(&hosts.nodes, KeptStores::Removed))
+        runtime.block_on(runner::preview_heal(&claimant, &hosts.nodes))
     } else {
         let options = HealOptions { if_in_use, may_power_cycle: !args.no_power_cycle };
-        runtime.block_on(runner::heal(&hosts.nodes, options, &stderr_events()))?
+        runtime.block_on(runner::heal_as(&claimant, &hosts.nodes, options, &stderr_events()))?
     };
     out(&lines(healings.iter().map(|(node, result)| match result {
         Ok(healing) if args.dry_run => format!("{node}  {}", describe_plan(healing)),
@@ -72,7 +76,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
 /// Returns a line for each node that says what a night would undo and remove there before its first cell.
 pub(super) fn preview_for_night(nodes: &[NodeSpec]) -> Result<String, Failure> {
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let healings = runtime.block_on(runner::preview_heal(nodes, KeptStores::Spared));
+    let healings = runtime.block_on(runner::preview_heal(&runner::healer(true), nodes));
     Ok(lines(healings.iter().map(|(node, result)| match result {
         Ok(healing) => format!("  {node}  {}", describe_plan(healing)),
         Err(error) => format!("  {node}  cannot be inspected: {error}"),
@@ -108,6 +112,5 @@ fn describe_plan(healing: &Healing) -> String {
         "would stop and remove"
     };
     parts.extend(listed(removal, &healing.removed));
-    parts.extend(listed("would leave alone the kept", &healing.spared));
     if parts.is_empty() { "nothing to do".into() } else { parts.join("; ") }
 }

@@ -54,6 +54,11 @@ pub(super) struct Archive {
     files: BTreeMap<String, File>,
     /// The files that had something private which could not be removed.
     pub(super) left_out: Vec<String>,
+    /// Whether the user has asked for evidence that is binary. It may hold a secret in any form, as a core
+    /// dump holds the primes of a key, so no search can clear it.
+    pub(super) takes_binary_evidence: bool,
+    /// The evidence that is left out otherwise.
+    pub(super) binary_evidence: Vec<String>,
 }
 
 struct File {
@@ -63,7 +68,13 @@ struct File {
 
 impl Archive {
     pub(super) const fn new(scrubber: Scrubber) -> Self {
-        Self { scrubber, files: BTreeMap::new(), left_out: Vec::new() }
+        Self {
+            scrubber,
+            files: BTreeMap::new(),
+            left_out: Vec::new(),
+            takes_binary_evidence: false,
+            binary_evidence: Vec::new(),
+        }
     }
 
     /// Adds text, in any encoding. Returns its length in bytes after scrubbing.
@@ -89,6 +100,26 @@ impl Archive {
             self.files.insert(path.into(), File { contents, is_executable });
         }
         is_private
+    }
+
+    /// Adds a file from a node, unless it is binary and was not asked for.
+    pub(super) fn add_evidence(&mut self, path: &str, contents: Vec<u8>) {
+        if self.takes_binary_evidence || !is_binary(&contents) {
+            self.add_file(path, contents, false);
+        } else {
+            self.binary_evidence.push(path.into());
+        }
+    }
+
+    /// Does the same for each line of a log, so that the others keep their numbers. Returns its new length in bytes.
+    pub(super) fn add_log(&mut self, path: &str, log: &[u8]) -> usize {
+        if self.takes_binary_evidence || !is_binary(log) {
+            return self.add_text(path, log);
+        }
+        self.binary_evidence.push(format!("the binary lines of {path}"));
+        let lines = log.split(|&byte| byte == b'\n');
+        let lines = lines.map(|line| if is_binary(line) { REDACTED.as_bytes() } else { line });
+        self.add_text(path, Vec::from_iter(lines).join(&b'\n'))
     }
 
     /// Returns whether the file at `path` has had a secret replaced.
@@ -124,6 +155,12 @@ impl Archive {
     }
 }
 
+/// Whether there are control characters other than white space, the escapes of colors, and the zeros that a
+/// power loss can leave in a log.
+fn is_binary(bytes: &[u8]) -> bool {
+    bytes.iter().any(|byte| byte.is_ascii_control() && !b"\t\n\r\x1b\0".contains(byte))
+}
+
 /// Whether a file has a private key, or is a tar archive with a file that is named like one.
 fn holds_key(contents: &[u8]) -> bool {
     let mut tar = tar::Archive::new(contents);
@@ -149,6 +186,17 @@ mod tests {
             archive().scrubber.text(text),
             "system/c.py /home/anna /root/x [redacted] '~' ~"
         );
+    }
+
+    #[test]
+    fn binary_evidence_is_left_out_and_named() {
+        let mut archive = archive();
+        archive.add_evidence("core", b"\x7fELF\x02".into());
+        archive.add_evidence("stacks", b"main\n\tmain.go:1".into());
+        archive.add_log("log", b"\x1b[1mup\0\0\n0\x82\x04\xa4\ncaf\xe9\n");
+        assert_eq!(archive.binary_evidence, ["core", "the binary lines of log"]);
+        assert_eq!(Vec::from_iter(archive.paths()), ["log", "stacks"]);
+        assert_eq!(archive.files["log"].contents, b"\x1b[1mup\0\0\n[redacted]\ncaf\xe9\n");
     }
 
     #[test]

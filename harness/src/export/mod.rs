@@ -41,16 +41,20 @@ pub(crate) struct Exported {
     pub(crate) bytes: usize,
     /// The paths in the archive of the user's own files.
     pub(crate) system_files: Vec<String>,
+    /// The evidence that was left out because it was not asked for.
+    pub(crate) binary_evidence: Vec<String>,
     /// The lines and files that the user has to check for secrets.
     pub(crate) review: Review,
 }
 
 /// Writes `issue.md` and the archive into `out`, without the known secrets and the user's further
-/// `secrets`. Warns of each file that had to be changed or left out.
+/// `secrets`. Warns of each file that had to be changed or left out. Core dumps, data and other binary
+/// evidence are packed only `with_data`.
 pub(crate) fn export(
     reproduction: &Reproduction,
     out: &Path,
     secrets: &[String],
+    with_data: bool,
     registry: &Registry,
     events: &Events,
 ) -> Result<Exported, Failure> {
@@ -66,6 +70,7 @@ pub(crate) fn export(
     paths.extend(env::home_dir().map(|home| (home, "~".into())));
     paths.extend(env::current_exe().map(|program| (program, "deposed".into())));
     let mut archive = Archive::new(Scrubber::new(redactor(&analyzed, &test, secrets), paths));
+    archive.takes_binary_evidence = with_data;
 
     add_system(&mut archive, &analyzed, &kept.dir, events);
     add_replay(&mut archive, &plan)?;
@@ -86,6 +91,9 @@ pub(crate) fn export(
         if !path.starts_with("run/") {
             needs.push(format!("The archive does not include {path}: {reason}. Supply your own."));
         }
+    }
+    if !archive.binary_evidence.is_empty() {
+        needs.push("The archive leaves out binary evidence, such as data directories and core dumps. The replay does not need it.".into());
     }
     // A bundled description is taken from the recipient's deposed, which has its whole text.
     if analyzed.plan.system.locator.starts_with(SYSTEM_DIR) {
@@ -136,6 +144,7 @@ pub(crate) fn export(
             .cloned()
             .collect(),
         review: Review::of(&archive, &analyzed.plan.system.set, is_bundled),
+        binary_evidence: archive.binary_evidence,
     };
     fs::create_dir_all(out).map_err(io_failure("create", out))?;
     fs::write(&exported.archive, packed).map_err(io_failure("write", &exported.archive))?;
@@ -279,7 +288,7 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
     for log in &mut record.logs {
         if let Ok(text) = read(log.file.as_ref()) {
             // A log that is shorter than recorded counts as truncated.
-            log.bytes = log.bytes.min(archive.add_text(&format!("run/{}", log.file), text) as u64);
+            log.bytes = log.bytes.min(archive.add_log(&format!("run/{}", log.file), &text) as u64);
         }
     }
     archive.add_text("run/run.json", format!("{:#}\n", serde_json::json!(record.versioned())));
@@ -288,7 +297,7 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
         archive.add_text(&format!("run/{}", file.name), file.text);
     }
     for file in files_in(run, "evidence") {
-        archive.add_file(&format!("run/{}", file.name), file.contents, false);
+        archive.add_evidence(&format!("run/{}", file.name), file.contents);
     }
     Ok(())
 }

@@ -30,17 +30,8 @@ pub enum IfInUse {
     /// It waits for at most this time, and then changes nothing. A claim that is not being renewed is always
     /// waited out, which takes less than a minute.
     Wait(Duration),
-    /// It heals all the same. A run that has the node then ends without a verdict.
+    /// It heals all the same. A run that has the node then fails.
     Force,
-}
-
-/// The fate of the stores that somebody has kept, in a [preview](preview_heal).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeptStores {
-    /// They go like any other, as when a person runs `deposed heal`.
-    Removed,
-    /// They stay, as in a night.
-    Spared,
 }
 
 /// The choices for [`heal`].
@@ -61,8 +52,6 @@ pub struct Healing {
     pub is_powered_on: bool,
     /// In a dry run, whether its power may be cut before that.
     pub may_be_power_cycled: bool,
-    /// In a dry run, the systems that are left alone because somebody has kept them.
-    pub spared: Vec<String>,
     /// The names of the faults, in the order in which they are undone.
     pub faults: Vec<String>,
     /// The systems whose leftovers are removed, the newest first.
@@ -82,13 +71,29 @@ pub async fn heal(
     options: HealOptions,
     events: &Events,
 ) -> Result<Healings, Failure> {
-    let claimant = claim::claimant("`deposed heal`".into(), None);
+    heal_as(&healer(false), nodes, options, events).await
+}
+
+/// Returns the claimant of `deposed heal`. It is also unattended if the command that started it is.
+pub(crate) fn healer(is_unattended: bool) -> Claimant {
+    let mut claimant = claim::claimant("`deposed heal`".into(), None);
+    claimant.is_unattended |= is_unattended;
+    claimant
+}
+
+/// Does the same as [`heal`] for `claimant`.
+pub(crate) async fn heal_as(
+    claimant: &Claimant,
+    nodes: &[NodeSpec],
+    options: HealOptions,
+    events: &Events,
+) -> Result<Healings, Failure> {
     let mut hosts = Vec::from_iter(nodes.iter().map(Host::new));
-    let claim = claim_when_free(&mut hosts, &claimant, options, events).await?;
+    let claim = claim_when_free(&mut hosts, claimant, options, events).await?;
     let heal_host = async |host: Host<'_>| {
         let name = host.spec.node.name.to_string();
         let healing = match (claim.cluster().remote(&name), host.problem) {
-            (Some(remote), _) => clean_up(remote, &claimant, events).await,
+            (Some(remote), _) => clean_up(remote, events).await,
             (None, problem) => Err(Failure::infrastructure(anyhow!(problem.unwrap_or_default()))),
         };
         (name, healing.map(|healing| Healing { is_powered_on: host.is_powered_on, ..healing }))
@@ -99,12 +104,10 @@ pub async fn heal(
 }
 
 /// Lists what [`heal`] would do now. It changes nothing, except that a node gets the agent if it lacks it.
-pub async fn preview_heal(nodes: &[NodeSpec], kept_stores: KeptStores) -> Healings {
-    let is_unattended = kept_stores == KeptStores::Spared;
-    let claimant = Claimant { is_unattended, ..claim::claimant(String::new(), None) };
+pub(crate) async fn preview_heal(claimant: &Claimant, nodes: &[NodeSpec]) -> Healings {
     let preview = async |spec: &NodeSpec| {
         let mut host = Host::new(spec);
-        host.look(&claimant).await;
+        host.look(claimant).await;
         let Some(remote) = &host.remote else {
             return match host.dark_since {
                 Some(_) => Ok(Healing {
@@ -119,17 +122,14 @@ pub async fn preview_heal(nodes: &[NodeSpec], kept_stores: KeptStores) -> Healin
             };
         };
         let (faults, mut leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
-        let mut spared = Vec::new();
-        if is_unattended {
-            let kept = remote.ask(ReadClaim).await.map_err(Failure::infrastructure)?.kept;
-            leftovers.retain(|leftover| !kept.contains_key(leftover.deployment.system()));
-            spared.extend(kept.into_keys());
+        if claimant.is_unattended {
+            leftovers
+                .retain(|leftover| !host.rivals.kept.contains_key(leftover.deployment.system()));
         }
         Ok(Healing {
             claims: (!host.rivals.is_empty()).then(|| claim::describe(&host.rivals)),
             is_powered_on: false,
             may_be_power_cycled: false,
-            spared,
             faults,
             removed: leftovers.iter().map(|leftover| leftover.deployment.system().into()).collect(),
         })
@@ -201,7 +201,9 @@ impl<'a> Host<'a> {
 
     /// Returns whether the node will stay claimed for longer than a dead controller's claim lasts.
     fn is_in_use(&self) -> bool {
-        self.is_rival_alive || !self.rivals.kept.is_empty()
+        self.is_rival_alive
+            || !self.rivals.kept.is_empty()
+            || self.rivals.unreadable_until.is_some()
     }
 
     /// Says why the node must be waited for. One that is off may have a holder who keeps it so.
@@ -254,7 +256,7 @@ async fn claim_when_free(
             if host.is_in_use() && start.elapsed() >= limit {
                 return Err(Failure::infrastructure(anyhow!(
                     "{reason}. A run heals the cluster when it ends: stop it, pass --wait, or pass --force to \
-                     heal now, which voids its result and removes what was kept"
+                     heal now, which makes it fail and removes what was kept"
                 )));
             }
             if announced.insert(host.rivals.live.as_ref().map(|live| live.claimant.id.clone())) {
@@ -303,23 +305,14 @@ async fn survey(remote: &dyn Remote) -> Result<(Vec<String>, Vec<Leftover>), Rem
     Ok((faults, remote.ask(ListLeftovers).await?))
 }
 
-async fn clean_up(
-    remote: &Arc<dyn Remote>,
-    claimant: &Claimant,
-    events: &Events,
-) -> Result<Healing, Failure> {
+async fn clean_up(remote: &Arc<dyn Remote>, events: &Events) -> Result<Healing, Failure> {
     let node = Cluster::new(vec![Arc::clone(remote)]);
     let (faults, leftovers) = survey(&**remote).await.map_err(Failure::infrastructure)?;
     all(heal_all(&node).await.into_values())?;
-    let kept = remote.ask(ReadClaim).await.map_err(Failure::infrastructure)?.kept;
     let mut removed = Vec::new();
     for Leftover { deployment, .. } in leftovers {
         let system = deployment.system().to_owned();
         let place = format!("{system} on {}", remote.node().name);
-        if claimant.is_unattended && kept.contains_key(&system) {
-            events.warn(format!("{place} was kept, and is left alone"));
-            continue;
-        }
         match remote.ask(RemoveLeftover { deployment }).await.map_err(Failure::infrastructure)? {
             None => removed.push(system),
             Some(reason) => events.warn(format!("{place} was only stopped: {reason}")),

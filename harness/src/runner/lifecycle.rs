@@ -12,8 +12,8 @@ use deposed_analysis::Ending;
 use deposed_checkers::{Anomaly, Verdict};
 use deposed_core::plan::Plan;
 use deposed_core::{
-    ClientFactory, Cluster, FaultContext, FaultError, Generators, MixedWorkload, RemoteError,
-    SystemError, WorkloadOptions,
+    ClientFactory, Cluster, FaultContext, FaultError, Generators, MixedWorkload, SystemError,
+    WorkloadOptions,
 };
 use deposed_history::{Header, LogEvent, Part};
 use deposed_nemeses::{Executor, FirstStart, OwnOutages, heal_all, heal_faults, release_nodes};
@@ -45,7 +45,8 @@ use deposed_analysis::FAIL_FAST;
 
 /// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.
 ///
-/// If somebody else claims one of the nodes meanwhile, this raises `interrupt`, and the run has no verdict.
+/// If somebody else claims one of the nodes meanwhile, this raises `interrupt`, and the run fails. Only
+/// the part before that is judged.
 pub async fn run(
     test: &Test,
     nodes: &[NodeSpec],
@@ -122,12 +123,8 @@ pub async fn run(
                 .write_record(&RunRecord { ending: result.ending.clone(), ..RunRecord::default() });
         }
         let _ = dir.set_status(if recorded { RunStatus::Recorded } else { RunStatus::Crashed });
-        let advice = match dir.record().is_ok_and(|record| record.has_lost_claim) {
-            true => "the history, which cannot be checked".into(),
-            false => {
-                format!("the history; to check it: deposed check {}", dir.handle(&test.plan.id))
-            }
-        };
+        let advice =
+            format!("the history; to check it: deposed check {}", dir.handle(&test.plan.id));
         result.summary.extend(recorded.then(|| Line::new("kept", advice, None)));
     }
     result
@@ -173,7 +170,7 @@ struct Runner<'a> {
     events: &'a Events,
     interrupt: &'a Interrupt,
     claim: &'a Claim,
-    /// Whether everything has been recorded, and the nodes have confirmed the claim since.
+    /// Whether everything has been recorded, so that a loss of the claim no longer matters.
     is_complete: &'a AtomicBool,
     deployment: Deployment,
     follower: Follower,
@@ -211,10 +208,14 @@ impl Runner<'_> {
         if self.claim.loss().is_none() {
             self.clean_up(&mut result).await;
         }
-        if let Some(loss) = self.claim.loss() {
-            return self.without_claim(result, &loss);
+        if !self.is_complete.load(Ordering::Relaxed)
+            && let Err(loss) = self.claim.ensure_held()
+        {
+            return self.without_claim(&loss).await;
         }
-        if self.pending.release {
+        if let Some(loss) = self.claim.loss() {
+            self.events.warn(format!("{loss}, who now has to clean up after this run"));
+        } else if self.pending.release {
             release_nodes(&self.deployment.cluster).await;
         }
         RunResult { unsupported: self.unsupported, ..result }
@@ -606,19 +607,33 @@ impl Runner<'_> {
         Ok(recorder)
     }
 
-    /// Ends a run whose nodes somebody else has taken, and which must leave them alone.
-    fn without_claim(&mut self, result: RunResult, loss: &RemoteError) -> RunResult {
-        if self.is_complete.load(Ordering::Relaxed) {
-            self.events.warn(format!("{loss}, who now has to clean up after this run"));
-            return result;
+    /// Ends a run whose nodes somebody else may have taken, and checks the part before that.
+    async fn without_claim(&mut self, loss: &anyhow::Error) -> RunResult {
+        self.record.has_lost_claim = true;
+        if !self.dir.history().exists() {
+            self.record.ending = infrastructure(loss);
+            self.dir
+                .write_record(&self.record)
+                .unwrap_or_else(|error| self.events.warn(error.to_string()));
+            return RunResult { ending: infrastructure(loss), ..RunResult::default() };
         }
-        let ending = infrastructure(format!(
-            "{loss} during this run, so the history says nothing about the store"
-        ));
-        let record =
-            RunRecord { ending: ending.clone(), has_lost_claim: true, ..self.record.clone() };
-        self.dir.write_record(&record).unwrap_or_else(|error| self.events.warn(error.to_string()));
-        RunResult { ending, ..RunResult::default() }
+        let confirmed_ns = self.claim.confirmed_by_all().and_then(|at| self.follower.time_of(at));
+        let seconds = confirmed_ns.unwrap_or(0) as f64 / 1e9;
+        // This gives what has been read so far. The nodes refuse the rest.
+        let Observed { logs, deaths, cpu_waits, machines, .. } = self.follower.collect().await;
+        self.record.full_disks.extend(self.machines.full_disks(&self.deployment).await);
+        self.record = RunRecord {
+            ending: infrastructure(format!("{loss}, so only the first {seconds:.1} s are judged")),
+            confirmed_ns,
+            // The successor may have stopped them.
+            not_recovered: BTreeMap::new(),
+            logs,
+            deaths,
+            cpu_waits,
+            machines,
+            ..self.record.clone()
+        };
+        self.check().await.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() })
     }
 
     /// Heals every node once more, whatever the executor reported.
@@ -705,9 +720,14 @@ impl Runner<'_> {
         }
     }
 
-    /// Completes the run directory, then checks it exactly as `deposed check` would.
+    /// Checks a run whose claim has lasted to its end.
     async fn analyze(&mut self) -> Result<RunResult, Ending> {
         self.claim.confirm().await.map_err(infrastructure)?;
+        self.check().await
+    }
+
+    /// Completes the run directory, then checks it exactly as `deposed check` would.
+    async fn check(&mut self) -> Result<RunResult, Ending> {
         self.record.has_met_predecessor = self.claim.has_met_predecessor();
         self.record.signalled_ns =
             self.interrupt.signalled_at().and_then(|at| self.follower.time_of(at));

@@ -57,7 +57,8 @@ pub use conformance::{
     watch_client,
 };
 pub use deployment::connect;
-pub use heal::{HealOptions, Healing, Healings, IfInUse, KeptStores, heal, preview_heal};
+pub use heal::{HealOptions, Healing, Healings, IfInUse, heal};
+pub(crate) use heal::{heal_as, healer, preview_heal};
 pub use lab::{share_builds, start_lab};
 pub use lifecycle::{heal_advice, run};
 pub use result::RunResult;

@@ -1,11 +1,13 @@
 //! Hosts that several people share. `suites/contention.rs` has them all contend at once.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use crate::lab::DetachedLab;
 use crate::processes::{process_tree, signal, signal_all};
 use crate::sandbox::{Finished, Sandbox, until_writes};
 use crate::toy;
+use crate::waiting::until;
 
 /// Makes a command that of another person.
 pub(crate) fn by(person: &str, mut command: Command) -> Command {
@@ -18,7 +20,7 @@ fn finish(mut command: Command) -> Finished {
 }
 
 #[test]
-fn a_live_run_excludes_others_and_has_no_verdict_once_it_is_overruled() {
+fn a_live_run_excludes_others_and_fails_once_it_is_overruled() {
     let sandbox = Sandbox::new();
     let lab = DetachedLab::new(&sandbox, "claimed", 1);
     let first = by("ann", lab.deposed("run etcd --time 10m --rate 100 --faults none"));
@@ -52,7 +54,30 @@ fn a_run_that_wakes_up_after_its_claim_leaves_its_successor_alone() {
     signal_all(&processes, "CONT");
     Finished::of(stalled.wait_with_output().unwrap()).exits(3).prints(&["has been claimed by"]);
     assert_eq!(lab.on("n1", state).exits(0).text, before);
-    sandbox.run(&format!("check {}", stalled_run.display())).exits(3).prints(&["says nothing"]);
+    for rest in ["", " --model cas-register", "/history.jsonl.zst"] {
+        sandbox.run(&format!("check {}{rest}", stalled_run.display())).exits(2).prints(&["judged"]);
+    }
+}
+
+#[test]
+fn a_violation_stands_if_the_claim_is_lost_after_it() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "overruled", 1);
+    toy::write_store(&sandbox, ":", toy::FORGETS_WRITES);
+    let run = sandbox.start_recording(lab.deposed("run toy --time 10m --faults none"));
+    until("it has a violation", || {
+        sandbox.run("check latest --model cas-register --json").text.contains("\"invalid\"")
+    });
+    // The second renewal from now is sent after the violation, and the third after the reply to that.
+    let mut renewals = BTreeSet::new();
+    until("the claim is confirmed", || {
+        renewals.insert(lab.on("n1", "cat /run/deposed/claim.json").exits(0).text);
+        renewals.len() > 3
+    });
+    lab.run("heal --force").exits(0);
+    Finished::of(run.wait_with_output().unwrap()).exits(1).prints(&["INVALID", "judged"]);
+    assert_eq!(sandbox.json("run.json")["ending"]["how"], "infrastructure");
+    sandbox.run("check latest").exits(1);
 }
 
 #[test]
@@ -109,15 +134,11 @@ fn a_kept_store_is_safe_from_colleagues_until_its_time_is_up() {
     run("ann", "--keep always").exits(0);
     run("bob", "").exits(3).prints(&["by ann@", "who keeps toy there until"]);
     finish(by("bob", lab.deposed("heal"))).exits(3).prints(&["who keeps toy there"]);
+    finish(by("ann", lab.deposed("heal --unattended"))).exits(3).prints(&["who keeps toy there"]);
     lab.on("n1", "pgrep -f 'sleep 60[0]'").exits(0);
     sandbox.write("night.toml", "cells = [{ system = 'etcd', faults = 'none' }]");
-    let preview = || lab.run("suite run night.toml --dry-run").exits(0);
-    assert!(
-        !preview()
-            .prints(&["who keeps toy there", "leave alone the kept toy"])
-            .text
-            .contains("remove toy")
-    );
+    let preview = || finish(by("ann", lab.deposed("suite run night.toml --dry-run"))).exits(0);
+    assert!(!preview().prints(&["who keeps toy there"]).text.contains("remove toy"));
     run("ann", "--keep always --keep-for 1ms").exits(0);
     preview().prints(&["n1  would stop and remove toy"]);
     finish(by("bob", lab.deposed("heal"))).exits(0).prints(&["removed toy"]);

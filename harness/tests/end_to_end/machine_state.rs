@@ -37,6 +37,14 @@ fn a_crash_comes_with_its_core_dump_and_a_plot_of_the_machine() {
     let pattern = fs::read_to_string("/proc/sys/kernel/core_pattern").unwrap();
     let is_collected = pattern.starts_with(['|', '/', '@']);
     assert_eq!(names.iter().any(|name| name.contains("core")), !is_collected, "{names:?}");
+
+    let export = |flags: &str, notice: &str| {
+        sandbox.run(&format!("export latest --out out {flags}")).exits(0).prints(&[notice]);
+        let mut list = sandbox.command("sh".as_ref(), "-c");
+        Finished::of(list.arg("tar -tf out/*.tar.gz").output().unwrap()).exits(0).text
+    };
+    assert!(!export("", "--with-data packs it").contains(".gz"));
+    assert!(export("--with-data", "may hold keys").contains("evidence/n1/toy.tar.gz"));
 }
 
 /// A cgroup with 32 MiB of memory, of either version.

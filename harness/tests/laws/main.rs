@@ -248,6 +248,27 @@ fn a_correct_store_is_clean() {
 }
 
 #[test]
+fn a_lost_claim_neither_clears_a_store_nor_convicts_a_correct_one() {
+    let mut convictions = 0;
+    for (run, all) in &*RUNS {
+        let length = run.events.len();
+        let of_faults = (0..length).filter(|&at| run.events[at]["value"]["action"].is_string());
+        let towards_end = (0..=length.ilog2()).map(|power| length - (length >> power));
+        for position in of_faults.chain(towards_end) {
+            let part = run.overruled_at(position).results(&COMBINATIONS[0]);
+            let context = format!("{} up to {position}: {}", run.name, part.title);
+            assert_ne!(part.verdict, Verdict::Valid, "{context}");
+            assert!(part.guarantees.iter().all(|row| challenges(&row.status) == 0), "{context}");
+            if part.verdict == Verdict::Invalid {
+                assert_eq!(all[0].verdict, Verdict::Invalid, "{context}");
+                convictions += 1;
+            }
+        }
+    }
+    assert!(convictions > 0);
+}
+
+#[test]
 fn one_run_one_story() {
     for (turn, (run, _)) in RUNS.iter().enumerate() {
         for (_, declared) in share(turn, 13) {

@@ -9,7 +9,7 @@ use deposed::event::Events;
 use deposed::run_dir::{HISTORY, RunDir};
 use deposed::{Plan, Registry};
 use deposed_analysis::Results;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The guarantees that need durability.
@@ -148,6 +148,25 @@ impl Recording {
             self.header.clone(),
             self.events[..count].to_vec(),
         )
+    }
+
+    /// Returns the run as it would be if its claim had been confirmed until an event, and the store of a
+    /// successor had answered the reads from then on.
+    pub(crate) fn overruled_at(&self, position: usize) -> Self {
+        let mut record = self.record.clone();
+        record["ending"] = json!({ "how": "infrastructure", "reason": "n1 has been claimed" });
+        record["has_lost_claim"] = true.into();
+        record["confirmed_ns"] = self.events[position]["time"].clone();
+        let mut events = self.events.clone();
+        for event in &mut events[position..] {
+            if event["f"] == "read"
+                && event["type"] == "ok"
+                && let Some(value) = event["value"].get_mut(1)
+            {
+                *value = json!(-1);
+            }
+        }
+        Self::new(&self.name, self.plan.clone(), record, self.header.clone(), events)
     }
 
     /// Returns the positions of the events with which faults begin.

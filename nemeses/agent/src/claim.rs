@@ -13,14 +13,17 @@
 //! [watchdog](crate::client_watchdog) before B may begin. That can come too late if A's whole machine was
 //! suspended. The agent therefore also tells B that A is back, and B does not blame the store.
 //!
-//! A store that is kept after its run claims the node too, against everybody but the person who kept it.
+//! A store that is kept after its run claims the node too, against all but the attended commands of the
+//! person who kept it. So does a record that cannot be read, against everybody: another version of deposed
+//! may have written it, and be at work.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::lease::uptime;
@@ -31,6 +34,8 @@ use crate::{AgentError, Request, Result, StateDir};
 
 /// The time for which a claim lasts after its last renewal.
 pub const CLAIM_TIME: Duration = Duration::from_secs(45);
+/// The time for which a record that cannot be read claims the node, from its last change.
+const UNREADABLE_TIME: Duration = Duration::from_secs(24 * 3600);
 
 /// A command that claims nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +48,7 @@ pub struct Claimant {
     pub purpose: String,
     /// The time at which it expects to be done, if it knows.
     pub until: Option<SystemTime>,
-    /// Whether nobody is watching. Such a command never removes a store that was kept.
+    /// Whether nobody is watching. Every kept store is a claim against such a command.
     pub is_unattended: bool,
 }
 
@@ -81,6 +86,8 @@ pub struct Claims {
     pub live: Option<LiveClaim>,
     /// The stores that are kept, by the name of their system.
     pub kept: BTreeMap<String, KeptStore>,
+    /// The end of a claim whose record cannot be read.
+    pub unreadable_until: Option<SystemTime>,
 }
 
 impl Claims {
@@ -88,13 +95,13 @@ impl Claims {
     #[must_use]
     pub fn against(mut self, claimant: &Claimant) -> Self {
         self.live.take_if(|live| live.claimant.id == claimant.id);
-        self.kept.retain(|_, kept| kept.who != claimant.who);
+        self.kept.retain(|_, kept| claimant.is_unattended || kept.who != claimant.who);
         self
     }
 
     /// Returns whether there is no claim.
     pub fn is_empty(&self) -> bool {
-        self.live.is_none() && self.kept.is_empty()
+        *self == Self::default()
     }
 }
 
@@ -121,14 +128,19 @@ impl Latest {
         state.persistent().join("claim.json")
     }
 
-    /// Reads the claim. The lock must be held.
+    /// Returns the file that counts, which is the persistent one only after a reboot.
+    fn file(state: &StateDir) -> PathBuf {
+        let volatile = Self::volatile_file(state);
+        if volatile.exists() { volatile } else { Self::persistent_file(state) }
+    }
+
+    /// Reads the claim, if there is one that can be read. The lock must be held.
     fn load(state: &StateDir) -> Result<Option<Self>> {
-        if let Some(latest) = files::read_json(&Self::volatile_file(state)) {
+        let file = Self::file(state);
+        let Some(mut latest) = files::read_json::<Self>(&file) else { return Ok(None) };
+        if file == Self::volatile_file(state) {
             return Ok(Some(latest));
         }
-        let Some(mut latest) = files::read_json::<Self>(&Self::persistent_file(state)) else {
-            return Ok(None);
-        };
         // The node has rebooted. Its holder could not renew meanwhile, and gets the time to do so.
         if latest.expiry.is_some() {
             latest.expiry = Some(uptime()? + CLAIM_TIME);
@@ -172,7 +184,15 @@ fn kept_stores(state: &StateDir) -> BTreeMap<String, KeptStore> {
 
 fn claims(state: &StateDir, latest: Option<&Latest>) -> Result<Claims> {
     let live = latest.map(Latest::live).transpose()?.flatten();
-    Ok(Claims { live, kept: kept_stores(state) })
+    let of_command = unreadable_until::<Latest>(&Latest::file(state));
+    let of_stores = unreadable_until::<BTreeMap<String, KeptStore>>(&kept_file(state));
+    Ok(Claims { live, kept: kept_stores(state), unreadable_until: of_command.max(of_stores) })
+}
+
+/// Returns the end of the claim of a file that is there but holds no `T`, unless that end has passed.
+fn unreadable_until<T: DeserializeOwned>(file: &Path) -> Option<SystemTime> {
+    let until = file.metadata().ok()?.modified().ok()? + UNREADABLE_TIME;
+    (until > SystemTime::now() && files::read_json::<T>(file).is_none()).then_some(until)
 }
 
 /// Decides whether a request may be carried out. One with a token must have the latest. One without
@@ -196,27 +216,28 @@ pub(crate) fn admit(
                 let _ = latest.store(state);
                 Err(Rejection::Fenced(latest.claimant.to_string()))
             }
-            None => Err(Rejection::Fenced("whoever removed the record of its claim".into())),
+            None => {
+                Err(Rejection::Fenced("whoever removed or replaced the record of its claim".into()))
+            }
         };
     }
-    let Claims { live, kept } = claims(state, latest.as_ref()).map_err(Rejection::Failed)?;
+    let Claims { live, kept, unreadable_until } =
+        claims(state, latest.as_ref()).map_err(Rejection::Failed)?;
+    if unreadable_until.is_some() {
+        return Err(Rejection::Fenced("somebody whose claim cannot be read".into()));
+    }
     let keepers =
         kept.into_iter().map(|(system, store)| format!("the kept {system} of {}", store.who));
     let mut holders = live.map(|live| live.claimant.to_string()).into_iter().chain(keepers);
     holders.next().map_or(Ok(()), |holder| Err(Rejection::Fenced(holder)))
 }
 
-/// Allows the removal of a system's store, and forgets that it was kept.
-///
-/// # Errors
-/// If it is kept, and the node's holder is unattended.
+/// Forgets that a system's store was kept, before it is removed.
 pub(crate) fn give_up_store(state: &StateDir, system: &str) -> Result<()> {
     let _lock = lock(state)?;
     let mut kept = kept_stores(state);
-    let Some(store) = kept.remove(system) else { return Ok(()) };
-    if Latest::load(state)?.is_some_and(|latest| latest.claimant.is_unattended) {
-        let reason = format!("{} has kept it; `deposed heal` by that person removes it", store.who);
-        return Err(AgentError::new(format!("remove {system}"), reason));
+    if kept.remove(system).is_none() {
+        return Ok(());
     }
     files::save(&kept_file(state), &kept)
 }
@@ -273,12 +294,13 @@ impl Request for TakeClaim {
         let token = match latest {
             Some(latest) if latest.run == self.run => latest.token,
             Some(latest) => latest.token + 1,
-            None => 1,
+            // The tokens of a record that is lost have grown more slowly than the time.
+            None => SystemTime::UNIX_EPOCH.elapsed().map_or(1, |time| time.as_micros() as u64),
         };
         let expiry = Some(uptime()? + CLAIM_TIME);
         let Self { claimant, run, .. } = self;
         Latest { token, claimant, run, expiry, has_met_predecessor: false }.store(state)?;
-        if !rivals.kept.is_empty() {
+        if !rivals.kept.is_empty() || rivals.unreadable_until.is_some() {
             files::remove(&kept_file(state))?;
         }
         drop(locked);

@@ -7,7 +7,7 @@
 //! | it does so, or never becomes ready, when it is restarted after a fault | `cannot-restart` |
 //! | it is killed from outside, or ends in a way that cannot be seen | a gap |
 //!
-//! None of these counts if a fault [explains](crate::excuses) it.
+//! None of these counts if a fault [explains](crate::excuses) it, or if the run may have lost its claim by then.
 
 mod deaths;
 mod frames;
@@ -115,7 +115,8 @@ impl Crashes {
             crash: compile(&plan.system.crash_patterns),
             shutdown: compile(&plan.system.shutdown_patterns),
         };
-        let own = record.deaths.iter().filter(|death| !deaths::is_doing_of_fault(death, excuses));
+        let judged = record.deaths.iter().filter(|death| record.had_claim_at(death.seen_ns));
+        let own = judged.filter(|death| !deaths::is_doing_of_fault(death, excuses));
         let (excused, deaths): (Vec<_>, Vec<_>) = own.partition(|death| {
             let served = |during| served(history, &death.node, during);
             excuses.explain(symptom(death.status, None), &death.node, death.at)
@@ -125,7 +126,12 @@ impl Crashes {
         for log in &record.logs {
             let on_node = deaths.iter().filter(|death| death.node == log.node);
             let mut scan = Scan::new(log, on_node.map(|death| death.seen_ns));
-            let each = |line| scan.push(line, &patterns, excuses);
+            let each = |line: LogLine| {
+                let seen_ns = log.written(line.number).map_or(i64::MAX, |written| written.to_ns);
+                if record.had_claim_at(seen_ns) {
+                    scan.push(line, &patterns, excuses);
+                }
+            };
             if let Err(error) = open(log).and_then(|input| reader.read(log, input, each)) {
                 let reason = format!("{} could not be searched for crashes: {error}", log.file);
                 result.gaps.push(Gap::new(reason).caused_by(GapCause::Records));

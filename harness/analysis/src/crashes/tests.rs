@@ -15,6 +15,8 @@ struct Case<'a> {
     deaths: &'a [(f64, i16)],
     unready: &'a [&'a str],
     truncated: Option<f64>,
+    /// The last confirmation of a claim that was lost.
+    confirmed: Option<f64>,
 }
 
 impl Case<'_> {
@@ -48,6 +50,8 @@ impl Case<'_> {
         };
         let record = RunRecord {
             logs: vec![log],
+            has_lost_claim: self.confirmed.is_some(),
+            confirmed_ns: self.confirmed.map(|time| at(time).to_ns as u64),
             deaths: self.deaths.iter().map(death).collect(),
             not_recovered: self.unready.iter().map(|&node| (node.into(), "down".into())).collect(),
             ..RunRecord::default()
@@ -156,7 +160,7 @@ fn a_crash_report_and_the_deaths_that_it_explains_are_one_finding() {
         lines: &lines,
         deaths: &[(2.3, 1), (2.8, 1)],
         unready: &["n1"],
-        truncated: None,
+        ..Case::default()
     };
     case.gives("cannot-restart");
     let crash = &case.search().found[0];
@@ -311,4 +315,12 @@ fn an_excuse_ends_with_its_experiment() {
     let lines = &[(4.5, "panic: x")];
     Case { script: "disk-full:n1 heal:n1", lines, ..Case::default() }.gives("");
     Case { script: "disk-full:n1 heal:n1 experiment:1", lines, ..Case::default() }.gives("gap");
+}
+
+#[test]
+fn a_crash_counts_only_before_the_claim_was_lost() {
+    for (confirmed, death, line) in [(Some(1.0), "", ""), (Some(3.0), "unexpected-exit", "crash")] {
+        Case { confirmed, deaths: &[(2.0, 1)], ..Case::default() }.gives(death);
+        Case { confirmed, lines: &[(2.0, "panic: no data")], ..Case::default() }.gives(line);
+    }
 }

@@ -216,7 +216,7 @@ impl Rules<'_> {
     fn still_awaits_operator(&self, fault: &Injection) -> bool {
         let has_come =
             |other: &Injection| other.begin.time >= fault.begin.time && Repair::is_procedure(other);
-        self.record.ending.is_cut_off()
+        (self.record.ending.is_cut_off() || self.record.has_lost_claim)
             && self.plan.system.recover_after.is_some()
             && !self.faults.iter().any(has_come)
             && fault.begin.time >= last_served_ns(self.history, u64::MAX)

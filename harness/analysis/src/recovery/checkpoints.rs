@@ -131,9 +131,15 @@ impl<'a> Checkpoints<'a> {
                 && repairs.contains(&fault.begin.time)
                 && fault.effect() != Effect::Proven
         };
-        let has_procedure_failed = (causes.faults.iter().any(is_unproven)
-            || judged.iter().any(is_open))
-            && is_procedure_due();
+        // The procedure's turn may have come after the part of the history that is judged.
+        let is_awaited = self.record.has_lost_claim
+            && checkpoint
+                .attempts
+                .iter()
+                .all(|attempt| matches!(attempt.after, None | Some(Repair::Start)));
+        let has_procedure_failed =
+            (is_awaited || causes.faults.iter().any(is_unproven) || judged.iter().any(is_open))
+                && is_procedure_due();
         let mut results = Vec::new();
         for (position, attempt) in judged.iter().enumerate() {
             let has_helped = |later: &Attempt| {

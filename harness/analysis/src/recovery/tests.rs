@@ -264,6 +264,15 @@ fn an_operator_whose_effect_was_not_seen_leaves_a_doubt() {
 }
 
 #[test]
+fn a_claim_that_is_lost_before_the_operator_comes_leaves_a_doubt() {
+    let attempt = attempt(None, &[lasting(Duty::Read { node: None }, "refused")]);
+    let history =
+        ending_with("partition:n1 kill:n2 heal:n2", [ExperimentEvent::CheckedLast { attempt }]);
+    assert_eq!(violations(&record(0.5), &history), ["no-recovery"]);
+    assert_eq!(violations(&RunRecord { has_lost_claim: true, ..record(0.5) }, &history), [""; 0]);
+}
+
+#[test]
 fn an_operator_who_helps_only_after_a_restart_excuses_nothing() {
     let stuck = &[lasting(Duty::Read { node: None }, "refused")];
     let failed =

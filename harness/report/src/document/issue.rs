@@ -339,6 +339,7 @@ fn contents(issue: &Issue) -> Block {
         ("run/history.jsonl", "history.jsonl", "Every request, reply and fault"),
         ("run/nodes/", "run/nodes/", "The complete logs"),
         ("run/evidence/*/*.tar.gz", ".tar.gz", "The data directories at the end of the run"),
+        ("run/evidence/*/*-core-*.gz", "-core-1.gz", "The core dumps"),
         ("run/evidence/*/*-stacks.txt", "-stacks.txt", "The threads' stacks at the end of the run"),
     ];
     let present =

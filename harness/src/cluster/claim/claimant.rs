@@ -52,5 +52,11 @@ pub(crate) fn describe(claims: &Claims) -> String {
     for (system, kept) in &claims.kept {
         parts.push(format!("by {}, who keeps {system} there until {}", kept.who, date(kept.until)));
     }
+    if let Some(until) = claims.unreadable_until {
+        parts.push(format!(
+            "by a record that is damaged or of another version of deposed, until {} or `deposed heal --force`",
+            date(until)
+        ));
+    }
     deposed_core::visible(&format!("claimed {}", parts.join(", and ")))
 }

@@ -15,7 +15,7 @@ mod standing;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) use claimant::{CLAIM_VARIABLE, claimant, describe, is_inherited};
 use deposed_agent::claim::{Claimant, Claims, ReleaseClaim, TakeClaim};
@@ -85,7 +85,8 @@ impl Claim {
         for (index, remote) in in_order {
             let taken = remote.ask(request.clone()).await.map_err(Unclaimed::Unreachable).and_then(
                 |taken| {
-                    has_overruled |= taken.rivals.live.is_some();
+                    has_overruled |=
+                        taken.rivals.live.is_some() || taken.rivals.unreadable_until.is_some();
                     taken.token.ok_or_else(|| {
                         Unclaimed::InUse(remote.node().name.to_string(), taken.rivals)
                     })
@@ -141,8 +142,19 @@ impl Claim {
     /// Asks every node that answers whether anybody else has had it since the claim was taken.
     pub(crate) async fn confirm(&self) -> anyhow::Result<()> {
         self.standing.confirm().await?;
+        self.ensure_held()
+    }
+
+    /// Fails if the claim is known to be lost, or may have run out unnoticed.
+    pub(crate) fn ensure_held(&self) -> anyhow::Result<()> {
+        self.loss().map_or(Ok(()), Err)?;
         anyhow::ensure!(!self.standing.may_have_expired(), standing::MAY_HAVE_EXPIRED);
         Ok(())
+    }
+
+    /// Returns the last time at which every node is known to have been under this claim.
+    pub(crate) fn confirmed_by_all(&self) -> Option<Instant> {
+        self.standing.confirmed_by_all()
     }
 
     /// Returns whether a former holder of a node has been active under this claim.

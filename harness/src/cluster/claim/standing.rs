@@ -1,7 +1,7 @@
 //! The state of the controller's claim: when the nodes last confirmed it, and whether it is lost.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use deposed_agent::claim::{CLAIM_TIME, Claimant, RenewClaim, Renewed};
 use deposed_agent::{Listed, Request};
@@ -34,6 +34,8 @@ pub(super) struct Standing {
 struct State {
     /// The time at which the last renewal was sent that some node accepted and none refused.
     confirmed: Duration,
+    /// For each node, the time at which the last renewal was sent that it accepted, on the history's clock.
+    accepted: Vec<Option<Instant>>,
     /// The number of confirmations that came after the one before had run out.
     lapses: u32,
     /// The time at which the last renewal was sent.
@@ -60,6 +62,7 @@ impl Standing {
     pub(super) fn new(claimant: &Claimant, nodes: Vec<(Arc<dyn Remote>, u64)>) -> Self {
         let state = watch::Sender::new(State {
             confirmed: Duration::ZERO,
+            accepted: vec![None; nodes.len()],
             lapses: 0,
             attempted: now(),
             may_have_expired: false,
@@ -121,13 +124,15 @@ impl Standing {
             is_idempotent: true,
         };
         let sent = now();
+        let sent_at = Instant::now();
         self.state.send_modify(|state| {
             state.may_have_expired |= sent > state.attempted + CLAIM_TIME;
             state.attempted = sent;
         });
         let replies =
             join_all((0..self.nodes.len()).map(|index| self.send(index, call.clone()))).await;
-        for reply in replies.into_iter().flatten() {
+        for (index, reply) in replies.into_iter().enumerate() {
+            let Ok(reply) = reply else { continue };
             let renewed: Renewed = serde_json::from_str(reply.get()).unwrap_or_default();
             self.state.send_modify(|state| {
                 if state.loss.is_none() && sent > state.confirmed {
@@ -136,6 +141,7 @@ impl Standing {
                     state.lapses += u32::from(!state.is_confirmed());
                     state.confirmed = sent;
                 }
+                state.accepted[index] = state.accepted[index].max(Some(sent_at));
                 state.may_have_expired = false;
                 state.has_met_predecessor |= renewed.has_met_predecessor;
             });
@@ -154,6 +160,10 @@ impl Standing {
     /// Returns a count that has grown if the client programs may have been killed.
     pub(super) fn lapses(&self) -> u32 {
         self.state.borrow().lapses
+    }
+
+    pub(super) fn confirmed_by_all(&self) -> Option<Instant> {
+        *self.state.borrow().accepted.iter().min()?
     }
 
     pub(super) fn loss(&self) -> Option<RemoteError> {

@@ -106,7 +106,8 @@ impl Contender {
                 (written("plan.json")..written("run.json")).contains(&self.stalled_at.unwrap());
             if record.has_lost_claim {
                 lost += 1;
-                assert!(has_stalled && verdict.is_none(), "{place}");
+                assert!(has_stalled && verdict != Some(Verdict::Valid), "{place}");
+                assert!(matches!(record.ending, Ending::Infrastructure { .. }), "{place}");
             } else if !has_stalled && let Ok(results) = run.results() {
                 // A store that is deleted under a live claim dies without a fault, or fails the run.
                 let is_suspicious = |gap: &Gap| gap.cause == GapCause::Suspicious;

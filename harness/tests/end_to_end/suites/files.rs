@@ -36,7 +36,9 @@ fn the_documented_examples_are_valid() {
         "github-workflow.yml",
         "gitlab-ci.yml",
     ];
-    let text = others.map(example).concat() + guide;
+    let units = others.map(example).concat();
+    assert_eq!(units.matches("deposed heal").count(), units.matches("heal --unattended").count());
+    let text = units + guide;
     let command =
         regex::Regex::new(r"(?m)(?:^|run: |bin/|- )(deposed (?:suite|prune|heal)[^#\n]*)").unwrap();
     for found in command.captures_iter(&text) {

@@ -1,7 +1,7 @@
 //! The claim on a node, and what it keeps a former holder from doing.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use deposed_agent::claim::{
     CLAIM_TIME, Claimant, KeepStore, ReadClaim, ReleaseClaim, RenewClaim, TakeClaim, Taken,
@@ -153,4 +153,28 @@ fn a_kept_store_claims_the_node_against_others_for_its_time() {
     );
     keep("3", Duration::ZERO);
     assert!(node.take(&claim_of("bob", "2")).1.token.is_some());
+}
+
+#[test]
+fn a_claim_that_cannot_be_read_holds_for_a_day_or_until_it_is_overruled() {
+    for name in ["run/claim.json", "lib/claim.json", "lib/kept.json"] {
+        for (age_hours, is_forced) in [(23, true), (25, false)] {
+            let node = SharedNode::new();
+            let (mut ann, _) = node.take(&claim_of("ann", "1"));
+            ann.ask(&ReleaseClaim { claimant: "ann".into() });
+            if name.starts_with("lib") {
+                node.reboot();
+            }
+            let file = std::fs::File::create(node.0.path().join(name)).unwrap();
+            let (mut bob, refused) = node.take(&claim_of("bob", "2"));
+            assert_eq!(refused.token, None, "{name}");
+            assert!(matches!(bob.try_ask(&Heal::Everything), Err(Rejection::Fenced(_))));
+
+            file.set_modified(SystemTime::now() - Duration::from_secs(age_hours * 3600)).unwrap();
+            assert_eq!(bob.ask(&ReadClaim).is_empty(), age_hours > 24, "{name}");
+            let taken = bob.ask(&TakeClaim { is_forced, ..claim_of("bob", "2") });
+            assert!(taken.token > ann.token, "{name}");
+            assert_eq!(bob.ask(&ReadClaim).unreadable_until, None, "{name}");
+        }
+    }
 }

@@ -273,9 +273,9 @@ fn a_night_does_not_remove_a_kept_store_even_of_the_same_person() {
     });
     let mut night = claim_of("ann", "1");
     night.claimant.is_unattended = true;
-    machine.token = machine.ask(&night).token;
-    assert_has(&machine.failure(&remove_leftover("a")), "ann has kept it");
-    assert_has(&machine.failure(&tear_down("a")), "ann has kept it");
+    assert_eq!(machine.ask(&night).token, None);
+    assert!(machine.try_ask(&remove_leftover("a")).is_err());
+    assert!(machine.try_ask(&tear_down("a")).is_err());
     machine.token = machine.ask(&claim_of("ann", "2")).token;
     assert_eq!(machine.ask(&remove_leftover("a")), None);
 }
