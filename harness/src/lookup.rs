@@ -27,7 +27,7 @@ pub(crate) fn find_run(
         found => return found.map(|run| (run, None)),
     }
     if let Some((validation, finding)) = find_finding(results, wanted) {
-        return Ok((trial_of(&validation, &finding)?, Some(finding.signature)));
+        return Ok((trial_of(&validation, &finding)?, Some(finding.summary.signature)));
     }
     let has_id = |signature: &Signature| {
         signature.id() == wanted || signature.clone().without_crash_point().id() == wanted
@@ -35,9 +35,9 @@ pub(crate) fn find_run(
     // A later run may be a canary, whose configuration shows the same anomaly on any build.
     let archive = Archive::load(results, &|_| {});
     for finding in archive.triage().iter().flat_map(|suite| &suite.findings) {
-        let report = finding.last.link().filter(|_| has_id(finding.signature));
+        let report = finding.last.link().filter(|_| has_id(&finding.summary.signature));
         if let Some(run) = report.and_then(|report| RunDir::open(results.join(report).parent()?)) {
-            return Ok((run, Some(finding.signature.clone())));
+            return Ok((run, Some(finding.summary.signature.clone())));
         }
     }
     for run in StoredRun::all(results).into_iter().rev() {

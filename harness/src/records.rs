@@ -35,12 +35,13 @@ fn every_sample_is_read_with_its_finding() {
         let mut validation = ValidationDir::open(&version.join("validation")).unwrap();
         validation.refresh().unwrap();
         assert!(validation.records.iter().any(|trial| trial.verdict() == Some(Verdict::Invalid)));
-        assert!(!summarize(&validation.path).unwrap().1.findings.is_empty());
+        assert!(!summarize(&validation.path).unwrap().1.findings[0].seen_under.is_empty());
 
         let nights = SuiteDir::all(&version.join(SUITES_DIR), &|warning| panic!("{warning}"));
         let night = nights[0].night();
         assert_eq!(night.status(), CellStatus::Failed);
-        assert!(!night.cells[0].unexpected.is_empty());
+        let seen = night.cells[0].unexpected[0].seen_under.first().unwrap();
+        assert_eq!(seen.faults["kill"], deposed_core::FaultFamily::Crash);
     }
 }
 

@@ -45,10 +45,11 @@ pub struct FindingRecord {
 }
 
 /// The effect of a recorded finding on the verdict.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
     /// It breaks a guarantee.
+    #[default]
     Violation,
     /// It breaks a guarantee that the system waives.
     Waived,

@@ -14,7 +14,7 @@ use crate::{Doubt, FindingRecord, Gap, GuaranteeResult, Metrics, Results, Stall}
 /// The names under which [`RunSummary::longest`] has the outages of a run.
 pub const OUTAGE_WINDOWS: [&str; 2] = ["failover", "outage"];
 
-/// The results of a run without their witnesses. A suite also summarizes a validation in this way.
+/// The results of a run without their witnesses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunSummary {
@@ -32,8 +32,6 @@ pub struct RunSummary {
     pub reason: String,
     /// Whether the run reached its planned end, or stopped at a violation as it was asked to.
     pub complete: bool,
-    /// Whether it was a validation, which tries other crash points every time.
-    pub is_validation: bool,
     /// The first reason why a check was inconclusive, if any was.
     pub gap: Option<String>,
     /// The anomalies by signature, whether or not they are permitted.
@@ -60,9 +58,6 @@ pub struct RunSummary {
     pub injections: Vec<Injected>,
     /// The faults that were left out because they cannot work on its nodes, with the reasons.
     pub unsupported: BTreeMap<String, String>,
-    /// For a validation, the families of faults under which it tried in vain to challenge some guarantee.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unfilled: Vec<String>,
     /// For each failover, the time for which no write survived, in nanoseconds.
     pub failover_ns: Vec<u64>,
     /// The acknowledged writes that were lost, if the workloads can tell.
@@ -132,7 +127,7 @@ impl RunSummary {
     }
 
     /// Creates a summary that has nothing but the figures of some metrics.
-    pub fn measuring(metrics: &Metrics) -> Self {
+    fn measuring(metrics: &Metrics) -> Self {
         let failover_ns = metrics.failover_ns.iter().max().copied();
         let longest_outage_ns = metrics.outages_ns.iter().max().copied().unwrap_or(0);
         let outage_ns = metrics.availability.map(|_| longest_outage_ns);
@@ -177,21 +172,6 @@ impl RunSummary {
             && (self.gap.is_none() || has_details)
             && !self.gaps.iter().any(|gap| concerns(gap.guarantee))
             && !self.unjudged.iter().any(is_open)
-    }
-
-    /// Names the version and the build: `3.4.23 (build 5d41402a)`, or `3.4.23 to 3.5.16 (build …)`.
-    pub fn tested(&self) -> Option<String> {
-        let versions = self.versions().collect::<Vec<_>>().join(" to ");
-        match (Some(versions).filter(|versions| !versions.is_empty()), &self.build) {
-            (Some(version), Some(build)) => Some(format!("{version} (build {build})")),
-            (None, Some(build)) => Some(format!("build {build}")),
-            (version, None) => version,
-        }
-    }
-
-    /// Lists the versions that ran: the first, and the target of an upgrade.
-    pub fn versions(&self) -> impl Iterator<Item = &str> {
-        self.version.iter().chain(&self.upgraded_to).map(String::as_str)
     }
 }
 

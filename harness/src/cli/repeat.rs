@@ -14,8 +14,7 @@ use crate::child::{self, ChildExit};
 use crate::interrupt::Interrupt;
 use crate::plan::Plan;
 use crate::replay::time_limit;
-use crate::run_dir::io_failure;
-use crate::suite::attempt::summarize;
+use crate::run_dir::{RunDir, io_failure};
 use crate::{Failure, exit, runner};
 
 /// The repetitions of one plan.
@@ -61,7 +60,8 @@ pub(super) fn run(series: &Series<'_>, results: &Path) -> Result<u8, Failure> {
                 message.trim().trim_start_matches("deposed: ")
             )));
         }
-        let summary = summarize(&run_dir).map(|(_, summary)| summary).unwrap_or_default();
+        let checked = RunDir::open(&run_dir).and_then(|run| run.results().ok());
+        let summary = checked.as_ref().map(RunSummary::of).unwrap_or_default();
         let recurred = series.has_recurred(&summary);
         recurred.into_iter().for_each(|hit| rate.record(hit));
         let result = match recurred {

@@ -3,13 +3,13 @@
 //! Attempt `N` at a cell has its output in `cells/<cell>/N.log`, its run directory in `N/`, and,
 //! once it has ended, its record in `N.json`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use chrono::NaiveDateTime;
-use deposed_analysis::nightly::{CellResult, CellStatus, Night, Occurrence};
+use deposed_analysis::nightly::{CellResult, CellStatus, Night, is_tolerated};
 use serde::Serialize;
 
 use super::attempt::{Attempt, summarize};
@@ -219,10 +219,7 @@ impl SuiteDir {
             };
         }
         cell.expect.evaluate(attempts, *retries, |found, run| {
-            let subject = &cell.subject;
-            let run = Some(run);
-            let occurrence = Occurrence { found, subject, run, date: started.date_naive() };
-            if occurrence.is_tolerated_by(known_issues) {
+            if is_tolerated(known_issues, found, &cell.subject, Some(run), started.date_naive()) {
                 CellStatus::Known
             } else if fail_on.includes(found.impact) {
                 CellStatus::Failed
@@ -309,7 +306,6 @@ impl SuiteDir {
                 status,
                 detail,
                 unexpected,
-                reopened: BTreeMap::new(),
                 running,
                 retries,
                 link,

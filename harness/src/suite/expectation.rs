@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use deposed_analysis::FindingRecord;
-use deposed_analysis::RunSummary;
-use deposed_analysis::nightly::{CellStatus, Figure};
+use deposed_analysis::FindingSummary;
+use deposed_analysis::nightly::{CellStatus, Figure, TrialResult};
 use deposed_report::measure;
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +50,7 @@ pub(crate) struct Evaluation {
     pub(crate) status: CellStatus,
     pub(crate) detail: String,
     /// The anomalies that the attempts should not have found. A retry erases none, however mild.
-    pub(crate) unexpected: Vec<FindingRecord>,
+    pub(crate) unexpected: Vec<FindingSummary>,
     /// By the id of each of those, the number of the last attempt that showed it, from 1.
     pub(crate) last_shown_by: BTreeMap<String, usize>,
     /// The outcomes of the attempts that had to be repeated.
@@ -74,7 +73,7 @@ impl Evaluation {
 /// The way in which an attempt ended, which decides whether another may follow.
 enum AttemptEnd<'a> {
     /// The run completed its plan and was checked.
-    Complete(&'a RunSummary),
+    Complete(&'a TrialResult),
     /// The suite stopped it, or its worker died.
     CutOff,
     /// It ended early, with the verdict `unknown`.
@@ -159,7 +158,7 @@ impl Expectation {
     }
 
     /// Describes the first bound that a run has broken.
-    fn broken_bound(&self, run: &RunSummary) -> Option<String> {
+    fn broken_bound(&self, run: &TrialResult) -> Option<String> {
         if let Some(max) = self.window_max
             && self.longest_window(run) > Some(max.as_secs_f64())
         {
@@ -182,12 +181,12 @@ impl Expectation {
     }
 
     /// Returns the longest duration of the measure or anomaly in `window`, in seconds.
-    fn longest_window(&self, run: &RunSummary) -> Option<f64> {
+    fn longest_window(&self, run: &TrialResult) -> Option<f64> {
         run.longest.get(self.window.as_ref()?).copied()
     }
 
     /// Returns a remark such as `; outage up to 2.50 s`, or nothing.
-    fn describe_window(&self, run: &RunSummary) -> String {
+    fn describe_window(&self, run: &TrialResult) -> String {
         match (&self.window, self.longest_window(run)) {
             (Some(name), Some(seconds)) => format!("; {name} up to {seconds:.2} s"),
             _ => String::new(),
@@ -195,14 +194,14 @@ impl Expectation {
     }
 
     /// A failover that never happens has no duration, and shows only as an outage. Returns its seconds.
-    fn outage_beyond_failover_bound(&self, run: &RunSummary) -> Option<f64> {
+    fn outage_beyond_failover_bound(&self, run: &TrialResult) -> Option<f64> {
         let [_, outage] = OUTAGE_WINDOWS;
         let bound = self.failover_max?.as_secs_f64();
         run.longest.get(outage).copied().filter(|&seconds| seconds > bound)
     }
 
     /// Describes the first bound of which a run cannot tell whether it was kept.
-    fn unchecked_bound(&self, run: &RunSummary) -> Option<String> {
+    fn unchecked_bound(&self, run: &TrialResult) -> Option<String> {
         if self.window_max.is_some() && self.longest_window(run).is_none() {
             return Some("`expect.window` was not measured, so its bound is unchecked".into());
         }
@@ -234,7 +233,7 @@ impl Expectation {
         &self,
         attempts: &[Attempt],
         retries: u32,
-        status_of: impl Fn(&FindingRecord, &RunSummary) -> CellStatus,
+        status_of: impl Fn(&FindingSummary, &TrialResult) -> CellStatus,
     ) -> Evaluation {
         let mut state = Evaluation { detail: "never started".into(), ..Evaluation::default() };
         let mut cut_off = 0;
@@ -312,8 +311,8 @@ impl Expectation {
         state
     }
 
-    fn unexpected(&self, run: &RunSummary) -> Vec<FindingRecord> {
-        let is_unexpected = |found: &&FindingRecord| {
+    fn unexpected(&self, run: &TrialResult) -> Vec<FindingSummary> {
+        let is_unexpected = |found: &&FindingSummary| {
             let name = &found.signature.anomaly;
             let is_allowed = self.finds.contains(name) || self.allow.contains(name);
             self.absent.contains(name) || (found.is_violation() && !is_allowed)
@@ -322,7 +321,7 @@ impl Expectation {
     }
 
     /// Evaluates a complete run within its bounds, whose unexpected anomalies are `known`, or at least no failure.
-    fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (CellStatus, String) {
+    fn compare(&self, run: &TrialResult, known: &[FindingSummary]) -> (CellStatus, String) {
         let found =
             counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
         let window = self.describe_window(run);
@@ -350,7 +349,7 @@ impl Expectation {
 }
 
 /// Lists findings with their counts: `3 stale-read, 1 crash “out of memory”`.
-fn counts<'a>(findings: impl IntoIterator<Item = &'a FindingRecord>) -> String {
+fn counts<'a>(findings: impl IntoIterator<Item = &'a FindingSummary>) -> String {
     let counted = findings.into_iter().map(|found| format!("{} {}", found.count, found.signature));
     Vec::from_iter(counted).join(", ")
 }
@@ -363,13 +362,13 @@ mod tests {
 
     /// Builds an attempt from properties joined by `+`. Other words are violations.
     fn attempt(words: &str) -> Attempt {
-        let mut run = RunSummary {
+        let mut run = TrialResult {
             complete: true,
             longest: [("w".into(), 2.0), ("outage".into(), 2.5)].into(),
             figures: [(Figure::Failover, 2.0), (Figure::Availability, 0.9)].into(),
-            ..RunSummary::default()
+            ..TrialResult::default()
         };
-        let found = |name, severity| FindingRecord::new(Signature::new("", name), severity);
+        let found = |name, severity| FindingSummary::new(Signature::new("", name), severity);
         let mut exit = Some(ChildExit::Code(0));
         for word in words.split('+') {
             match word {

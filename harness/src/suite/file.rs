@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use deposed_analysis::nightly::{KnownIssue, Mark, TestedConfig};
+use deposed_analysis::nightly::{KnownIssue, TestedConfig};
 use deposed_workloads::{ImageReference, SUITES};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -318,25 +318,7 @@ fn known_issues(tables: &[Table], place: &str) -> Result<Vec<KnownIssue>, String
         }
         let issue: KnownIssue =
             table.try_into().map_err(|error| error.to_string().trim().replace('\n', " "))?;
-        let has_limit = !issue.versions.is_empty()
-            || !issue.faults.is_empty()
-            || issue.max_count.is_some()
-            || issue.expires.is_some();
-        let has_symptom = !issue.system.is_empty() && !issue.anomalies.is_empty();
-        let has_part_of_symptom = !issue.system.is_empty() || !issue.anomalies.is_empty();
-        if issue.mark == Mark::Known && (issue.link.is_empty() || issue.reason.is_empty()) {
-            Err("it needs a link and a reason".into())
-        } else if issue.mark == Mark::Fixed && has_limit {
-            Err("a fixed finding is never tolerated, so remove `versions`, `faults`, `max-count` and `expires`".into())
-        } else if issue.reason.is_empty() {
-            Err("it needs a reason".into())
-        } else if issue.id.is_none() && !has_symptom || issue.id.is_some() && has_part_of_symptom {
-            Err("it needs either `id`, or `system` and `anomalies`".into())
-        } else if let Some(spec) = issue.faults.iter().find(|name| name.contains([':', ','])) {
-            Err(format!("`faults` takes a list of names such as \"kill\", but found {spec:?}"))
-        } else {
-            Ok(issue)
-        }
+        issue.check().map(|()| issue)
     };
     let numbered = (1..).zip(tables);
     numbered

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use chrono::{DateTime, TimeDelta, Utc};
-use deposed_analysis::FindingRecord;
+use deposed_analysis::FindingSummary;
 use deposed_analysis::nightly::{CellStatus, Sighting, TestedConfig};
 use deposed_checkers::Verdict;
 use deposed_workloads::CachedBuild;
@@ -26,7 +26,7 @@ pub(crate) struct StoredRun {
     pub(crate) subject: TestedConfig,
     /// `None` if the run was never checked.
     pub(crate) verdict: Option<Verdict>,
-    pub(crate) findings: Vec<FindingRecord>,
+    pub(crate) findings: Vec<FindingSummary>,
     pub(crate) path: PathBuf,
     /// The directories of the builds and images that it tested.
     builds: Vec<PathBuf>,

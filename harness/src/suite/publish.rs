@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use chrono::Utc;
-use deposed_analysis::nightly::{Night, Triage, reopen_known_issues};
+use deposed_analysis::nightly::{KnownIssue, Night, Triage, assign_scopes, reopen_known_issues};
 use deposed_report::dashboard::{dashboard, junit, markdown, metrics};
 
 use super::dir::{SUITES_DIR, SuiteDir, write, write_json};
@@ -26,6 +26,13 @@ impl Archive {
         }
         nights.values_mut().for_each(|nights| reopen_known_issues(nights));
         Self { nights }
+    }
+
+    /// Gives the marks of a new night their scopes. All suites count, or a selection would begin without any.
+    pub(crate) fn assign_scopes(self, issues: &mut [KnownIssue]) {
+        let mut nights = Vec::from_iter(self.nights.into_values().flatten());
+        nights.sort_by_key(|night| night.started);
+        assign_scopes(issues, &nights);
     }
 
     pub(crate) fn triage(&self) -> Vec<Triage<'_>> {

@@ -33,7 +33,7 @@ pub(crate) fn reduce_new_findings(worker: &Worker<'_>, nights: &[Night]) {
         else {
             continue;
         };
-        let id = finding.signature.id();
+        let id = finding.summary.signature.id();
         (worker.warn)(&format!("reducing the new finding {id}"));
         if let Err(error) = reduce(worker, finding, &run, deadline) {
             (worker.warn)(&format!("the reduction of {id} is incomplete: {error}"));
@@ -65,7 +65,7 @@ fn reduce(
     let mut args = vec![
         "shrink".to_owned(),
         run.display().to_string(),
-        format!("--finding={}", finding.signature.id()),
+        format!("--finding={}", finding.summary.signature.id()),
         format!("--budget={}s", left.min(TIME_MAX / 2).as_secs()),
         "--".into(),
     ];
@@ -81,7 +81,7 @@ fn reduce(
 /// Returns the directory of the run that shows a finding, if that is due. A validation reduces its own.
 fn run_to_reduce(worker: &Worker<'_>, finding: &TrackedFinding<'_>) -> Option<PathBuf> {
     let seen = finding.last;
-    let is_of_run = seen.occurrence.run.is_some_and(|run| !run.is_validation);
+    let is_of_run = seen.trial().is_some_and(|run| run.seed.is_some());
     let fails_night = !finding.is_known() && seen.night.fail_on.includes(finding.impact());
     if finding.state != FindingState::New || !is_of_run || !fails_night {
         return None;

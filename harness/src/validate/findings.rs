@@ -4,7 +4,7 @@
 //! return old values. Its maintainers want one bug report about that, not one for each trial and anomaly. But if it
 //! also grants a lock twice under a partition, that must not disappear in the first report.
 //!
-//! So a finding is a [symptom](Violation) together with the faults that it needs. Reduction trials show which those
+//! So a finding is a [symptom](super::symptoms) together with the faults that it needs. Reduction trials show which those
 //! are. Until then, its *suspects* are the faults around its first occurrence that came before the others too.
 //!
 //! Every violation starts as a finding of its own. They are visited causes first, and each is merged into the first
@@ -18,8 +18,8 @@ use deposed_analysis::{FindingRecord, Impact, Recurrence, RunSummary, Signature}
 use deposed_core::FaultFamily;
 
 use super::store::Store;
+use super::symptoms::is_exact;
 use super::trial::{FindingKey, Purpose, Record};
-use super::violation::Violation;
 
 /// The violations that probably have one cause.
 #[derive(Debug, Clone)]
@@ -29,7 +29,8 @@ pub(crate) struct FindingGroup<'a> {
     pub(crate) first: &'a Record,
     /// The violation of that trial which accounts for the others.
     pub(super) main: &'a FindingRecord,
-    symptom: Violation<'a>,
+    /// Whether that [is exact](is_exact).
+    pub(super) is_exact: bool,
     /// The reduction trial that has shown it with the fewest families of faults.
     reduced: Option<&'a Record>,
     /// The injections that came before it in the simplest trial.
@@ -44,8 +45,8 @@ pub(crate) struct FindingGroup<'a> {
 pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGroup<'a>> {
     let mut candidates = Vec::new();
     for record in records {
-        for (position, symptom) in Violation::all_in(record, store).into_iter().enumerate() {
-            candidates.push(FindingGroup::new(record, position, symptom, records));
+        for (position, violation) in record.violations().enumerate() {
+            candidates.push(FindingGroup::new(record, position, violation, records, store));
         }
     }
     candidates.sort_by_key(FindingGroup::merge_order);
@@ -102,9 +103,9 @@ impl FindingGroup<'_> {
     /// stays, so next come those that have been reduced, those that need milder faults, and those seen earlier.
     fn merge_order(&self) -> impl Ord + use<> {
         let is_unreduced = self.reduced.is_none();
-        let harshness = self.reduced.map(|_| Violation::harshness_of(self.columns()));
+        let harshness = self.reduced.map(|_| Self::harshness_of(self.columns()));
         let seen_after = self.first.outcome.as_ref().map(|outcome| outcome.ended_after);
-        (self.symptom.rank(), is_unreduced, harshness, seen_after)
+        (self.rank(), is_unreduced, harshness, seen_after)
     }
 
     /// Returns whether the other is just this finding, shown again by one of its reduction trials.
@@ -138,7 +139,7 @@ impl FindingGroup<'_> {
     /// A stale read after a pause and one after a partition and a pause are one finding, until either is reduced. One
     /// that shares no fault with them is another from the start.
     fn is_indistinguishable_from(&self, other: &Self) -> bool {
-        if !self.symptom.is_like(other.symptom) {
+        if !self.is_like(other) {
             return false;
         }
         let own = self.suspects();
@@ -164,7 +165,7 @@ impl FindingGroup<'_> {
             return false;
         }
         let trial = other.simplest();
-        let may_follow = self.symptom.accounts_for(other.symptom, self.is_seen_in(trial));
+        let may_follow = self.accounts_for(other, self.is_seen_in(trial));
         may_follow && (trial.number == self.first.number || self.has_faults_in(other))
     }
 
@@ -181,8 +182,7 @@ impl FindingGroup<'_> {
         }
         // A harsher fault may stand in for one. A walk nearly always has some, so only those near the violation count.
         let nearby = &other.suspects() - &suspects;
-        self.symptom.is_like(other.symptom)
-            && suspects.iter().any(|&need| self.symptom.is_met_by(need, &nearby))
+        self.is_like(other) && suspects.iter().any(|&need| self.is_met_by(need, &nearby))
     }
 
     fn has_crash_message(&self) -> bool {
@@ -199,15 +199,15 @@ impl<'a> FindingGroup<'a> {
     fn new(
         first: &'a Record,
         position: usize,
-        symptom: Violation<'a>,
+        main: &'a FindingRecord,
         records: &'a [Record],
+        store: &Store,
     ) -> Self {
-        let main = symptom.violation;
         let mut finding = Self {
             key: FindingKey { trial: first.number, position },
             first,
             main,
-            symptom,
+            is_exact: is_exact(main, first, store),
             reduced: None,
             causes: causes_in(first, main),
             recurrence: recurrence_in(first, main),

@@ -27,11 +27,11 @@ mod remedy;
 pub(crate) mod scorecard;
 pub(crate) mod search;
 pub(crate) mod store;
+mod symptoms;
 mod tally;
 #[cfg(test)]
 mod tests;
 mod timers;
 pub(crate) mod trial;
-mod violation;
 mod walk;
 pub(crate) mod worker;

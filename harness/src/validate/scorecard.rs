@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::validation::{Column, Judgement, Scope, TrialResult};
-use deposed_analysis::{FindingRecord, RunSummary, percentile};
+use deposed_analysis::validation::{CheckedTrial, Column, Judgement, Scope};
+use deposed_analysis::{
+    Conditions, FindingRecord, FindingSummary, RunSummary, Severity, percentile,
+};
 use deposed_checkers::{AnomalyKind, Verdict};
 use deposed_core::scenario::Scenario;
-use deposed_core::{Effect, FaultFamily, quote};
+use deposed_core::{Effect, FaultFamily, FaultSpec, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{
     self, CrashPointTable, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard,
@@ -129,14 +131,11 @@ impl Validation<'_> {
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
         let seen = finding.violation_in(record).unwrap_or(finding.main);
         let described = scorecard::ScorecardFinding {
-            signature: finding.signature(),
+            summary: self.summarize(finding, record, &faults),
             title: String::new(),
-            impact: finding.impact(self.store),
             takes: finding.faults_needed(self.store),
             symptoms,
             occurrence: record.outcome.iter().map(|outcome| example(seen, &outcome.run)).collect(),
-            sightings: 1 + distinct(finding.later_occurrences().map(|(record, _)| &record.number))
-                .len(),
             first_trial: finding.key().trial,
             position_in_trial: finding.key().position,
             found_after_seconds: found_after.unwrap_or_default().as_secs(),
@@ -156,6 +155,33 @@ impl Validation<'_> {
         scorecard::ScorecardFinding {
             title: described.word_title(&played, seen, family),
             ..described
+        }
+    }
+
+    /// Summarizes a finding that is put down to some faults of its `simplest` trial.
+    fn summarize(
+        &self,
+        finding: &FindingGroup<'_>,
+        simplest: &Record,
+        faults: &[FaultSpec],
+    ) -> FindingSummary {
+        let names = faults.iter().map(|spec| spec.kind.as_str());
+        let faults =
+            BTreeMap::from_iter(names.map(|name| (name.into(), self.store.family_of(name))));
+        let conditions = |record: &Record| {
+            // Stress values are drawn anew for every trial, so no mark would ever hold for them again.
+            let mut settings = record.trial.config.settings.clone();
+            settings.retain(|name, value| {
+                self.store.has_alternatives(&[(name.clone(), value.clone())].into())
+            });
+            Conditions { settings, faults: faults.clone() }
+        };
+        let later = || finding.later_occurrences().map(|(record, _)| record);
+        FindingSummary {
+            impact: finding.impact(self.store),
+            sightings: 1 + distinct(later().map(|record| &record.number)).len(),
+            seen_under: later().chain([finding.first, simplest]).map(conditions).collect(),
+            ..FindingSummary::new(finding.signature(), Severity::Violation)
         }
     }
 
@@ -468,14 +494,14 @@ fn result<'a>(
     record: &'a Record,
     groups: &[FindingGroup<'_>],
     findings: &[scorecard::ScorecardFinding],
-) -> Option<TrialResult<'a>> {
+) -> Option<CheckedTrial<'a>> {
     let verdict = record.verdict()?;
     let run = record.checked_run()?;
     let id = |found: &FindingRecord| {
         let own = groups.iter().zip(findings).find(|(group, _)| group.has(found));
         own.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
     };
-    Some(TrialResult {
+    Some(CheckedTrial {
         number: record.number,
         verdict,
         has_alternatives: store.has_alternatives(&record.trial.config.settings),

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::spawn;
 use std::time::{Duration, Instant};
 
-use deposed_analysis::validation::{Column, EntryResult, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{CheckedTrial, Column, EntryResult, Judgement, Scope};
 use deposed_analysis::{Results, RunSummary};
 use deposed_checkers::{Guarantee, Verdict};
 use deposed_core::FaultFamily;
@@ -75,7 +75,7 @@ impl LabRun {
 
     /// Returns a guarantee's row in the scorecard of this one trial, in which it must not have held under the fault.
     pub(crate) fn row(&self, guarantee: Guarantee) -> Vec<EntryResult> {
-        let trial = TrialResult {
+        let trial = CheckedTrial {
             number: 1,
             verdict: self.verdict,
             is_unreplicated: false,

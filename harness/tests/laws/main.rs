@@ -10,7 +10,7 @@ mod runs;
 use std::collections::BTreeSet;
 
 use deposed::checkers::{AnomalyKind, Guarantee, Verdict};
-use deposed_analysis::validation::{EntryResult, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{CheckedTrial, EntryResult, Judgement, Scope};
 use deposed_analysis::{GuaranteeStatus, Impact, Results, RunSummary};
 use serde_json::{Value, json};
 
@@ -281,7 +281,7 @@ fn one_run_one_story() {
             let summary = RunSummary::of(&results);
             let finding_ids =
                 summary.findings.iter().map(|finding| finding.signature.id()).collect();
-            let trial = TrialResult {
+            let trial = CheckedTrial {
                 has_alternatives: false,
                 number: 1,
                 verdict: results.verdict,

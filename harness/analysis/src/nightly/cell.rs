@@ -5,7 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{FindingRecord, RunSummary};
+use super::trial::TrialResult;
+use crate::FindingSummary;
 
 /// The outcome of a cell, from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -106,9 +107,7 @@ pub struct CellResult {
     /// A short explanation of the status.
     pub detail: String,
     /// The findings of its runs that are against the expectation, known issues included.
-    pub unexpected: Vec<FindingRecord>,
-    /// By the id of a finding, the reason why its known issue no longer tolerates it.
-    pub reopened: BTreeMap<String, String>,
+    pub unexpected: Vec<FindingSummary>,
     /// Whether an attempt was under way when the results were read.
     pub running: bool,
     /// The reason for each attempt after the first, other than to try another seed.
@@ -121,7 +120,7 @@ pub struct CellResult {
     /// The number of attempts, including failed and interrupted ones.
     pub attempts: usize,
     /// The checked runs among the attempts, oldest first.
-    pub runs: Vec<RunSummary>,
+    pub runs: Vec<TrialResult>,
 }
 
 impl CellResult {

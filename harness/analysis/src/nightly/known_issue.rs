@@ -6,8 +6,8 @@ use chrono::NaiveDate;
 use serde::{Deserialize, Serialize};
 
 use super::cell::TestedConfig;
-use crate::RunSummary;
-use crate::{FindingRecord, Signature};
+use super::trial::TrialResult;
+use crate::{Conditions, FindingSummary, Signature};
 
 /// A person's decision about a finding.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub enum Mark {
     False,
 }
 
-/// An entry of a known-issues file. Optional fields narrow it.
+/// An entry of a known-issues file. It holds within its scope, apart from what its optional fields state.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct KnownIssue {
@@ -42,12 +42,15 @@ pub struct KnownIssue {
     /// System options that the cell must set.
     #[serde(default)]
     pub set: BTreeMap<String, String>,
+    /// Whether it also holds for settings that are not in its scope.
+    #[serde(default)]
+    pub any_settings: bool,
     /// The affected versions. `3.4` covers `3.4.23`, but not `3.40`.
     #[serde(default)]
     pub versions: Vec<String>,
     /// A part of the crash message, as it is logged or as the dashboard shows it, or of one of its top frames.
     pub message: Option<String>,
-    /// The names of faults, of which one must precede the anomaly. `none` stands for no fault.
+    /// The names of faults, of which one must precede the anomaly. `none` stands for no fault, and `any` for any or none.
     #[serde(default)]
     pub faults: Vec<String>,
     /// The largest number of occurrences in one run.
@@ -59,45 +62,87 @@ pub struct KnownIssue {
     pub link: String,
     /// The reason for the decision.
     pub reason: String,
+    /// The findings as they had been seen when they were marked. Nights fill it in, and it is empty until one has seen any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scope: Vec<FindingSummary>,
 }
 
-/// A finding, with the circumstances that known issues can depend on.
-#[derive(Debug, Clone, Copy)]
-pub struct Occurrence<'a> {
-    /// The finding, as its run recorded it.
-    pub found: &'a FindingRecord,
-    /// The configuration under test.
-    pub subject: &'a TestedConfig,
-    /// The run in which it occurred.
-    pub run: Option<&'a RunSummary>,
-    /// The day on which the suite started.
-    pub date: NaiveDate,
-}
-
-impl Occurrence<'_> {
-    /// Returns whether the entries of a known-issues file tolerate the occurrence.
-    pub fn is_tolerated_by(self, issues: &[KnownIssue]) -> bool {
-        issues.iter().any(|issue| issue.covers(self) && !issue.is_overruled(self, issues))
-    }
+/// Returns whether the entries of a known-issues file tolerate a finding of a trial, in a night that began on `date`.
+pub fn is_tolerated(
+    issues: &[KnownIssue],
+    found: &FindingSummary,
+    subject: &TestedConfig,
+    trial: Option<&TrialResult>,
+    date: NaiveDate,
+) -> bool {
+    issues.iter().any(|issue| {
+        issue.mark != Mark::Fixed
+            && issue.describes(found, subject)
+            && !issue.is_overruled(found, subject, issues)
+            && issue.exclusion(found, trial, date).is_none()
+            && issue.departure(found, subject).is_none()
+    })
 }
 
 impl KnownIssue {
-    /// Returns whether one of `issues` marks an occurrence as fixed, and so overrules this entry, which may be older
-    /// or wider. An entry that names its versions stays, since a fix in 3.5 leaves the bug in 3.4.
-    pub(super) fn is_overruled(&self, occurrence: Occurrence<'_>, issues: &[Self]) -> bool {
-        self.versions.is_empty()
-            && issues.iter().any(|issue| issue.mark == Mark::Fixed && issue.describes(occurrence))
+    /// Checks an entry as the user wrote it.
+    ///
+    /// # Errors
+    ///
+    /// A key is missing, or contradicts another. The text says what to change.
+    pub fn check(&self) -> Result<(), String> {
+        let has_limit = !self.versions.is_empty()
+            || !self.faults.is_empty()
+            || self.max_count.is_some()
+            || self.expires.is_some();
+        let has_symptom = !self.system.is_empty() && !self.anomalies.is_empty();
+        let has_part_of_symptom = !self.system.is_empty() || !self.anomalies.is_empty();
+        if self.mark == Mark::Known && (self.link.is_empty() || self.reason.is_empty()) {
+            Err("it needs a link and a reason".into())
+        } else if self.mark == Mark::Fixed && has_limit {
+            Err("a fixed finding is never tolerated, so remove `versions`, `faults`, `max-count` and `expires`".into())
+        } else if self.reason.is_empty() {
+            Err("it needs a reason".into())
+        } else if self.id.is_none() && !has_symptom || self.id.is_some() && has_part_of_symptom {
+            Err("it needs either `id`, or `system` and `anomalies`".into())
+        } else if let Some(spec) = self.faults.iter().find(|name| name.contains([':', ','])) {
+            Err(format!("`faults` takes a list of names such as \"kill\", but found {spec:?}"))
+        } else if !self.scope.is_empty() {
+            Err("deposed records `scope` by itself: remove it, and use `faults` or `any-settings`"
+                .into())
+        } else {
+            Ok(())
+        }
     }
 
-    /// Returns whether the entry, taken alone, tolerates an occurrence.
-    pub(super) fn covers(&self, occurrence: Occurrence<'_>) -> bool {
-        self.mark != Mark::Fixed
-            && self.describes(occurrence)
-            && self.exclusion(occurrence).is_none()
+    /// Returns the entry without its wording and its scope.
+    pub(super) fn terms(&self) -> Self {
+        Self { link: String::new(), reason: String::new(), scope: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns whether two entries name the same finding, whatever limits they set.
+    pub(super) fn has_subject_of(&self, other: &Self) -> bool {
+        let share_anomaly = self.anomalies.iter().any(|name| other.anomalies.contains(name));
+        (&self.id, &self.system, &self.message) == (&other.id, &other.system, &other.message)
+            && (self.id.is_some() || share_anomaly)
+    }
+
+    /// Returns whether one of `issues` marks a finding as fixed, and so overrules this entry, which may be older
+    /// or wider. An entry that names its versions stays, since a fix in 3.5 leaves the bug in 3.4.
+    pub(super) fn is_overruled(
+        &self,
+        found: &FindingSummary,
+        subject: &TestedConfig,
+        issues: &[Self],
+    ) -> bool {
+        self.versions.is_empty()
+            && issues
+                .iter()
+                .any(|issue| issue.mark == Mark::Fixed && issue.describes(found, subject))
     }
 
     /// Returns whether the entry is about this finding, whatever limits it sets.
-    pub(super) fn describes(&self, Occurrence { found, subject, .. }: Occurrence<'_>) -> bool {
+    pub(super) fn describes(&self, found: &FindingSummary, subject: &TestedConfig) -> bool {
         let is_in_message = |part: &String| {
             let normalized = Signature::default().with_message(part, &[]).message;
             let forms = [part.as_str()].into_iter().chain(normalized.as_deref());
@@ -117,9 +162,13 @@ impl KnownIssue {
             && self.set.iter().all(|(name, value)| subject.set.get(name) == Some(value))
     }
 
-    /// Names the limit of the entry that an occurrence exceeds, if any.
-    pub(super) fn exclusion(&self, occurrence: Occurrence<'_>) -> Option<String> {
-        let Occurrence { found, run, date, .. } = occurrence;
+    /// Names the limit of the entry that a finding exceeds, if any.
+    pub(super) fn exclusion(
+        &self,
+        found: &FindingSummary,
+        run: Option<&TrialResult>,
+        date: NaiveDate,
+    ) -> Option<String> {
         let is_listed = |version: &str| {
             let mut rests = self.versions.iter().filter_map(|prefix| version.strip_prefix(prefix));
             rests.any(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
@@ -127,14 +176,18 @@ impl KnownIssue {
         // In an upgrade, either version may be at fault.
         let is_affected =
             run.is_some_and(|run| run.version.is_some() && run.versions().all(is_listed));
-        let preceded = |fault: &String| {
-            found.faults.contains(fault) || (fault == "none" && found.faults.is_empty())
+        let has_listed_fault = |seen: &Conditions| {
+            self.faults.iter().any(|name| {
+                name == "any"
+                    || seen.faults.contains_key(name)
+                    || name == "none" && seen.faults.is_empty()
+            })
         };
         if let Some(day) = self.expires.filter(|day| date > *day) {
             Some(format!("it expired on {day}"))
         } else if !self.versions.is_empty() && !is_affected {
             Some(format!("it is limited to version {}", self.versions.join(" or ")))
-        } else if !self.faults.is_empty() && !self.faults.iter().any(preceded) {
+        } else if !self.faults.is_empty() && !found.seen_under.iter().all(has_listed_fault) {
             Some(format!("it is limited to the fault {}", self.faults.join(" or ")))
         } else {
             let max = self.max_count.filter(|max| found.count > *max)?;

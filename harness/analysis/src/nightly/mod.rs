@@ -6,16 +6,18 @@
 mod cell;
 mod known_issue;
 mod night;
-mod reopen;
+mod scope;
 #[cfg(test)]
 mod tests;
 mod trend;
 mod triage;
+mod trial;
 
 pub use crate::figure::Figure;
 pub use cell::{CellResult, CellStatus, TestedConfig};
-pub use known_issue::{KnownIssue, Mark, Occurrence};
-pub use night::Night;
-pub use reopen::reopen_known_issues;
+pub use known_issue::{KnownIssue, Mark, is_tolerated};
+pub use night::{Night, Sighting};
+pub use scope::{assign_scopes, reopen_known_issues};
 pub use trend::{LastingChange, Trend};
-pub use triage::{FindingState, Sighting, TrackedFinding, Triage};
+pub use triage::{FindingState, TrackedFinding, Triage};
+pub use trial::TrialResult;

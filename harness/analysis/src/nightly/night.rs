@@ -6,8 +6,9 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::cell::{CellResult, CellStatus};
-use super::known_issue::{KnownIssue, Occurrence};
-use crate::{FailOn, Impact};
+use super::known_issue::{KnownIssue, Mark, is_tolerated};
+use super::trial::TrialResult;
+use crate::{FailOn, FindingSummary, Impact};
 
 /// One execution of a suite.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -51,17 +52,16 @@ impl Night {
         self.cells.iter().map(|cell| cell.status).chain(problem).max().unwrap_or_default()
     }
 
-    /// The unexpected findings of one of the night's cells, each with the last run that had it.
-    pub(super) fn occurrences<'a>(
-        &self,
+    /// The unexpected findings of all cells.
+    pub(super) fn sightings(&self) -> impl Iterator<Item = Sighting<'_>> {
+        self.cells.iter().flat_map(|cell| self.sightings_in(cell))
+    }
+
+    pub(super) fn sightings_in<'a>(
+        &'a self,
         cell: &'a CellResult,
-    ) -> impl Iterator<Item = Occurrence<'a>> + use<'a> {
-        let subject = &cell.subject;
-        let date = self.started.date_naive();
-        cell.unexpected.iter().map(move |found| {
-            let run = cell.runs.iter().rfind(|run| run.findings.contains(found));
-            Occurrence { found, subject, run: run.or(cell.runs.last()), date }
-        })
+    ) -> impl Iterator<Item = Sighting<'a>> {
+        cell.unexpected.iter().map(move |found| Sighting { night: self, cell, found })
     }
 
     /// The impact of the worst finding that no cell expected, known issues included.
@@ -72,7 +72,7 @@ impl Night {
     /// The faults that a validation wanted to inject, and that do not work on its nodes.
     pub fn unsupported_faults(&self) -> BTreeSet<&str> {
         let runs = self.cells.iter().filter_map(|cell| cell.runs.last());
-        runs.flat_map(|run| run.unsupported.keys()).map(String::as_str).collect()
+        runs.flat_map(|run| &run.unsupported).map(String::as_str).collect()
     }
 
     /// The families of faults under which a validation tried in vain to challenge some guarantee.
@@ -84,5 +84,54 @@ impl Night {
     /// Counts the cells that have a status.
     pub fn count(&self, status: CellStatus) -> usize {
         self.cells.iter().filter(|cell| cell.status == status).count()
+    }
+}
+
+/// A cell that showed a finding.
+#[derive(Debug, Clone, Copy)]
+pub struct Sighting<'a> {
+    /// The night.
+    pub night: &'a Night,
+    /// The cell.
+    pub cell: &'a CellResult,
+    /// The finding.
+    pub found: &'a FindingSummary,
+}
+
+impl<'a> Sighting<'a> {
+    /// The report of the run that shows the finding, relative to the results directory.
+    pub fn link(self) -> Option<&'a str> {
+        let own = self.cell.finding_links.get(&self.found.signature.id());
+        own.or(self.cell.link.as_ref()).map(String::as_str)
+    }
+
+    /// The last trial of the cell that had the finding.
+    pub fn trial(self) -> Option<&'a TrialResult> {
+        self.cell.runs.iter().rfind(|run| run.findings.contains(self.found))
+    }
+
+    /// Returns the finding with the settings of its cell.
+    pub(super) fn summary(self) -> FindingSummary {
+        self.found.with_settings(&self.cell.subject.set)
+    }
+
+    pub(super) fn is_tolerated(self) -> bool {
+        let date = self.night.started.date_naive();
+        is_tolerated(&self.night.known_issues, self.found, &self.cell.subject, self.trial(), date)
+    }
+
+    /// Returns whether an entry, taken alone and without its scope, tolerates the finding.
+    pub(super) fn is_named_by(self, issue: &KnownIssue) -> bool {
+        issue.mark != Mark::Fixed
+            && issue.describes(self.found, &self.cell.subject)
+            && issue.exclusion(self.found, self.trial(), self.night.started.date_naive()).is_none()
+    }
+
+    /// Returns whether the finding occurred in a version that is known to lack its fix.
+    pub(super) fn predates_fix(self) -> bool {
+        let is_fix = |issue: &KnownIssue| {
+            issue.mark == Mark::Fixed && issue.describes(self.found, &self.cell.subject)
+        };
+        self.night.known_issues.iter().any(is_fix) && self.is_tolerated()
     }
 }

@@ -1,22 +1,28 @@
 //! Triage and known issues on scripted nights.
 
 use chrono::{DateTime, TimeDelta};
+use deposed_core::FaultFamily;
 
 use super::*;
-use crate::RunSummary;
-use crate::{FindingRecord, Severity, Signature};
+use crate::{Conditions, FindingSummary, Severity, Signature};
 
-fn found(anomaly: &str, count: u64, faults: &[&str]) -> FindingRecord {
-    FindingRecord {
+fn found(anomaly: &str, count: u64, faults: &[&str]) -> FindingSummary {
+    let family = |name| match name {
+        "kill" | "stop" => FaultFamily::Crash,
+        "pause" => FaultFamily::Pause,
+        _ => FaultFamily::Operation,
+    };
+    let faults = faults.iter().map(|&name| (name.into(), family(name))).collect();
+    FindingSummary {
         count,
-        faults: faults.iter().map(|&fault| fault.into()).collect(),
-        ..FindingRecord::new(Signature::new("toy", anomaly), Severity::Violation)
+        seen_under: [Conditions { faults, ..Conditions::default() }].into(),
+        ..FindingSummary::new(Signature::new("toy", anomaly), Severity::Violation)
     }
 }
 
-fn crash(message: &str) -> FindingRecord {
+fn crash(message: &str) -> FindingSummary {
     let crash = found("crash", 1, &["kill"]);
-    FindingRecord { signature: crash.signature.clone().with_message(message, &[]), ..crash }
+    FindingSummary { signature: crash.signature.clone().with_message(message, &[]), ..crash }
 }
 
 fn issue(anomaly: &str) -> KnownIssue {
@@ -24,15 +30,15 @@ fn issue(anomaly: &str) -> KnownIssue {
     KnownIssue { system: "toy".into(), anomalies, link: "BUG-7".into(), ..KnownIssue::default() }
 }
 
-/// Builds one night per day, each with one cell, which tests the version `1.DAY`.
-fn play(nights: &[(&str, &[FindingRecord], &[KnownIssue])]) -> Vec<Night> {
+/// Builds one night per day, each with one cell, which tests the version `1.DAY`. A name like `a=1` is its setting too.
+fn play(nights: &[(&str, &[FindingSummary], &[KnownIssue])]) -> Vec<Night> {
     let night =
-        |(day, &(name, findings, issues)): (i64, &(&str, &[FindingRecord], &[KnownIssue]))| {
-            let run = RunSummary {
+        |(day, &(name, findings, issues)): (i64, &(&str, &[FindingSummary], &[KnownIssue]))| {
+            let run = TrialResult {
                 version: Some(format!("1.{day}")),
-                complete: true,
+                conclusive: true,
                 findings: findings.into(),
-                ..RunSummary::default()
+                ..TrialResult::default()
             };
             let mut night = Night {
                 path: day.to_string(),
@@ -40,19 +46,24 @@ fn play(nights: &[(&str, &[FindingRecord], &[KnownIssue])]) -> Vec<Night> {
                 known_issues: issues.into(),
                 ..Night::default()
             };
+            let set = name
+                .split_once('=')
+                .iter()
+                .map(|&(name, value)| (name.into(), value.into()))
+                .collect();
             let mut cell = CellResult {
                 name: name.into(),
-                subject: TestedConfig { system: "toy".into(), ..TestedConfig::default() },
+                subject: TestedConfig { system: "toy".into(), set, ..TestedConfig::default() },
                 unexpected: findings.into(),
                 link: Some(format!("{day}/report.html")),
                 runs: vec![run],
                 ..CellResult::default()
             };
-            let status = |one: Occurrence<'_>| match one.is_tolerated_by(issues) {
+            let status = |one: Sighting<'_>| match one.is_tolerated() {
                 true => CellStatus::Known,
                 false => CellStatus::Failed,
             };
-            cell.status = night.occurrences(&cell).map(status).max().unwrap_or(CellStatus::Passed);
+            cell.status = night.sightings_in(&cell).map(status).max().unwrap_or(CellStatus::Passed);
             night.cells.push(cell);
             night
         };
@@ -67,7 +78,7 @@ fn pattern(symbols: &str) -> Vec<Night> {
     let script = symbols.chars().map(|symbol| ("a", &hit[..usize::from(symbol == 'x')], &[][..]));
     let mut nights = play(&Vec::from_iter(script));
     for (night, symbol) in nights.iter_mut().zip(symbols.chars()) {
-        night.cells[0].runs[0].gap = (symbol == '?').then(String::new);
+        night.cells[0].runs[0].conclusive = symbol != '?';
     }
     nights
 }
@@ -171,7 +182,7 @@ fn the_last_good_build_is_the_last_conclusive_one_before_the_finding_began() {
         let nights = pattern(symbols);
         let finding = &Triage::new(&nights).unwrap().findings[0];
         let last_good = finding.last_good.and_then(|(_, run)| run.version.as_deref());
-        let first_bad = finding.first_bad.occurrence.run.and_then(|run| run.version.as_deref());
+        let first_bad = finding.first_bad.trial().and_then(|run| run.version.as_deref());
         assert_eq!((last_good, first_bad), (good, Some(bad)));
     }
 }
@@ -195,7 +206,10 @@ fn a_second_crash_behind_a_known_issue_is_new_and_fails_until_it_is_listed() {
     assert_eq!(statuses(&nights), [Known, Known, Failed, Failed, Failed, Known]);
     assert!(news(&nights[..2]).is_empty());
     let [finding] = &news(&nights[..3])[..] else { panic!("one finding is news") };
-    assert_eq!((finding.signature, finding.state), (&both[1].signature, FindingState::New));
+    assert_eq!(
+        (&finding.summary.signature, finding.state),
+        (&both[1].signature, FindingState::New)
+    );
     let objection = finding.known_issue.as_ref().and_then(|(_, objection)| objection.as_deref());
     assert_eq!(objection, Some("it has another message than before"));
 }
@@ -205,7 +219,7 @@ fn a_known_finding_is_news_without_faults_ten_times_as_large_or_in_another_cell(
     let small = [found("lost", 3, &["kill"])];
     let known = [issue("lost")];
     for (cell, second, news, status) in [
-        ("a#2", found("lost", 29, &["pause"]), "", CellStatus::Known),
+        ("a#2", found("lost", 29, &["stop"]), "", CellStatus::Known),
         ("a", found("lost", 30, &["kill"]), "it grew from 3 to 30", CellStatus::Failed),
         ("a", found("lost", 1, &[]), "it now occurs without faults", CellStatus::Failed),
         ("b", found("lost", 3, &["kill"]), "it is now in b", CellStatus::Known),
@@ -246,30 +260,81 @@ fn every_limit_of_a_known_issue_is_enforced_and_explained() {
 #[test]
 fn a_finding_has_the_version_and_the_report_of_its_own_attempt() {
     let mut nights = pattern("x");
-    let retry = RunSummary { version: Some("2.0".into()), ..RunSummary::default() };
+    let retry = TrialResult { version: Some("2.0".into()), ..TrialResult::default() };
     nights[0].cells[0].runs.push(retry);
     let id = nights[0].cells[0].unexpected[0].signature.id();
     nights[0].cells[0].finding_links.insert(id, "first/report.html".into());
     let seen = news(&nights)[0].last;
-    assert_eq!(seen.occurrence.run.unwrap().version.as_deref(), Some("1.0"));
+    assert_eq!(seen.trial().unwrap().version.as_deref(), Some("1.0"));
     assert_eq!(seen.link(), Some("first/report.html"));
 }
 
 #[test]
 fn an_entry_for_the_old_version_does_not_cover_an_upgrade_from_it() {
-    let run = RunSummary {
+    let run = TrialResult {
         version: Some("1.0".into()),
         upgraded_to: Some("2.0".into()),
-        ..RunSummary::default()
+        ..TrialResult::default()
     };
     assert_eq!(run.tested().as_deref(), Some("1.0 to 2.0"));
     let found = &found("lost", 1, &["upgrade"]);
     let subject = &TestedConfig::default();
-    let occurrence = Occurrence { found, subject, run: Some(&run), date: Default::default() };
     for (versions, is_covered) in [("1.0", false), ("2", false), ("1.0 2", true)] {
         let versions = versions.split(' ').map(String::from).collect();
         let entry =
             KnownIssue { versions, anomalies: vec!["lost".into()], ..KnownIssue::default() };
-        assert_eq!(entry.covers(occurrence), is_covered, "{entry:?}");
+        assert_eq!(
+            is_tolerated(&[entry], found, subject, Some(&run), Default::default()),
+            is_covered
+        );
     }
+}
+
+#[test]
+fn a_mark_holds_for_the_settings_and_families_that_were_seen_unless_it_is_widened() {
+    let lost = |faults| [found("lost", 1, faults)];
+    let id = Some(lost(&[])[0].signature.id());
+    for entry in [issue("lost"), KnownIssue { mark: Mark::False, id, ..KnownIssue::default() }] {
+        let reworded = KnownIssue { reason: "other".into(), max_count: Some(9), ..entry.clone() };
+        let any_settings = KnownIssue { any_settings: true, ..entry.clone() };
+        let any_faults = KnownIssue { faults: vec!["any".into()], ..entry.clone() };
+        let edits = [entry, reworded, any_settings, any_faults].map(|entry| [entry]);
+        for (cell, faults, expected) in [
+            ("a=1", &["stop"][..], [true; 4]),
+            ("a=1", &["pause"], [false, false, true, true]),
+            ("a=1", &["kill", "defragment"], [false, false, false, true]),
+            ("a=1", &[], [false, false, false, true]),
+            ("defaults", &["kill"], [false, false, true, false]),
+        ] {
+            let is_green = edits.each_ref().map(|edit| {
+                let nights = play(&[
+                    ("a=1", &lost(&["kill", "compact"]), &[]),
+                    ("a=2", &lost(&["pause"]), &[]),
+                    (cell, &lost(faults), &edits[0]),
+                    (cell, &lost(faults), edit),
+                ]);
+                nights[3].status().is_green()
+            });
+            assert_eq!(is_green, expected, "{cell} {faults:?}");
+        }
+    }
+}
+
+#[test]
+fn a_stored_scope_outlives_the_nights_that_made_it_and_no_other_anomaly_widens_it() {
+    use CellStatus::{Failed, Known};
+    let [lost, stale] = ["lost", "stale-read"].map(|name| [found(name, 1, &["kill"])]);
+    let written = [KnownIssue { anomalies: vec!["lost".into(), "stale-read".into()], ..issue("") }];
+    let first = play(&[("a=1", &lost, &written)]);
+    assert_eq!(statuses(&first), [Known]);
+    let mut stored = written.clone();
+    assign_scopes(&mut stored, &first);
+    let second_entry = KnownIssue { set: [("a".into(), "2".into())].into(), ..issue("lost") };
+    let later = play(&[
+        ("a=2", &lost, &stored),
+        ("a=2", &stale, &written),
+        ("a=1", &stale, &written),
+        ("a=2", &lost, &[written[0].clone(), second_entry]),
+    ]);
+    assert_eq!(statuses(&later), [Failed, Failed, Known, Known]);
 }

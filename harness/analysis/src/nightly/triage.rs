@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cell::{CellResult, CellStatus};
-use super::known_issue::{KnownIssue, Mark, Occurrence};
-use super::night::Night;
-use super::reopen::{first_without_faults, growth};
+use super::known_issue::{KnownIssue, Mark};
+use super::night::{Night, Sighting};
 use super::trend::{LastingChange, Trend};
-use crate::RunSummary;
-use crate::{FindingRecord, HitRate, Impact, Signature};
+use super::trial::TrialResult;
+use crate::{FindingSummary, HitRate, Impact, Signature};
 
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,39 +49,11 @@ impl FindingState {
     }
 }
 
-/// A cell that showed a finding.
-#[derive(Debug, Clone, Copy)]
-pub struct Sighting<'a> {
-    /// The night.
-    pub night: &'a Night,
-    /// The cell.
-    pub cell: &'a CellResult,
-    /// The finding and its circumstances.
-    pub occurrence: Occurrence<'a>,
-}
-
-impl<'a> Sighting<'a> {
-    /// The report of the run that shows the finding, relative to the results directory.
-    pub fn link(self) -> Option<&'a str> {
-        let own = self.cell.finding_links.get(&self.occurrence.found.signature.id());
-        own.or(self.cell.link.as_ref()).map(String::as_str)
-    }
-
-    /// Returns whether the finding occurred in a version that is known to lack its fix.
-    fn predates_fix(self) -> bool {
-        let Self { night, cell, occurrence } = self;
-        let is_fix = |issue: &KnownIssue| issue.mark == Mark::Fixed && issue.describes(occurrence);
-        night.known_issues.iter().any(is_fix)
-            && occurrence.is_tolerated_by(&night.known_issues)
-            && !cell.reopened.contains_key(&occurrence.found.signature.id())
-    }
-}
-
-/// All sightings of one [`Signature`] in a suite.
+/// A finding with its course over the nights of a suite.
 #[derive(Debug, Clone)]
 pub struct TrackedFinding<'a> {
-    /// The identity.
-    pub signature: &'a Signature,
+    /// All that the nights have shown of it.
+    pub summary: FindingSummary,
     /// The state after the latest night.
     pub state: FindingState,
     /// Whether it became new, regressed, changed or gone since somebody was last told of a night.
@@ -96,7 +67,7 @@ pub struct TrackedFinding<'a> {
     /// The latest sighting.
     pub last: Sighting<'a>,
     /// The last night before `first_bad` on which its cell ran conclusively, with that run.
-    pub last_good: Option<(&'a Night, &'a RunSummary)>,
+    pub last_good: Option<(&'a Night, &'a TrialResult)>,
     /// The entry that is about the latest sighting, and any reason why it does not tolerate it.
     pub known_issue: Option<(&'a KnownIssue, Option<String>)>,
     /// The runs that showed it, among the conclusive runs of its cells since the first sighting.
@@ -108,7 +79,7 @@ pub struct TrackedFinding<'a> {
 impl TrackedFinding<'_> {
     /// The impact of the latest sighting.
     pub const fn impact(&self) -> Impact {
-        self.last.occurrence.found.impact
+        self.last.found.impact
     }
 
     /// A key that puts the findings first which are still there, and of those the worst and the newest.
@@ -148,16 +119,11 @@ impl<'a> Triage<'a> {
         let latest = nights.last()?;
         // Two signatures with one id differ only in the name that a workload has for the anomaly.
         let mut groups: BTreeMap<String, Vec<Sighting<'a>>> = BTreeMap::new();
-        for night in nights {
-            for cell in &night.cells {
-                for occurrence in night.occurrences(cell) {
-                    let group = groups.entry(occurrence.found.signature.id()).or_default();
-                    group.push(Sighting { night, cell, occurrence });
-                }
-            }
+        for seen in nights.iter().flat_map(Night::sightings) {
+            groups.entry(seen.found.signature.id()).or_default().push(seen);
         }
         let mut findings: Vec<_> = groups.values().map(|seen| follow(seen, nights)).collect();
-        findings.sort_by_key(|finding| (finding.urgency(), finding.signature));
+        findings.sort_by_key(|finding| (finding.urgency(), &finding.first.found.signature));
         Some(Self { latest, nights, findings, trends: Trend::all(nights) })
     }
 
@@ -204,7 +170,6 @@ struct Replay<'a> {
     finding: TrackedFinding<'a>,
     /// The experiments that have shown it.
     experiments: BTreeSet<&'a str>,
-    earlier: Vec<&'a FindingRecord>,
     /// Whether its latest news is still to be told.
     is_untold: bool,
     /// The entries of the night before that mark any finding as fixed, without their links and reasons.
@@ -214,7 +179,7 @@ struct Replay<'a> {
 impl<'a> Replay<'a> {
     fn new(first: Sighting<'a>) -> Self {
         let finding = TrackedFinding {
-            signature: &first.occurrence.found.signature,
+            summary: FindingSummary { sightings: 0, ..first.summary() },
             state: FindingState::New,
             is_news: true,
             change: None,
@@ -226,21 +191,15 @@ impl<'a> Replay<'a> {
             rate: HitRate::default(),
             clean_runs: 0,
         };
-        Self {
-            finding,
-            experiments: BTreeSet::new(),
-            earlier: Vec::new(),
-            is_untold: false,
-            fixes: Vec::new(),
-        }
+        Self { finding, experiments: BTreeSet::new(), is_untold: false, fixes: Vec::new() }
     }
 
     /// Takes the next night, with its sightings of the finding.
     fn add_night(&mut self, night: &'a Night, hits: &[Sighting<'a>]) {
-        let is_first = self.earlier.is_empty();
-        let change = hits
-            .iter()
-            .find_map(|seen| Some((*seen, change(seen, &self.experiments, &self.earlier)?)));
+        let is_first = self.experiments.is_empty();
+        let change = hits.iter().find_map(|seen| {
+            Some((*seen, change(seen, &self.experiments, &self.finding.summary)?))
+        });
         self.count_runs(night, hits);
         if self.note_fixes(night) {
             self.finding.state = FindingState::Fixed;
@@ -288,9 +247,9 @@ impl<'a> Replay<'a> {
 
     fn count_runs(&mut self, night: &'a Night, hits: &[Sighting<'a>]) {
         self.experiments.extend(hits.iter().map(|seen| seen.cell.experiment()));
-        self.earlier.extend(hits.iter().map(|seen| seen.occurrence.found));
+        hits.iter().for_each(|seen| self.finding.summary.add(seen.summary()));
         let finding = &mut self.finding;
-        let clean = clean_runs(night, finding.signature, &self.experiments).count() as u32;
+        let clean = clean_runs(night, &finding.summary.signature, &self.experiments).count() as u32;
         finding.rate.hits += hits.len() as u32;
         finding.rate.runs += hits.len() as u32 + clean;
         finding.clean_runs = if hits.is_empty() { finding.clean_runs + clean } else { 0 };
@@ -302,27 +261,21 @@ impl<'a> Replay<'a> {
         if night.cells.is_empty() {
             return false;
         }
-        let without_wording = |issue: &KnownIssue| KnownIssue {
-            link: String::new(),
-            reason: String::new(),
-            ..issue.clone()
-        };
+        let Sighting { found, cell, .. } = self.finding.last;
         let fixes = night.known_issues.iter().filter(|issue| issue.mark == Mark::Fixed);
-        let earlier = std::mem::replace(&mut self.fixes, fixes.map(without_wording).collect());
-        self.fixes
-            .iter()
-            .any(|fix| !earlier.contains(fix) && fix.describes(self.finding.last.occurrence))
+        let earlier = std::mem::replace(&mut self.fixes, fixes.map(KnownIssue::terms).collect());
+        self.fixes.iter().any(|fix| !earlier.contains(fix) && fix.describes(found, &cell.subject))
     }
 }
 
 /// Selects a sighting that no known issue tolerates, and of those the last.
 fn worst<'a>(sightings: impl Iterator<Item = Sighting<'a>>) -> Option<Sighting<'a>> {
-    sightings.max_by_key(|seen| seen.cell.status)
+    sightings.max_by_key(|seen| (!seen.is_tolerated(), seen.cell.status))
 }
 
 /// Finds the last night before a sighting on which its experiment had a clean run, and that run.
-fn last_good<'a>(bad: Sighting<'a>, nights: &'a [Night]) -> Option<(&'a Night, &'a RunSummary)> {
-    let signature = &bad.occurrence.found.signature;
+fn last_good<'a>(bad: Sighting<'a>, nights: &'a [Night]) -> Option<(&'a Night, &'a TrialResult)> {
+    let signature = &bad.found.signature;
     let experiment = BTreeSet::from([bad.cell.experiment()]);
     let position = nights.iter().rposition(|night| night.path == bad.night.path)?;
     let mut before = nights[..position].iter().rev();
@@ -333,12 +286,14 @@ fn last_good<'a>(bad: Sighting<'a>, nights: &'a [Night]) -> Option<(&'a Night, &
 fn change(
     sighting: &Sighting<'_>,
     experiments: &BTreeSet<&str>,
-    earlier: &[&FindingRecord],
+    earlier: &FindingSummary,
 ) -> Option<String> {
-    let found = sighting.occurrence.found;
+    let found = sighting.found;
     let experiment = sighting.cell.experiment();
     let spread = (!experiments.contains(experiment)).then(|| format!("it is now in {experiment}"));
-    let changes = [first_without_faults(found, earlier), growth(found, earlier), spread];
+    let needs_less = found.occurs_without_faults() && !earlier.occurs_without_faults();
+    let without_faults = needs_less.then(|| "it now occurs without faults".into());
+    let changes = [without_faults, found.growth_from(earlier.count), spread];
     Some(Vec::from_iter(changes.into_iter().flatten()).join("; ")).filter(|text| !text.is_empty())
 }
 
@@ -347,15 +302,14 @@ fn clean_runs<'a>(
     night: &'a Night,
     signature: &Signature,
     experiments: &BTreeSet<&str>,
-) -> impl Iterator<Item = &'a RunSummary> {
+) -> impl Iterator<Item = &'a TrialResult> {
     let cells = night.cells.iter().filter(|cell| experiments.contains(cell.experiment()));
     // A validation that has moved on to other crash points says nothing about such a finding.
     let may_need_point = signature.crash_point.is_some() || signature.message.is_some();
     let runs = cells.flat_map(|cell| &cell.runs);
     let id = signature.id();
-    runs.filter(move |run| !(run.is_validation && may_need_point)).filter(move |run| {
-        run.is_conclusive(None) && run.findings.iter().all(|f| f.signature.id() != id)
-    })
+    runs.filter(move |run| run.seed.is_some() || !may_need_point)
+        .filter(move |run| run.conclusive && run.findings.iter().all(|f| f.signature.id() != id))
 }
 
 /// Finds the current entry that is about a sighting, preferring one that tolerates it.
@@ -365,18 +319,20 @@ fn known_issue<'a>(
 ) -> Option<(&'a KnownIssue, Option<String>)> {
     // A night that could not be planned has no known issues.
     let planned = nights.iter().rfind(|night| !night.cells.is_empty())?;
-    let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
-    let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
+    let date = planned.started.date_naive();
+    let Sighting { found, cell, .. } = sighting;
     let objection = |issue: &KnownIssue| {
-        if issue.is_overruled(occurrence, &planned.known_issues) {
+        if issue.is_overruled(found, &cell.subject, &planned.known_issues) {
             return Some("another entry marks it as fixed".into());
         }
-        issue.exclusion(occurrence).or(reopened.cloned())
+        issue
+            .exclusion(found, sighting.trial(), date)
+            .or_else(|| issue.departure(found, &cell.subject))
     };
     let entries = planned
         .known_issues
         .iter()
-        .filter(|issue| issue.mark != Mark::Fixed && issue.describes(occurrence));
+        .filter(|issue| issue.mark != Mark::Fixed && issue.describes(found, &cell.subject));
     let judged = entries.map(|issue| (issue, objection(issue)));
     judged.min_by_key(|(_, objection)| objection.is_some())
 }

@@ -16,7 +16,7 @@ use deposed_checkers::Guarantee;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use super::{Column, Injected, TrialResult};
+use super::{CheckedTrial, Column, Injected};
 use crate::{FindingRecord, Gap, GapCause, GuaranteeStatus, Impact, RunSummary};
 
 /// The least number of times that something odd has to stay away.
@@ -133,11 +133,11 @@ fn findings_for<'a>(run: &'a RunSummary, gap: &Gap) -> impl Iterator<Item = &'a 
 }
 
 /// Returns whether another experiment, of any trial, has a gap with the same symptom. A few replays can miss a rare one.
-fn is_seen_elsewhere(gap: &Gap, trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> bool {
+fn is_seen_elsewhere(gap: &Gap, trial: &CheckedTrial<'_>, all: &[CheckedTrial<'_>]) -> bool {
     // Stalls that began at different times are two sightings, even within one experiment.
     let is_another_stall =
         |seen: &Gap| seen.guarantee == Some(Guarantee::Progress) && seen.at_ms != gap.at_ms;
-    let has_it = |other: &TrialResult<'_>| {
+    let has_it = |other: &CheckedTrial<'_>| {
         open_gaps(other.run).filter(|seen| seen.is_like(gap)).any(|seen| {
             other.number != trial.number
                 || !may_share_experiment(trial.run, gap.at_ms, seen.at_ms)
@@ -148,7 +148,7 @@ fn is_seen_elsewhere(gap: &Gap, trial: &TrialResult<'_>, all: &[TrialResult<'_>]
 }
 
 /// Returns the gaps of a trial that are left after its replays among `all`.
-pub(super) fn remaining(trial: &TrialResult<'_>, all: &[TrialResult<'_>]) -> Vec<TrialGap> {
+pub(super) fn remaining(trial: &CheckedTrial<'_>, all: &[CheckedTrial<'_>]) -> Vec<TrialGap> {
     if trial.counts_for_nothing() {
         return Vec::new();
     }

@@ -97,7 +97,7 @@ impl Scope {
 
 /// The result of one trial that ran to its end or found a violation.
 #[derive(Debug, Clone)]
-pub struct TrialResult<'a> {
+pub struct CheckedTrial<'a> {
     /// The trial's number.
     pub number: usize,
     /// Its verdict.
@@ -173,7 +173,7 @@ fn is_local(gap: &Gap) -> bool {
 
 impl Judgement {
     /// Judges a validation by its trials, reduction trials included, in whatever order they ended.
-    pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {
+    pub fn new(scope: &Scope, trials: &[CheckedTrial<'_>], interrupted: Option<String>) -> Self {
         let mut table = GuaranteeTable::new(&scope.columns | &scope.unsupported);
         for &guarantee in &scope.guarantees {
             table.record(guarantee, Column::NoFaults, EntryResult::NotChallenged { why: None });
@@ -218,7 +218,7 @@ impl Judgement {
             guarantees: table,
             doubts,
             seen_once,
-            stalls: trials.iter().flat_map(TrialResult::stalls).collect(),
+            stalls: trials.iter().flat_map(CheckedTrial::stalls).collect(),
             untested_families: untested.iter().map(|column| column.title().into()).collect(),
             unsupported_families: unsupported.iter().map(|column| column.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
@@ -266,7 +266,7 @@ impl Judgement {
 }
 
 /// Records each violation under the faults before it, and under those that all sightings of its finding share.
-fn record_violations(table: &mut GuaranteeTable, trials: &[TrialResult<'_>]) {
+fn record_violations(table: &mut GuaranteeTable, trials: &[CheckedTrial<'_>]) {
     let mut sightings = BTreeMap::<_, Vec<_>>::new();
     for trial in trials {
         for GuaranteeResult { guarantee, status } in &trial.run.guarantees {
@@ -306,7 +306,7 @@ fn unfilled((guarantee, family, entry): (Guarantee, &str, &EntryResult)) -> Opti
     (!is_needed).then(|| UnfilledEntry { guarantee, family: family.into(), why: why.clone() })
 }
 
-impl TrialResult<'_> {
+impl CheckedTrial<'_> {
     /// Returns whether other trials took the processors that it needed. Only its violations count then.
     pub(super) fn counts_for_nothing(&self) -> bool {
         !self.was_alone && doubts::is_starved(self.run)

@@ -24,7 +24,7 @@ enum News {
     Violated,
 }
 
-/// The owner of everything that a [`TrialResult`] refers to.
+/// The owner of everything that a [`CheckedTrial`] refers to.
 #[derive(Debug, Clone)]
 struct Trial {
     verdict: Verdict,
@@ -107,7 +107,7 @@ fn judge(trials: &[Trial]) -> Judgement {
     let columns = [Column::NoFaults, Column::Family(Partition), Column::Family(Crash)];
     let scope =
         Scope { columns: columns.into(), guarantees: [Durability].into(), ..Scope::default() };
-    let results = trials.iter().zip(1..).map(|(trial, number)| TrialResult {
+    let results = trials.iter().zip(1..).map(|(trial, number)| CheckedTrial {
         number,
         verdict: trial.verdict,
         is_unreplicated: trial.is_unreplicated,
@@ -175,7 +175,7 @@ fn a_probe_leaves_no_entry_open() {
     let verdict = probe.verdict;
     let run = &probe.run;
     let finding_ids = vec!["id".into()];
-    let result = TrialResult {
+    let result = CheckedTrial {
         number: 1,
         verdict,
         is_unreplicated: false,

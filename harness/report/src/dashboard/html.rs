@@ -193,7 +193,7 @@ fn square(status: CellStatus) -> Markup {
 
 fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
     let Sighting { night, cell, .. } = finding.last;
-    let signature = finding.signature;
+    let signature = &finding.summary.signature;
     let colour = match finding.state {
         FindingState::Gone | FindingState::Fixed => CellStatus::Passed,
         FindingState::Changed if finding.is_known() => CellStatus::Unknown,

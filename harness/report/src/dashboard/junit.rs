@@ -25,8 +25,10 @@ pub fn junit(triage: &Triage<'_>) -> String {
         let mut case = TestCase::new(cell.name.as_str(), status);
         case.set_classname(format!("{}.{}", triage.latest.suite, cell.subject.system));
         case.add_properties(wording::local_link(triage.latest, cell).map(|link| ("report", link)));
-        if let Some(run) = cell.runs.last().filter(|run| !run.is_validation) {
-            case.add_property(("seed", &*run.seed.to_string())).set_system_out(run.reason.as_str());
+        if let Some(run) = cell.runs.last()
+            && let Some(seed) = run.seed
+        {
+            case.add_property(("seed", &*seed.to_string())).set_system_out(run.reason.as_str());
         }
         suite.add_test_case(case);
     }

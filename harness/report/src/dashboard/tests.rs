@@ -1,9 +1,8 @@
 //! The formats of a suite's report, on scripted nights.
 
 use chrono::DateTime;
-use deposed_analysis::RunSummary;
-use deposed_analysis::nightly::{CellResult, CellStatus, Figure, Night, Triage};
-use deposed_analysis::{FindingRecord, Severity, Signature};
+use deposed_analysis::nightly::{CellResult, CellStatus, Figure, Night, Triage, TrialResult};
+use deposed_analysis::{FindingSummary, Severity, Signature};
 
 use super::*;
 
@@ -20,7 +19,7 @@ fn every_new_finding_is_named_in_some_message() {
         Signature::new("toy", "crash").with_message(&format!("the part {letter} is broken"), &[])
     };
     let unexpected = Vec::from_iter(
-        ('g'..='z').map(|letter| FindingRecord::new(crash(letter), Severity::Violation)),
+        ('g'..='z').map(|letter| FindingSummary::new(crash(letter), Severity::Violation)),
     );
     let cell = CellResult {
         status: CellStatus::Failed,
@@ -61,7 +60,7 @@ fn a_suite_that_no_longer_runs_has_no_metrics() {
 fn every_red_night_has_a_message_and_a_finding_is_new_until_it_was_told() {
     let signature = Signature::new("toy", "crash").with_message("data corrupt", &[]);
     let id = signature.id();
-    let found = FindingRecord::new(signature, Severity::Violation);
+    let found = FindingSummary::new(signature, Severity::Violation);
     let mut nights = ["0", "1"].map(|day| {
         let cell = CellResult {
             status: CellStatus::Failed,
@@ -106,7 +105,7 @@ fn a_message_fits_the_strictest_receiver() {
 fn a_slower_failover_is_posted_plotted_and_exported_although_its_cell_passes() {
     let night = |seconds: f64| {
         let figures = [(Figure::Failover, seconds)].into();
-        let runs = vec![RunSummary { complete: true, figures, ..RunSummary::default() }];
+        let runs = vec![TrialResult { complete: true, figures, ..TrialResult::default() }];
         let name = "kills".into();
         let status = CellStatus::Passed;
         Night {

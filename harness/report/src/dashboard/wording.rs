@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use deposed_analysis::Impact;
 use deposed_analysis::nightly::{
     CellResult, CellStatus, LastingChange, Mark, Night, Sighting, TrackedFinding, Trend,
+    TrialResult,
 };
-use deposed_analysis::{Impact, RunSummary};
 
 use crate::text::counted;
 
@@ -70,7 +71,8 @@ pub(super) fn local_link<'a>(night: &Night, cell: &'a CellResult) -> Option<&'a 
 
 /// Names a finding, its latest configuration and its id: `stale-read in etcd set [5d41402a]`.
 pub(super) fn title(finding: &TrackedFinding<'_>) -> String {
-    format!("{} in {} [{}]", finding.signature, finding.last.cell.subject, finding.signature.id())
+    let signature = &finding.summary.signature;
+    format!("{} in {} [{}]", signature, finding.last.cell.subject, signature.id())
 }
 
 /// Describes a finding and its past in one line.
@@ -109,7 +111,7 @@ pub(super) fn change_line(trend: &Trend<'_>, it: &LastingChange, nights: &[Night
 
 /// Names the night and the build of a sighting.
 pub(super) fn seen_in(sighting: &Sighting<'_>) -> String {
-    build(sighting.night, sighting.cell.runs.last())
+    build(sighting.night, sighting.trial())
 }
 
 /// Names the last night and build before a finding began.
@@ -118,7 +120,7 @@ pub(super) fn last_good(finding: &TrackedFinding<'_>) -> Option<String> {
 }
 
 /// Names a night with what it tested: `2026-01-05 02:00, 3.4.23 (build 5d41402a), a1b2c3`.
-fn build(night: &Night, run: Option<&RunSummary>) -> String {
-    let parts = [Some(date(night)), run.and_then(RunSummary::tested), night.label.clone()];
+fn build(night: &Night, run: Option<&TrialResult>) -> String {
+    let parts = [Some(date(night)), run.and_then(TrialResult::tested), night.label.clone()];
     Vec::from_iter(parts.into_iter().flatten()).join(", ")
 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::comparison::Row;
+use deposed_analysis::nightly::{Figure, TrialResult};
 use deposed_analysis::validation::{FaultsNeeded, Judgement};
-use deposed_analysis::{FailOn, Impact, Signature};
+use deposed_analysis::{Conditions, FAIL_FAST, FailOn, FindingSummary, Impact, OUTAGE_WINDOWS};
 use deposed_checkers::{Guarantees, Verdict};
+use deposed_core::FaultFamily;
 use deposed_core::plan::Timer;
 use serde::{Deserialize, Serialize};
 
@@ -80,24 +82,20 @@ pub struct Scorecard {
     pub left_out: Vec<Omission>,
 }
 
-/// A violation, with what is known about its cause.
+/// A finding, with what its reduction has shown and the way to reproduce it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ScorecardFinding {
-    /// The identity: the main symptom, with any crash message and what it is known to need.
-    pub signature: Signature,
+    /// The finding. Its signature is the main symptom, with any crash message and what it is known to need.
+    #[serde(flatten)]
+    pub summary: FindingSummary,
     /// One sentence that says what breaks and what that takes.
     pub title: String,
-    /// The harm to the store's users.
-    pub impact: Impact,
     /// The faults that bring it about. Fewer may do, unless it is `reduced`.
     pub takes: FaultsNeeded,
     /// The names of all anomalies that were counted for it, the worst first.
     pub symptoms: Vec<String>,
     /// Its figures in its simplest trial.
     pub occurrence: String,
-    /// The number of trials that showed it, other than those of reductions.
-    #[serde(default)]
-    pub sightings: usize,
     /// The number of the trial that first showed it.
     pub first_trial: usize,
     /// Its position among the violations of that trial.
@@ -153,6 +151,28 @@ impl ScorecardFinding {
     /// Returns the id of the signature. It changes until the finding is `reduced`.
     pub fn id(&self) -> String {
         self.signature.id()
+    }
+
+    /// Returns the summary, with the count and the conditions that a scorecard of 0.2.0 lacks.
+    fn complete_summary(&self) -> FindingSummary {
+        let mut summary = self.summary.clone();
+        if summary.seen_under.is_empty() {
+            let faults =
+                self.faults.iter().map(|spec| (spec.kind.as_str().into(), FaultFamily::Other));
+            summary
+                .seen_under
+                .insert(Conditions { faults: faults.collect(), ..Conditions::default() });
+            summary.count = 1;
+        }
+        summary
+    }
+}
+
+impl std::ops::Deref for ScorecardFinding {
+    type Target = FindingSummary;
+
+    fn deref(&self) -> &FindingSummary {
+        &self.summary
     }
 }
 
@@ -247,5 +267,34 @@ impl Scorecard {
     /// Returns the impact of the worst finding, if there is one.
     pub fn worst_impact(&self) -> Option<Impact> {
         self.findings.iter().map(|finding| finding.impact).min()
+    }
+}
+
+impl From<&Scorecard> for TrialResult {
+    fn from(card: &Scorecard) -> Self {
+        let complete = card.judgement.interrupted.as_ref().is_none_or(|by| by == FAIL_FAST);
+        let mut result = Self {
+            version: card.version.clone(),
+            upgraded_to: card.upgrade_to.clone(),
+            build: card.build.clone(),
+            reason: card.title(),
+            complete,
+            gap: card.shortfall(),
+            conclusive: complete && card.shortfall().is_none(),
+            findings: card.findings.iter().map(ScorecardFinding::complete_summary).collect(),
+            unsupported: card.unsupported_faults.clone(),
+            unfilled: card.unfilled().into_iter().map(|(family, _)| family.into()).collect(),
+            ..Self::default()
+        };
+        if let Some(failovers) = &card.failovers {
+            let [failover, _] = OUTAGE_WINDOWS;
+            let seconds = failovers.longest_ns as f64 / 1e9;
+            result.longest.insert(failover.into(), seconds);
+            result.figures.insert(Figure::Failover, seconds);
+            result
+                .figures
+                .extend(failovers.lost_writes.map(|lost| (Figure::LostWrites, lost as f64)));
+        }
+        result
     }
 }

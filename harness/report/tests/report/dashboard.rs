@@ -1,7 +1,9 @@
 //! The suite dashboard in a browser.
 
-use deposed_analysis::nightly::{CellResult, CellStatus, KnownIssue, Night, TestedConfig, Triage};
-use deposed_analysis::{FindingRecord, RunSummary, Severity, Signature};
+use deposed_analysis::nightly::{
+    CellResult, CellStatus, KnownIssue, Night, TestedConfig, Triage, TrialResult,
+};
+use deposed_analysis::{FindingSummary, Severity, Signature};
 use deposed_report::dashboard::dashboard;
 use serde_json::json;
 
@@ -10,17 +12,17 @@ use crate::chromium::Chromium;
 const HOSTILE: &str = "\"'></script></title><img src=http://x.invalid onerror=alert(1)>";
 
 fn cell(name: &str, status: CellStatus, anomaly: Option<&str>) -> CellResult {
-    let run = RunSummary {
+    let run = TrialResult {
         version: Some(HOSTILE.into()),
         reason: HOSTILE.into(),
         complete: true,
         findings: Vec::from_iter(anomaly.map(|anomaly| {
-            FindingRecord::new(
+            FindingSummary::new(
                 Signature::new(name, anomaly).with_message(HOSTILE, &[]),
                 Severity::Violation,
             )
         })),
-        ..RunSummary::default()
+        ..TrialResult::default()
     };
     CellResult {
         name: name.into(),

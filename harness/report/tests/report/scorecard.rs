@@ -1,7 +1,7 @@
 //! The scorecard: its table and its formats.
 
 use deposed_analysis::validation::{Column, EntryResult, FaultsNeeded, GuaranteeTable, Judgement};
-use deposed_analysis::{FailOn, Impact, Signature};
+use deposed_analysis::{FailOn, FindingSummary, Severity, Signature};
 use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
@@ -36,7 +36,10 @@ fn card(entries: &[(Guarantee, Column, EntryResult)], findings: &[ScorecardFindi
 
 fn loss() -> ScorecardFinding {
     ScorecardFinding {
-        signature: Signature::new("toy", "lost-acked-write"),
+        summary: FindingSummary::new(
+            Signature::new("toy", "lost-acked-write"),
+            Severity::Violation,
+        ),
         title: format!("toy lost 12 of 3,140 acknowledged writes when {HOSTILE} lost its power"),
         takes: FaultsNeeded::PowerLoss,
         reduced: true,
@@ -104,8 +107,7 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
 #[test]
 fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
     let crash = ScorecardFinding {
-        signature: Signature::new("toy", "cannot-restart"),
-        impact: Impact::Operations,
+        summary: FindingSummary::new(Signature::new("toy", "cannot-restart"), Severity::Violation),
         takes: FaultsNeeded::ExactCall,
         ..loss()
     };
@@ -132,7 +134,7 @@ fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
 #[test]
 fn a_store_has_not_survived_faults_that_a_finding_may_need() {
     let overlap = ScorecardFinding {
-        signature: Signature::new("toy", "lease-overlap"),
+        summary: FindingSummary::new(Signature::new("toy", "lease-overlap"), Severity::Violation),
         families: vec![PARTITIONS.title().into(), "pauses".into()],
         reduced: false,
         ..loss()

@@ -18,7 +18,7 @@ use crate::interrupt::Interrupt;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Manifest, slug};
-use crate::suite::publish::{load_suite, write_dashboard};
+use crate::suite::publish::{Archive, load_suite, write_dashboard};
 use crate::suite::reduction::reduce_new_findings;
 use crate::suite::worker::{Settings, Worker};
 use crate::suite::{builds, rotation};
@@ -117,6 +117,7 @@ impl ExecuteArgs {
         if self.budget.or(manifest.budget).is_some() {
             rotation::sort(&mut manifest.cells, &load_suite(results, name, &|_| {}).1);
         }
+        Archive::load(results, &|_| {}).assign_scopes(&mut manifest.known_issues);
         Ok((SuiteDir::create(results, manifest)?, clusters))
     }
 

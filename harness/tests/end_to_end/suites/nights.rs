@@ -84,6 +84,15 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     for link in page.split("href=\"./").skip(1).filter_map(|rest| rest.split('"').next()) {
         assert!(sandbox.results().join(link).is_file(), "{link}");
     }
+
+    // The mark keeps its scope after pruning, and in a selection, which has no nights of its own.
+    sandbox.write_suite(
+        "cells = [{ workload = 'lock', set = { mistake = 'shared-token', margin_ms = 300 } }]",
+    );
+    sandbox
+        .run("suite run s.toml --known-issues known.toml --only standby")
+        .exits(1)
+        .prints(&["it was marked with mistake=shared-token, and now"]);
 }
 
 #[test]

@@ -11,18 +11,9 @@ use deposed_analysis::{FindingRecord, Impact};
 use deposed_checkers::Guarantee::{self, *};
 use deposed_core::FaultFamily;
 
+use super::findings::FindingGroup;
 use super::store::Store;
 use super::trial::Record;
-
-/// A violation, with the precision of the workload that showed it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Violation<'a> {
-    pub(super) violation: &'a FindingRecord,
-    /// The workload whose operations show it, if any do.
-    workload: Option<&'a String>,
-    /// Whether it is a loss, a duplicate or a stale read that cannot be one of the other two.
-    is_exact: bool,
-}
 
 /// The guarantees by the distance of their violations from a cause. Among the operations of one
 /// workload, a violation may follow from one in an earlier row: a store that has lost data serves stale
@@ -46,47 +37,42 @@ const ROWS: &[&[Guarantee]] = &[
     &[Fencing, ZombieFencing],
 ];
 
-impl<'a> Violation<'a> {
-    /// Returns the violations of a trial.
-    pub(super) fn all_in(record: &'a Record, store: &Store) -> Vec<Self> {
-        let symptom = |violation: &'a FindingRecord| {
-            let name = record.workload_of(violation);
-            let is_exact = match violation.signature.guarantee() {
-                WritesOnce => true,
-                Durability | LinearizableReads => store
-                    .workloads
-                    .iter()
-                    .any(|workload| Some(&workload.name) == name && workload.keeps_values),
-                _ => false,
-            };
-            Self { violation, workload: name, is_exact }
-        };
-        record.violations().map(symptom).collect()
+/// Returns whether a violation of a trial is a loss, a duplicate or a stale read that cannot be one of the other two.
+pub(super) fn is_exact(violation: &FindingRecord, record: &Record, store: &Store) -> bool {
+    let name = record.workload_of(violation);
+    let mut workloads = store.workloads.iter();
+    match violation.signature.guarantee() {
+        WritesOnce => true,
+        Durability | LinearizableReads => {
+            workloads.any(|workload| Some(&workload.name) == name && workload.keeps_values)
+        }
+        _ => false,
     }
+}
 
+impl FindingGroup<'_> {
     /// Returns a key that puts a cause before its consequences.
-    pub(super) fn rank(self) -> Option<usize> {
+    pub(super) fn rank(&self) -> Option<usize> {
         ROWS.iter().position(|row| row.contains(&self.guarantee()))
     }
 
     /// Whether another is the same symptom, or may follow from this one: it breaks the same guarantee,
     /// or shows in the same operations. `is_beside` says whether the other's trial has this symptom too.
-    pub(super) fn accounts_for(self, other: Violation<'_>, is_beside: bool) -> bool {
-        if self.violation.signature.has_symptom_of(&other.violation.signature) {
+    pub(super) fn accounts_for(&self, other: &Self, is_beside: bool) -> bool {
+        if self.is_like(other) {
             return true;
         }
         let Some((own, others)) = self.rank().zip(other.rank()) else { return false };
-        let is_same_operations = self.workload.is_some() && self.workload == other.workload;
+        let is_same_operations = self.workload().is_some() && self.workload() == other.workload();
         // Had this been the cause of an exact symptom, that symptom's checker would have named it.
         let is_ruled_out = other.is_exact && !(self.guarantee() == Durability && is_beside);
         let follows = is_same_operations && own < others && !is_ruled_out;
-        self.violation.impact == Impact::Safety
-            && (self.guarantee() == other.guarantee() || follows)
+        self.main.impact == Impact::Safety && (self.guarantee() == other.guarantee() || follows)
     }
 
     /// Whether another is the same symptom.
-    pub(super) fn is_like(self, other: Violation<'_>) -> bool {
-        self.violation.signature.has_symptom_of(&other.violation.signature)
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        self.main.signature.has_symptom_of(&other.main.signature)
     }
 
     /// Returns a key that puts milder faults first.
@@ -99,7 +85,7 @@ impl<'a> Violation<'a> {
     /// A pause delays a node's messages as a partition does, and so does a crash. So it is no news if
     /// a write that is repeated under partitions is repeated after a crash too. But a crash also
     /// destroys state, which is a cause of its own for anything that may be a loss.
-    pub(super) fn is_met_by(self, need: Column, faults: &BTreeSet<Column>) -> bool {
+    pub(super) fn is_met_by(&self, need: Column, faults: &BTreeSet<Column>) -> bool {
         let may_be_loss = !self.is_exact || self.guarantee() == Durability;
         let includes = |fault: Column| match (Harshness::of(fault), Harshness::of(need)) {
             (Some(fault), Some(need)) => fault > need && (fault < Harshness::Crash || !may_be_loss),
@@ -108,8 +94,8 @@ impl<'a> Violation<'a> {
         faults.iter().any(|&fault| fault == need || includes(fault))
     }
 
-    fn guarantee(self) -> Guarantee {
-        self.violation.signature.guarantee()
+    fn guarantee(&self) -> Guarantee {
+        self.main.signature.guarantee()
     }
 }
 
