@@ -27,12 +27,6 @@ pub struct Nemeses {
     kinds: Vec<NemesisKind>,
 }
 
-impl Default for Nemeses {
-    fn default() -> Self {
-        Self::builtin()
-    }
-}
-
 impl Nemeses {
     /// Returns a registry of the built-in faults.
     pub fn builtin() -> Self {

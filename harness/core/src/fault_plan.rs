@@ -79,10 +79,3 @@ impl FaultPlan {
         }
     }
 }
-
-/// Prints the list of faults as `--faults` takes it.
-impl std::fmt::Display for FaultPlan {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&Vec::from_iter(self.faults.iter().map(FaultSpec::to_string)).join(","))
-    }
-}

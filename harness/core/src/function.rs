@@ -40,7 +40,8 @@ pub const UNPARSED: &str = "unparsed: ";
 ///
 /// Operations with any other `f` are checked and counted, but are neither reads nor writes to the
 /// analysis, so they give no availability and no failover time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Function {
     /// Reads a register, a log, a volume, a set, a counter or all accounts.
     Read,
@@ -101,30 +102,7 @@ pub enum Answer {
 impl Function {
     /// Returns the function that a history records as `f`.
     pub fn named(f: &str) -> Option<Self> {
-        Some(match f {
-            "read" => Self::Read,
-            "watch" => Self::Watch,
-            "write" => Self::Write,
-            "delete" => Self::Delete,
-            "cas" => Self::Cas,
-            "put-leased" => Self::PutLeased,
-            "append" => Self::Append,
-            "add" => Self::Add,
-            "transfer" => Self::Transfer,
-            "txn" => Self::Txn,
-            "enqueue" => Self::Enqueue,
-            "dequeue" => Self::Dequeue,
-            "acquire" => Self::Acquire,
-            "renew" => Self::Renew,
-            "release" => Self::Release,
-            "fenced-write" => Self::FencedWrite,
-            "send" => Self::Send,
-            "poll" => Self::Poll,
-            "commit" => Self::Commit,
-            "begin" => Self::Begin,
-            "end" => Self::End,
-            _ => return None,
-        })
+        f.parse().ok()
     }
 
     /// Returns the function of a recorded operation.

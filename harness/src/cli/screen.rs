@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use deposed_analysis::Ending;
+use deposed_analysis::Tally;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_core::scenario::ExperimentEvent;
@@ -17,7 +18,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::output::{out, spinner};
 use crate::Failure;
 use crate::event::{Event, Events};
-use crate::interpreter::{LiveCounts, Phase, Progress, RunEvent};
+use crate::interpreter::{Phase, Progress, RunEvent};
 use crate::runner::RunResult;
 
 /// Interval between progress lines when there is no bar.
@@ -291,7 +292,7 @@ fn clock(time_ns: u64) -> String {
     format!("{:02}:{:02}", seconds / 60, seconds % 60)
 }
 
-fn shares(counts: LiveCounts) -> String {
+fn shares(counts: Tally) -> String {
     let [ok, fail, info] = [counts.ok, counts.fail, counts.info]
         .map(|n| n as f64 * 100.0 / counts.total().max(1) as f64);
     format!("ok {ok:.1}%  fail {fail:.1}%  info {info:.1}%")

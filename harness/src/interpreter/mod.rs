@@ -45,6 +45,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use deposed_analysis::Tally;
 use deposed_core::{ClientFactory, Generators, LoadControl, Node};
 use deposed_history::Part;
 use tokio::runtime::Handle;
@@ -59,7 +60,7 @@ use worker::{CLOSE_LIMIT, WorkerContext};
 pub use clock::{Clock, Stamp};
 pub use event::{EventSink, Phase, RunEvent};
 pub use recorder::{RecordError, Recorder};
-pub use stats::{LiveCounts, Progress};
+pub use stats::Progress;
 pub use tasks::{ExecutorEnd, ExecutorResult, Task};
 
 /// The inputs of the interpreter.
@@ -156,7 +157,7 @@ pub struct WorkloadSummary {
     /// Events recorded.
     pub events: u64,
     /// The operations that completed, by outcome.
-    pub totals: LiveCounts,
+    pub totals: Tally,
     /// Nanoseconds from the start of the run to its end.
     pub time: u64,
 }

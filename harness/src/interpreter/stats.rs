@@ -1,34 +1,8 @@
 //! Live operation counts, for the display of progress.
 
+use deposed_analysis::Tally;
 use deposed_core::Answer;
 use deposed_history::{Op, OpType, Value};
-
-/// Operation counts by outcome.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LiveCounts {
-    /// Operations that succeeded.
-    pub ok: u64,
-    /// Operations that definitely failed.
-    pub fail: u64,
-    /// Indeterminate operations.
-    pub info: u64,
-}
-
-impl LiveCounts {
-    /// The sum over all outcomes.
-    pub const fn total(&self) -> u64 {
-        self.ok + self.fail + self.info
-    }
-
-    fn add(&mut self, kind: OpType) {
-        match kind {
-            OpType::Ok => self.ok += 1,
-            OpType::Fail => self.fail += 1,
-            OpType::Info => self.info += 1,
-            OpType::Invoke => {}
-        }
-    }
-}
 
 /// A progress sample.
 #[derive(Debug, Clone, PartialEq)]
@@ -36,7 +10,7 @@ pub struct Progress {
     /// Nanoseconds since the start of the run.
     pub time: u64,
     /// Completed operations since the start.
-    pub total: LiveCounts,
+    pub total: Tally,
     /// Completions per second since the previous sample.
     pub rate: f64,
     /// The completions that the store has served, which include those that it rightly declined.
@@ -48,7 +22,7 @@ pub struct Progress {
 /// The accumulator behind [`Progress`].
 #[derive(Debug)]
 pub(super) struct Stats {
-    counts: LiveCounts,
+    counts: Tally,
     served: u64,
     last_error: Value,
     /// The time of the previous sample.
@@ -60,7 +34,7 @@ pub(super) struct Stats {
 impl Stats {
     pub(super) fn new(now: u64) -> Self {
         Self {
-            counts: LiveCounts::default(),
+            counts: Tally::default(),
             served: 0,
             last_error: Value::Nil,
             sampled_at: now,
@@ -70,7 +44,12 @@ impl Stats {
 
     /// Counts a completion.
     pub(super) fn completed(&mut self, completion: &Op) {
-        self.counts.add(completion.kind);
+        match completion.kind {
+            OpType::Ok => self.counts.ok += 1,
+            OpType::Fail => self.counts.fail += 1,
+            OpType::Info => self.counts.info += 1,
+            OpType::Invoke => {}
+        }
         if Answer::of_completion(completion) == Answer::Unserved {
             self.last_error.clone_from(&completion.error);
         } else {
@@ -92,7 +71,7 @@ impl Stats {
         progress
     }
 
-    pub(super) const fn totals(&self) -> LiveCounts {
+    pub(super) const fn totals(&self) -> Tally {
         self.counts
     }
 }

@@ -282,7 +282,7 @@ async fn every_outcome_of_a_client_is_recorded_as_what_it_means() {
     );
     // A client is not reused after an indeterminate operation.
     assert_eq!(factory.connects.load(Ordering::Relaxed), 3);
-    assert_eq!(run.outcome.totals, LiveCounts { ok: 3, fail: 2, info: 2 });
+    assert_eq!(run.outcome.totals, Tally { ok: 3, fail: 2, info: 2 });
 }
 
 /// A client that asserts that its invocation is already in the history file.
@@ -317,7 +317,7 @@ async fn an_invocation_is_in_the_file_before_it_is_dispatched() {
     let factory = Arc::new(HistoryReader(dir.path().to_owned()));
     let spec = RunSpec { concurrency: 5, ..spec(generator.limit(200).boxed(), factory) };
     let outcome = run(spec, None, recorder, Box::new(drop), Interrupt::new()).await;
-    assert_eq!(outcome.totals, LiveCounts { ok: 200, fail: 0, info: 0 });
+    assert_eq!(outcome.totals, Tally { ok: 200, fail: 0, info: 0 });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -650,7 +650,11 @@ mod tests {
             plan.system.upgrade = Some(BuildChoice::Version("3.5".into()).into());
             plan.faults.faults = specs.split_terminator(',').map(built_in).collect();
             let test = validate(plan, &Registry::builtin(), Consent::default());
-            test.map_or_else(|error| error.to_string(), |test| test.plan.faults.to_string())
+            match test {
+                Ok(test) => Vec::from_iter(test.plan.faults.faults.iter().map(ToString::to_string))
+                    .join(","),
+                Err(error) => error.to_string(),
+            }
         };
         assert_eq!(faults(""), "upgrade,partition,kill,pause,clock:jump");
         assert_eq!(faults("none"), "upgrade");

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
@@ -232,17 +231,7 @@ fn file_checksum(path: &Path) -> Option<String> {
     if !path.is_file() {
         return None;
     }
-    let mut reader = BufReader::new(File::open(path).ok()?);
-    let mut digest = Sha256::new();
-    loop {
-        let bytes = reader.fill_buf().ok()?;
-        if bytes.is_empty() {
-            return Some(hexadecimal(digest));
-        }
-        digest.update(bytes);
-        let length = bytes.len();
-        reader.consume(length);
-    }
+    deposed_agent::sha256(File::open(path).ok()?).ok()
 }
 
 pub(super) fn hexadecimal(digest: Sha256) -> String {

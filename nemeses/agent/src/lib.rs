@@ -76,6 +76,7 @@ pub use registry::{Spec, Undo};
 pub use request::{Bytes, Listed, Request, RequestKind};
 pub use serve::serve;
 pub use state_dir::StateDir;
+pub use sys::files::sha256;
 pub use sys::machine::DiskSpace;
 pub use sys::process::{Process, ProcessStatus, ThreadStatus};
 pub use sys::sockets::ServicePort;

@@ -83,11 +83,6 @@ impl DescribedSystem {
         &self.timers
     }
 
-    /// The part of the description that is the same on every node.
-    pub const fn summary(&self) -> &SystemSummary {
-        &self.summary
-    }
-
     /// The value of every option, including defaults and secrets.
     pub const fn options(&self) -> &BTreeMap<String, String> {
         &self.options

@@ -35,11 +35,6 @@ impl Threads {
         self.free.len() == self.all.len()
     }
 
-    /// The number of busy threads.
-    pub fn busy(&self) -> usize {
-        self.all.len() - self.free.len()
-    }
-
     /// Takes the threads for which `keep` is false away from the generators. All must be idle.
     pub fn retain(&mut self, keep: impl Fn(Thread) -> bool) {
         assert!(self.idle(), "a busy thread cannot be taken away");

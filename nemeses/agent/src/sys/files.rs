@@ -95,7 +95,10 @@ pub(crate) fn sync_file_system(path: &Path) -> Result<()> {
 }
 
 /// Returns the SHA-256 of all that `reader` has, in hexadecimal.
-pub(crate) fn sha256(mut reader: impl Read) -> io::Result<String> {
+///
+/// # Errors
+/// If it cannot be read.
+pub fn sha256(mut reader: impl Read) -> io::Result<String> {
     let mut hasher = Sha256::new();
     let mut buffer = vec![0; 64 << 10];
     loop {
