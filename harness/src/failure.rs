@@ -32,6 +32,11 @@ impl Failure {
         Self { code: exit::BUG, error: error.into() }
     }
 
+    /// A failure that another process has had.
+    pub(crate) fn with_code(code: u8, message: &str) -> Self {
+        Self { code, error: anyhow::anyhow!("{message}") }
+    }
+
     /// The exit code, one of the constants in [`exit`].
     pub const fn code(&self) -> u8 {
         self.code

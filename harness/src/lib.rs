@@ -13,12 +13,14 @@
 //! | model | A [`prelude::Model`] | [`prelude::Linearizable::with_model`], which makes it a checker |
 //! | checker | A [`prelude::Checker`] | The workload that returns it from [`prelude::Workload::checkers`] |
 //!
+//! To start a validation, a comparison or a suite without the command line, see [`campaign`].
+//!
 //! The clients of the bundled stores bring many dependencies. To do without them, turn the default
 //! features off, and add back any of `etcd`, `mysql`, `nats`, `postgres`, `redis` and `zookeeper`.
 
 #[doc(hidden)]
 pub mod analysis;
-mod child;
+pub mod campaign;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
@@ -45,7 +47,6 @@ mod records;
 #[doc(hidden)]
 pub mod redact;
 mod registry;
-mod replay;
 #[doc(hidden)]
 pub mod run_dir;
 #[doc(hidden)]
@@ -57,10 +58,12 @@ mod simulator;
 mod suite;
 mod validate;
 
-#[doc(inline)]
-pub use cli::main;
 pub use failure::Failure;
 pub use registry::Registry;
+#[doc(inline)]
+pub use {
+    cli::campaigns, cli::main, interrupt::Interrupt, plan::Design, plan::values::GuaranteeArgs,
+};
 // Hidden items serve the tests, the benchmarks and unusual extensions. They may change in any release.
 #[doc(hidden)]
 pub use {

@@ -1,16 +1,18 @@
 //! Finds the run that a word on the command line stands for, which may be the id of a finding.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use deposed_analysis::Signature;
-use deposed_report::scorecard::ScorecardFinding;
+use deposed_report::scorecard::{SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardFinding};
 
 use crate::Failure;
-use crate::run_dir::{RunDir, passed_over, resolve_inside};
+use crate::run_dir::{RunDir, passed_over, read_record, resolve_inside};
+use crate::suite::night::SUITES_DIR;
 use crate::suite::prune::StoredRun;
 use crate::suite::publish::Archive;
-use crate::validate::dir::{find_finding, unreadable_scorecards};
+use crate::validate::manifest::VALIDATIONS_DIR;
 
 /// The number of hexadecimal digits in the id of a finding.
 const ID_DIGITS: usize = 8;
@@ -71,4 +73,40 @@ pub(crate) fn trial_of(validation: &Path, finding: &ScorecardFinding) -> Result<
         let validation = validation.display();
         Failure::nothing_selected(anyhow!("the run of {id} is no longer in {validation}"))
     })
+}
+
+/// Finds the newest validation below `results`, on its own or in a suite, whose scorecard has a finding with this id.
+pub(crate) fn find_finding(results: &Path, id: &str) -> Option<(PathBuf, ScorecardFinding)> {
+    let mut found = Vec::new();
+    for path in with_scorecards(results) {
+        let Ok(card) = read_scorecard(&path) else { continue };
+        if let Some(finding) = card.findings.into_iter().find(|finding| finding.id() == id) {
+            found.push((card.started, path, finding));
+        }
+    }
+    let (_, path, finding) = found.into_iter().max_by_key(|&(started, ..)| started)?;
+    Some((path, finding))
+}
+
+/// Returns the error of each scorecard that [`find_finding`] passes over.
+fn unreadable_scorecards(results: &Path) -> Vec<Failure> {
+    with_scorecards(results).iter().filter_map(|path| read_scorecard(path).err()).collect()
+}
+
+fn read_scorecard(validation: &Path) -> Result<Scorecard, Failure> {
+    read_record(&validation.join(SCORECARD_FILE), SCORECARD_SCHEMA)
+}
+
+/// Lists the validations below `results` that have a scorecard, on their own or in a suite.
+fn with_scorecards(results: &Path) -> Vec<PathBuf> {
+    let own = children(results.join(VALIDATIONS_DIR)).flat_map(children);
+    let nights = children(results.join(SUITES_DIR)).flat_map(children);
+    let trials = nights.flat_map(|night| children(night.join("cells"))).flat_map(children);
+    own.chain(trials).filter(|path| path.join(SCORECARD_FILE).exists()).collect()
+}
+
+/// Lists a directory, without its links, which lead to directories that are found anyway.
+fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| !path.is_symlink())
 }

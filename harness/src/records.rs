@@ -13,9 +13,9 @@ use crate::analysis::analyze;
 use crate::event::Events;
 use crate::lookup::find_run;
 use crate::run_dir::RunDir;
-use crate::suite::attempt::summarize;
-use crate::suite::dir::{SUITES_DIR, SuiteDir};
-use crate::validate::dir::ValidationDir;
+use crate::suite::night::{SUITES_DIR, SuiteDir};
+use crate::suite::record::summarize;
+use crate::validate::manifest::{TRIALS, ValidationDir};
 
 fn versions() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/records");
@@ -34,7 +34,11 @@ fn every_sample_is_read_with_its_finding() {
 
         let mut validation = ValidationDir::open(&version.join("validation")).unwrap();
         validation.refresh().unwrap();
-        assert!(validation.records.iter().any(|trial| trial.verdict() == Some(Verdict::Invalid)));
+        assert!(
+            validation.records[TRIALS]
+                .iter()
+                .any(|trial| trial.verdict() == Some(Verdict::Invalid))
+        );
         assert!(!summarize(&validation.path).unwrap().1.findings[0].seen_under.is_empty());
 
         let nights = SuiteDir::all(&version.join(SUITES_DIR), &|warning| panic!("{warning}"));

@@ -15,10 +15,10 @@ use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
 use deposed_report::{check_line, wrap};
 
 use super::output::{lines, stderr_events};
-use super::values::GuaranteeArgs;
 use super::{ResultsArgs, duration, note, out};
 use crate::analysis::{analyze, load_history, run_checker};
 use crate::lookup::find_run;
+use crate::plan::values::GuaranteeArgs;
 use crate::run_dir::{HISTORY, RunDir, RunRecord, resolve_inside};
 use crate::{Failure, Registry, exit};
 

@@ -2,8 +2,8 @@
 
 use deposed_report::counted;
 
-use super::hosts::Hosts;
 use super::{Failure, lab, out, sudo, with_progress};
+use crate::cluster::Hosts;
 use crate::cluster::doctor::{Severity, examine, render};
 use crate::cluster::inventory::ClusterArgs;
 use crate::plan::{self, Consent, Plan};
@@ -24,7 +24,7 @@ const LAB_NODES: usize = 3;
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]
-    trial: super::doctor_system::SystemArgs,
+    system: super::doctor_system::SystemArgs,
 
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -35,18 +35,19 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    if args.trial.system.is_some() {
-        return super::doctor_system::main(&args.trial, &args.cluster, registry);
+    if !args.system.design.system.is_empty() {
+        return super::doctor_system::main(&args.system, &args.cluster, registry);
     }
     let mut plan =
         Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
     plan.faults.faults = deposed_core::FaultPlan::none().faults;
     let consent = Consent { install: true, data_loss: false };
-    let (nodes, lab) = if let Some(hosts) = Hosts::choose(&args.cluster, None, None)? {
+    let (nodes, lab) = if let Some(hosts) = Hosts::choose(&args.cluster, None, None, &super::note)?
+    {
         (hosts.nodes, None)
     } else {
         sudo::ensure_root()?;
-        lab::ensure(&deposed_lab::packages::lab_requirements(), args.trial.no_install)?;
+        lab::ensure(&deposed_lab::packages::lab_requirements(), args.system.no_install)?;
         let info = registry.system(&plan.system.locator)?.summary()?.info;
         runner::start_lab(LAB_NODES, &info).map(|(nodes, lab)| (nodes, Some(lab)))?
     };

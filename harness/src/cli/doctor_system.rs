@@ -8,53 +8,46 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::anyhow;
 use deposed_core::visible;
-use deposed_lab::MAX_NODES;
 
-use super::hosts::Hosts;
 use super::output::Steps;
-use super::values::pair;
 use super::{lab, note, out, signals, sudo, with_progress};
+use crate::cluster::Hosts;
 use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
-use crate::plan::{self, Consent, Plan, Test};
+use crate::plan::{self, Consent, Design, Plan, Test};
+use crate::run_dir::UserOwned;
 use crate::runner::{Conformance, ConformanceCheck, ConformanceScope, ConformanceStep};
 use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("system", |arg| arg.help(
+    "Instead of examining a cluster, start this system (a name or a system.toml) and try its client and its \
+     declarations, and rehearse an outage. Uses a temporary lab unless a cluster is named"
+)))]
+#[command(mut_args(|arg| match arg.get_id().as_str() {
+    // Nothing that doctor tries depends on these.
+    "upgrade_to" | "guarantee" | "consistency" | "regions" => arg.hide(true).conflicts_with("system"),
+    "system" | "no_install" => arg,
+    _ => arg.requires("system"),
+}))]
 pub(super) struct SystemArgs {
-    /// Instead of examining a cluster, start this system (a name or a system.toml) and try its
-    /// client and its declarations, and rehearse an outage. Uses a temporary lab unless a cluster is named
-    pub(super) system: Option<String>,
-    /// Set an option of the system
-    #[arg(long, requires = "system", value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
-    set: Vec<(String, String)>,
-    /// Fetch and try this version of the store instead of the packaged one
-    #[arg(long, requires = "system", value_name = "VERSION")]
-    store_version: Option<String>,
-    /// Try your own build of the store from this directory
-    #[arg(long, requires = "system", value_name = "DIR", conflicts_with = "store_version")]
-    store_path: Option<PathBuf>,
-    /// Try this container image: a registry reference, or an archive such as ./store.tar
-    #[arg(long, requires = "system", value_name = "IMAGE", value_parser = super::values::image, conflicts_with_all = ["store_version", "store_path"])]
-    store_image: Option<String>,
-    /// Number of nodes in the temporary lab [default: the system's, or 5]
-    #[arg(long, requires = "system", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
-    lab_nodes: Option<u8>,
+    #[command(flatten)]
+    pub(super) design: Design,
     /// Fail if packages are missing, instead of installing them
     #[arg(long)]
     pub(super) no_install: bool,
     /// Allow emptying data directories that deposed did not create and, with --inject, an outage of an attached store
-    #[arg(long, requires = "system")]
+    #[arg(long)]
     allow_data_loss: bool,
     /// Keep the store running, and try the client again whenever a file beside the description changes
-    #[arg(long, requires = "system")]
+    #[arg(long)]
     watch: bool,
     /// Also kill and pause one node of an attached store, to see that the client and [primaries] respond
-    #[arg(long, requires = "system", conflicts_with = "watch")]
+    #[arg(long, conflicts_with = "watch")]
     inject: bool,
     /// Try only this step, after the setup
-    #[arg(long, requires = "system", conflicts_with = "watch")]
+    #[arg(long, conflicts_with = "watch")]
     step: Option<ConformanceStep>,
 }
 
@@ -63,19 +56,11 @@ pub(super) fn main(
     cluster: &ClusterArgs,
     registry: &Registry,
 ) -> Result<u8, Failure> {
-    let mut plan = Plan::new(args.system.as_deref().unwrap_or_default(), 0);
-    plan.system.set.extend(args.set.clone());
-    plan.system.version.clone_from(&args.store_version);
-    plan.system.image.clone_from(&args.store_image);
-    plan.system.path =
-        args.store_path.as_ref().map(std::path::absolute).transpose().map_err(Failure::usage)?;
+    let mut plan = Plan::new("", 0);
+    args.design.apply(&mut plan)?;
     plan.faults.faults = deposed_core::FaultPlan::none().faults;
-    let mut nodes = Vec::new();
-    if let Some(hosts) = Hosts::choose(cluster, args.lab_nodes, None)? {
-        (plan.cluster, nodes) = (hosts.plan, hosts.nodes);
-    } else if let Some(count) = args.lab_nodes {
-        plan.cluster = plan::embedded_lab(count);
-    }
+    let hosts = Hosts::choose(cluster, args.design.lab_nodes, None, &note)?;
+    plan.cluster = plan::hosts_or_lab(hosts.as_ref(), args.design.lab_nodes.unwrap_or(0));
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     let test = with_progress(|notice| plan::resolve(plan.clone(), registry, consent, notice))?;
     let directory = test.plan.system.source.as_ref().and_then(|source| source.dir.clone());
@@ -86,13 +71,10 @@ pub(super) fn main(
     }
     let mut variants = variants(&test, registry, consent)?;
     variants.retain(|variant| args.step.is_none_or(|step| step == variant.step));
-    let _lab;
-    if nodes.is_empty() {
+    if hosts.is_none() {
         sudo::ensure_root()?;
-        lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
-        runner::share_builds(&test.plan);
-        (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
     }
+    let (nodes, _lab) = lab::nodes_for(&test, hosts, args.no_install)?;
     let interrupt = Interrupt::new();
     let steps = Arc::new(Mutex::new(Steps::default()));
     let spinner = Arc::clone(&steps);
@@ -106,10 +88,7 @@ pub(super) fn main(
         // The store has to be torn down even if nobody reads on.
         let _ = print_step(check);
     };
-    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    runtime.block_on(async {
-        signals::listen(&interrupt, "the next run removes what is left".into())
-            .map_err(Failure::infrastructure)?;
+    signals::runtime(&interrupt, "the next run removes what is left".into())?.block_on(async {
         if let Some(directory) = directory.filter(|_| args.watch) {
             plan.cluster = test.plan.cluster.clone();
             let mut edits = Edits::from_now(directory);
@@ -272,7 +251,7 @@ fn keep(logs: &BTreeMap<String, String>) -> std::io::Result<PathBuf> {
     let private = PermissionsExt::from_mode(0o700);
     let dir =
         tempfile::Builder::new().prefix("deposed-doctor-").permissions(private).tempdir()?.keep();
-    let _owned = sudo::UserOwned::new(&dir);
+    let _owned = UserOwned::new(&dir);
     for (node, log) in logs {
         std::fs::write(dir.join(format!("{node}.log")), format!("{log}\n"))?;
     }

@@ -1,16 +1,15 @@
 //! `deposed heal`: removes the faults and the stores that runs have left on a cluster.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use deposed_agent::claim::Claimant;
 
 use super::duration;
-use super::hosts::Hosts;
 use super::output::{lines, out, stderr_events};
+use crate::cluster::Hosts;
 use crate::cluster::inventory::{ClusterArgs, NodeSpec};
-use crate::runner::{HealOptions, Healing, IfInUse};
-use crate::suite::dir::write_json;
+use crate::runner::{HealOptions, Healing, Healings, IfInUse};
 use crate::{Failure, exit, runner};
 
 /// Power a cluster on, and remove every fault and every store that runs have left there.
@@ -35,52 +34,45 @@ pub(super) struct Args {
     /// Never power-cycle a host that hangs, for example because it runs a store that deposed did not set up
     #[arg(long)]
     no_power_cycle: bool,
-    /// Write the list of the stores that were removed to this file, as JSON
-    #[arg(long, value_name = "FILE", hide = true)]
-    list_removed: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
-    let Some(hosts) = Hosts::choose(&args.cluster, None, None)? else {
+    let Some(hosts) = Hosts::choose(&args.cluster, None, None, &super::note)? else {
         return Err(Failure::usage(anyhow!("name the cluster to heal with --cluster")));
     };
-    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let if_in_use =
         if args.force { IfInUse::Force } else { IfInUse::Wait(args.wait.unwrap_or_default()) };
-    let claimant = runner::healer(args.unattended);
-    let healings = if args.dry_run {
-        runtime.block_on(runner::preview_heal(&claimant, &hosts.nodes))
-    } else {
-        let options = HealOptions { if_in_use, may_power_cycle: !args.no_power_cycle };
-        runtime.block_on(runner::heal_as(&claimant, &hosts.nodes, options, &stderr_events()))?
-    };
-    out(&lines(healings.iter().map(|(node, result)| match result {
-        Ok(healing) if args.dry_run => format!("{node}  {}", describe_plan(healing)),
-        Ok(healing) => format!("{node}  {}", describe_result(healing)),
-        Err(error) => format!("{node}  NOT healed: {error}"),
-    })))?;
-    let mut removed = Vec::new();
-    for (node, healing) in
-        healings.iter().filter_map(|(node, result)| Some((node, result.as_ref().ok()?)))
-    {
-        removed.extend(healing.removed.iter().map(|system| format!("{system} on {node}")));
-    }
-    if let Some(file) = args.list_removed.as_ref().filter(|_| !removed.is_empty()) {
-        write_json(file, &removed)?;
-    }
+    let options = HealOptions { if_in_use, may_power_cycle: !args.no_power_cycle };
+    let healings = heal_and_show(
+        &runner::healer(args.unattended),
+        &hosts.nodes,
+        (!args.dry_run).then_some(options),
+    )?;
     Ok(if healings.values().all(Result::is_ok) { exit::VALID } else { exit::INFRASTRUCTURE })
 }
 
-/// Returns a line for each node that says what a night would undo and remove there before its first cell.
-pub(super) fn preview_for_night(nodes: &[NodeSpec]) -> Result<String, Failure> {
+/// Heals the nodes, and prints a line for each. Without `options`, it only prints what it would do.
+pub(super) fn heal_and_show(
+    claimant: &Claimant,
+    nodes: &[NodeSpec],
+    options: Option<HealOptions>,
+) -> Result<Healings, Failure> {
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let healings = runtime.block_on(runner::preview_heal(&runner::healer(true), nodes));
-    Ok(lines(healings.iter().map(|(node, result)| match result {
-        Ok(healing) => format!("  {node}  {}", describe_plan(healing)),
-        Err(error) => format!("  {node}  cannot be inspected: {error}"),
-    })))
+    let healings = match options {
+        None => runtime.block_on(runner::preview_heal(claimant, nodes)),
+        Some(options) => {
+            runtime.block_on(runner::heal(claimant, nodes, options, &stderr_events()))?
+        }
+    };
+    out(&lines(healings.iter().map(|(node, result)| match (result, options) {
+        (Ok(healing), None) => format!("{node}  {}", describe_plan(healing)),
+        (Ok(healing), Some(_)) => format!("{node}  {}", describe_result(healing)),
+        (Err(error), None) => format!("{node}  cannot be inspected: {error}"),
+        (Err(error), Some(_)) => format!("{node}  NOT healed: {error}"),
+    })))?;
+    Ok(healings)
 }
 
 fn listed(verb: &str, names: &[String]) -> Option<String> {

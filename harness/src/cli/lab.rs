@@ -10,7 +10,10 @@ use deposed_lab::packages::{self, Install};
 use deposed_lab::{Hub, Lab, LabError, LabSpec, MAX_NODES};
 
 use super::{Failure, out};
-use crate::{Registry, exit};
+use crate::cluster::Hosts;
+use crate::cluster::inventory::NodeSpec;
+use crate::plan::Test;
+use crate::{Registry, exit, runner};
 
 /// Bring up, use and take down a cluster on this machine.
 ///
@@ -124,6 +127,24 @@ pub(super) fn ensure(
         .map_err(Failure::infrastructure)
 }
 
+/// A temporary lab, which ends when it is dropped.
+type EmbeddedLab = (deposed_lab::Lab, deposed_lab::Hub);
+
+/// Returns the nodes for a test: the hosts, or else those of a new lab. No other thread may have been started.
+pub(super) fn nodes_for(
+    test: &Test,
+    hosts: Option<Hosts>,
+    no_install: bool,
+) -> Result<(Vec<NodeSpec>, Option<EmbeddedLab>), Failure> {
+    if let Some(hosts) = hosts {
+        return Ok((hosts.nodes, None));
+    }
+    ensure(&runner::lab_requirements(test.system.info()), no_install)?;
+    runner::share_builds(&test.plan);
+    let (nodes, lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
+    Ok((nodes, Some(lab)))
+}
+
 impl LabOptions {
     /// Installs the required packages and returns the lab's configuration.
     fn spec(&self, registry: &Registry) -> Result<LabSpec, Failure> {
@@ -131,7 +152,7 @@ impl LabOptions {
         let mut requirements = packages::lab_requirements();
         for system in &self.systems {
             let info = registry.system(system)?.summary()?.info;
-            requirements.extend(crate::runner::lab_requirements(&info));
+            requirements.extend(runner::lab_requirements(&info));
             if let Some(gib) = info.lab_disk_gib {
                 spec.reserve_disks(gib);
             }

@@ -1,5 +1,6 @@
 //! The command line: the only place that reads argv, prints and decides the exit code.
 
+mod campaign;
 mod check;
 mod client;
 mod compare;
@@ -7,15 +8,12 @@ mod doctor;
 mod doctor_system;
 mod export;
 mod heal;
-mod hosts;
 mod lab;
 mod list;
 mod logs;
 mod new;
 mod output;
-mod plan_args;
 mod prune;
-mod repeat;
 mod run;
 mod run_log;
 mod screen;
@@ -23,18 +21,20 @@ mod shrink;
 mod signals;
 mod sudo;
 mod suite;
+mod task;
 mod validate;
-mod values;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
 use output::with_progress;
 pub(crate) use output::{note, out};
-use values::{ResultsArgs, duration};
 
+use crate::campaign::{Campaigns, child};
+use crate::plan::values::duration;
+use crate::run_dir::{RESULTS, RESULTS_VARIABLE, UserOwned};
 use crate::{Failure, Registry, VERSION, exit};
 
 /// Injects faults into a replicated store, records what its clients see, and checks that
@@ -63,13 +63,13 @@ enum Command {
     Validate(Box<validate::Args>),
     Compare(Box<compare::Args>),
     Check(check::Args),
-    Shrink(shrink::Args),
+    Shrink(Box<shrink::Args>),
     Export(export::Args),
     Logs(logs::Args),
     List(list::Args),
     New(new::Args),
-    Doctor(doctor::Args),
-    Suite(suite::Args),
+    Doctor(Box<doctor::Args>),
+    Suite(Box<suite::Args>),
     Prune(prune::Args),
     Lab(lab::Args),
     Heal(heal::Args),
@@ -79,8 +79,16 @@ enum Command {
     Schema,
     #[command(hide = true)]
     Client(client::Args),
-    #[command(hide = true)]
-    Trials(validate::worker::Args),
+    #[command(hide = true, name = child::COMMAND)]
+    Task(task::Args),
+}
+
+/// The location of run directories.
+#[derive(Debug, Clone, clap::Args)]
+struct ResultsArgs {
+    /// Where runs are stored
+    #[arg(long, value_name = "DIR", default_value = RESULTS, env = RESULTS_VARIABLE)]
+    results: PathBuf,
 }
 
 /// Runs the `deposed` command line with the given components.
@@ -90,9 +98,7 @@ enum Command {
 pub fn main(registry: Registry) -> ExitCode {
     // In a helper process of a lab, this does not return.
     deposed_lab::run_helper_if_requested();
-    // Uploaded to a node under this name, the binary is the daemon of the bundled store.
-    let mut args = std::env::args_os();
-    if args.next().is_some_and(|name| Path::new(&name).ends_with("standbyd")) {
+    if is_standby() {
         return deposed_standby::main(std::env::args_os());
     }
     let cli = match Cli::try_parse() {
@@ -104,12 +110,12 @@ pub fn main(registry: Registry) -> ExitCode {
             return code.into();
         }
     };
-    let _owner = sudo::UserOwned::volume();
+    let _owner = UserOwned::volume();
     let done = match cli.command {
         Command::Run(args) => run::main(&args, &registry),
         Command::Validate(args) => validate::main(&args, &registry),
         Command::Compare(args) => compare::main(&args, &registry),
-        Command::Trials(args) => validate::worker::main(&args, &registry),
+        Command::Task(args) => task::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
         Command::Shrink(args) => shrink::main(&args, &registry),
         Command::Export(args) => export::main(&args, &registry),
@@ -129,6 +135,28 @@ pub fn main(registry: Registry) -> ExitCode {
         failure.code()
     })
     .into()
+}
+
+/// Returns the context in which a program with a command line of its own starts [campaigns](crate::campaign).
+///
+/// Call this first in `main`. Trials, labs and on-node clients execute the same binary again, with `campaign-task` or
+/// `client` as the first argument, and in those processes it does not return.
+pub fn campaigns(registry: Registry) -> Campaigns {
+    deposed_lab::run_helper_if_requested();
+    let is_child =
+        std::env::args_os().nth(1).is_some_and(|word| word == child::COMMAND || word == "client");
+    if is_child || is_standby() {
+        let code = main(registry);
+        std::process::exit(
+            (0..=u8::MAX).find(|&number| code == number.into()).map_or(1, i32::from),
+        );
+    }
+    Campaigns::new(registry)
+}
+
+/// Uploaded to a node under this name, the binary is the daemon of the bundled store.
+fn is_standby() -> bool {
+    std::env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("standbyd"))
 }
 
 /// The definition of the command line, for tests of the documentation.

@@ -74,6 +74,22 @@ impl Steps {
         self.0 = start_spinner("", String::new());
     }
 
+    /// Shows a bar for the part that is `done`. Without a terminal, only a status that `is_notable` is printed.
+    pub(super) fn progress(&mut self, done: f64, status: &str, is_notable: bool) {
+        const LENGTH: u64 = 1000;
+        if self.0.as_ref().is_none_or(|bar| bar.length().is_none()) {
+            self.end();
+            let style = ProgressStyle::with_template(" {bar:16} {wide_msg}").ok();
+            self.0 = style.map(|style| ProgressBar::new(LENGTH).with_style(style));
+        }
+        let Some(bar) = &self.0 else { return };
+        bar.set_position((done * LENGTH as f64) as u64);
+        bar.set_message(deposed_core::visible(status));
+        if is_notable && bar.is_hidden() {
+            note(status);
+        }
+    }
+
     /// Removes the spinner of the current step.
     pub(super) fn end(&mut self) {
         self.0.take().inspect(ProgressBar::finish_and_clear);

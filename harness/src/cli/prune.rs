@@ -8,6 +8,7 @@ use deposed_report::dashboard::text_table;
 use indicatif::HumanBytes;
 
 use super::{ResultsArgs, duration, note, out};
+use crate::plan::values::size;
 use crate::suite::prune::{self, Candidate, Stored};
 use crate::suite::publish::write_dashboard;
 use crate::{Failure, exit};
@@ -99,15 +100,4 @@ fn ago(age: Duration) -> DateTime<Utc> {
         .ok()
         .and_then(|age| Utc::now().checked_sub_signed(age))
         .unwrap_or_default()
-}
-
-/// Parses a size in bytes. The unit is required, because a bare `20` is more likely gigabytes.
-pub(super) fn size(text: &str) -> Result<u64, &'static str> {
-    let text = text.to_uppercase();
-    let text = text.trim_end_matches('B').trim_end_matches('I');
-    let parse = |(unit, power): (char, i32)| {
-        Some(text.strip_suffix(unit)?.trim().parse::<f64>().ok()? * 1024f64.powi(power))
-    };
-    let bytes = "KMGT".chars().zip(1..).find_map(parse).filter(|bytes| *bytes >= 0.0);
-    bytes.map(|bytes| bytes as u64).ok_or("expected a size such as 500M or 20G")
 }

@@ -5,19 +5,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use deposed_lab::MAX_NODES;
+use deposed_analysis::RunSummary;
 
-use super::hosts::Hosts;
-use super::plan_args::PlanArgs;
-use super::repeat::{self, Series, without_flags};
+use super::campaign::{exit_by_signal, on_terminal};
 use super::screen::{Output, Screen};
-use super::{ResultsArgs, lab, note, out, run_log, signals, sudo, with_progress};
-use crate::cluster::claim::{Hold, claimant};
-use crate::cluster::inventory::{ClusterArgs, NodeSpec};
-use crate::interrupt::Interrupt;
+use super::{ResultsArgs, lab, note, out, run_log, signals, with_progress};
+use crate::campaign::strategy::Strategy;
+use crate::campaign::{Campaigns, Engine, Places};
+use crate::cluster::Hosts;
+use crate::cluster::claim::claimant;
 use crate::lookup::find_run;
-use crate::plan::{self, Consent, Keep, Plan, SystemPlan, Test};
-use crate::run_dir::{RunDir, read_plan};
+use crate::plan::{self, Design, Keep, Overrides, Plan, Test};
+use crate::run_dir::{RunDir, UserOwned, read_plan};
+use crate::shrink::repetition::Repetition;
 use crate::{Failure, Registry, exit, runner};
 
 /// Run a workload against a store while injecting faults, then check the history.
@@ -33,10 +33,13 @@ use crate::{Failure, Registry, exit, runner};
 /// Press Ctrl-C once to stop, heal and check what was recorded, or twice to only heal.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(mut_args(|arg| match arg.get_id().as_str() {
+    "system" => arg.required_unless_present("plan"),
+    "trust_plan" => arg.requires("plan"),
+    "jobs" | "executor" | "sbatch_arg" | "min_free" | "resume" => arg.requires("repeat").hide_short_help(true),
+    _ => arg,
+}))]
 pub(super) struct Args {
-    /// A system from `deposed list`, or the path of a system.toml
-    #[arg(required_unless_present = "plan")]
-    system: Option<String>,
     /// Repeat a run, given by its directory, id, `latest`, plan.json, or the id of a finding
     ///
     /// Other flags override the plan.
@@ -48,9 +51,9 @@ pub(super) struct Args {
     /// tell. For a plan without a finding, any violation counts.
     #[arg(long, value_name = "N", requires = "plan", conflicts_with_all = ["dry_run", "run_dir"])]
     repeat: Option<NonZeroU16>,
-    /// Run commands of the plan that you have never run. They run as root: see --dry-run first
-    #[arg(long, requires = "plan", hide_short_help = true)]
-    trust_plan: bool,
+    /// Count the runs that the latest --repeat of the same plan has made
+    #[arg(long)]
+    resume: bool,
     /// Only print what would be installed, written, deleted and injected
     #[arg(long)]
     dry_run: bool,
@@ -63,18 +66,21 @@ pub(super) struct Args {
     #[arg(long, value_enum, default_value_t = Output::Auto, hide_short_help = true)]
     output: Output,
     #[command(flatten)]
-    overrides: PlanArgs,
+    flags: RunFlags,
+}
+
+/// The flags that also apply to the trials of `deposed shrink`.
+#[derive(Debug, clap::Args)]
+pub(super) struct RunFlags {
+    /// Run commands of the plan that you have never run. They run as root: see --dry-run first
+    #[arg(long, hide_short_help = true)]
+    trust_plan: bool,
+    #[command(flatten, next_help_heading = "Design")]
+    pub(super) design: Design,
+    #[command(flatten)]
+    overrides: Overrides,
     #[command(flatten, next_help_heading = "Cluster")]
-    cluster: ClusterArgs,
-    /// Number of nodes in the temporary lab [default: the system's, or 5]
-    #[arg(long, value_name = "N", help_heading = "Cluster", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
-    lab_nodes: Option<u8>,
-    /// Fail if packages are missing, here or on the nodes, instead of installing them
-    #[arg(long, help_heading = "Cluster", hide_short_help = true)]
-    no_install: bool,
-    /// Allow deleting or corrupting data directories that deposed did not create
-    #[arg(long, help_heading = "Cluster", hide_short_help = true)]
-    allow_data_loss: bool,
+    pub(super) places: Places,
     /// Whether to leave the store running on your cluster afterwards
     #[arg(long, value_enum, value_name = "WHEN", default_value_t = Keep::Never, help_heading = "Cluster", hide_short_help = true)]
     keep: Keep,
@@ -84,36 +90,46 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    let flags = &args.flags;
+    let campaigns = &on_terminal(registry, &args.results.results, &flags.places);
     if let Some(count) = args.repeat {
-        return Ok(args.repeat(count, registry).unwrap_or_else(|failure| {
-            note(&failure.to_string());
-            exit::CANNOT_TELL
-        }));
+        let repeated =
+            args.repeat(campaigns, count.get()).inspect_err(|failure| note(&failure.to_string()));
+        return Ok(exit_by_signal(campaigns).or(repeated.ok()).unwrap_or(exit::CANNOT_TELL));
+    }
+    if flags.places.hosts.cluster.len() > 1 {
+        return Err(Failure::usage(anyhow!("one run takes one --cluster: a pool needs --repeat")));
     }
     let stored = args.stored_plan()?;
-    let (plan, hosts) = args.prepare(stored.as_ref(), registry)?;
-    let nodes = hosts.map(|hosts| hosts.nodes);
-    let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
+    let (plan, mut pool) = flags.plan(campaigns, stored.as_ref(), args.dry_run)?;
     if args.dry_run {
-        let test = Test { keep: args.keep, ..plan::validate(plan.clone(), registry, consent)? };
+        let test = Test {
+            keep: flags.keep,
+            ..plan::validate(plan.clone(), registry, campaigns.consent())?
+        };
         let is_foreign = |stored: &&Plan| plan::ensure_trusted(stored, &plan, registry).is_err();
-        let nodes = &nodes.unwrap_or_default();
+        let nodes = Hosts::nodes_of(pool.first());
         out(&match stored.as_ref().filter(is_foreign) {
             Some(stored) => plan::dry_run_for_consent(&test, nodes, &plan, stored)?,
             None => plan::dry_run(&test, nodes),
         })?;
         return Ok(exit::VALID);
     }
-    let mut test = with_progress(|notice| plan::resolve(plan, registry, consent, notice))?;
-    test.keep = args.keep;
-    test.keep_for = args.keep_for.unwrap_or(test.keep_for);
-    if let Some(nodes) = nodes {
-        return args.execute(&test, &nodes);
-    }
-    lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
-    runner::share_builds(&test.plan);
-    let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
-    args.execute(&test, &nodes)
+    let test = with_progress(|notice| plan::resolve(plan, registry, campaigns.consent(), notice))?;
+    let test =
+        &Test { keep: flags.keep, keep_for: flags.keep_for.unwrap_or(test.keep_for), ..test };
+    let (nodes, _lab) = lab::nodes_for(test, pool.pop(), flags.places.no_install)?;
+    let dir = &match &args.run_dir {
+        Some(path) => RunDir::create_at(path)?,
+        None => RunDir::create(&campaigns.results, &test.plan)?,
+    };
+    let _owner = UserOwned::new(dir.path());
+    run_log::start(dir, test)?;
+    let screen = Screen::new(args.output);
+    let result = signals::block_on(&test.plan, async |interrupt| {
+        runner::run(test, &nodes, dir, &screen.events(), interrupt).await
+    })?;
+    screen.close(&result).map(|()| result.exit_code())
 }
 
 impl Args {
@@ -126,91 +142,76 @@ impl Args {
         self.plan.as_deref().map(read).transpose()
     }
 
-    /// Runs this command without `--repeat` several times, and returns the exit code for the series.
-    fn repeat(&self, count: NonZeroU16, registry: &Registry) -> Result<u8, Failure> {
-        let (plan, hosts) = self.prepare(self.stored_plan()?.as_ref(), registry)?;
-        let results = &self.results.results;
-        let name = self.plan.as_deref().unwrap_or_default();
-        let mut source = std::path::PathBuf::from(name);
-        let mut origin = deposed_analysis::RunSummary::default();
-        let mut finding = None;
-        if let Ok((run, named)) = find_run(results, name) {
-            source = run.path().to_owned();
-            origin =
-                run.results().as_ref().map(deposed_analysis::RunSummary::of).unwrap_or_default();
-            let first = origin.findings.iter().find(|found| found.is_violation());
-            finding = named.or_else(|| Some(first?.signature.clone()));
-        }
-        // The id of a finding would lead to the latest repetition, whose flags may differ.
-        let mut words = without_flags(std::env::args_os().skip(1), &["--repeat", "--plan"]);
-        words.extend(["--plan".into(), source.into()]);
-        words.extend(hosts.as_ref().and_then(|hosts| self.cluster_flag(hosts)).map(Into::into));
-        let claimant = claimant(format!("{count} runs of {}", plan.system.name), None);
-        let _hold = hosts.map(|hosts| Hold::new(&hosts.nodes, &claimant));
-        repeat::run(&Series { words, plan: &plan, finding, origin, count, claimant }, results)
+    /// Runs the plan several times, prints the rate of its finding, and returns the exit code for that.
+    fn repeat(&self, campaigns: &Campaigns, count: u16) -> Result<u8, Failure> {
+        let (plan, pool) = self.flags.plan(campaigns, self.stored_plan()?.as_ref(), false)?;
+        let (run, named) =
+            find_run(&campaigns.results, self.plan.as_deref().unwrap_or_default()).ok().unzip();
+        let origin =
+            run.and_then(|run| run.results().ok()).as_ref().map(RunSummary::of).unwrap_or_default();
+        let first = origin.findings.iter().find(|found| found.is_violation());
+        let finding = named.flatten().or(first.map(|found| found.signature.clone()));
+        let subject = finding.as_ref().map_or("a violation".into(), ToString::to_string);
+        let engine = &mut self.flags.engine(
+            campaigns,
+            pool,
+            format!("{count} runs of {}", plan.system.name),
+            None,
+        )?;
+        let repetition = Repetition { schema: Repetition::SCHEMA, plan, finding, origin, count };
+        let rate = repetition.run(engine, &self.flags.design, self.resume)?;
+        out(&format!("{subject}: {}\n", rate.with_interval()))?;
+        Ok(match rate.hits {
+            0 if 2 * rate.runs < count.into() => exit::CANNOT_TELL,
+            0 => exit::VALID,
+            _ => exit::INVALID,
+        })
     }
+}
 
-    /// Applies the flags to a stored or a new plan, chooses its hosts, and checks that the user has
-    /// consented to its commands. For a lab, this may continue under sudo.
-    pub(super) fn prepare(
+impl RunFlags {
+    /// Applies the flags to a stored or a new plan, and chooses its hosts. Except in a dry run, it checks that the
+    /// user has consented to the plan's commands, and may continue under sudo.
+    pub(super) fn plan(
         &self,
+        campaigns: &Campaigns,
         stored: Option<&Plan>,
-        registry: &Registry,
-    ) -> Result<(Plan, Option<Hosts>), Failure> {
-        let earlier = stored.map(|plan| &*plan.cluster.origin);
-        let hosts = Hosts::choose(&self.cluster, self.lab_nodes, earlier)?;
-        if hosts.is_none() && self.keep != Keep::Never {
+        is_dry_run: bool,
+    ) -> Result<(Plan, Vec<Hosts>), Failure> {
+        let pool = campaigns
+            .choose_equal_pool(self.design.lab_nodes, stored.map(|plan| &*plan.cluster.origin))?;
+        if pool.is_empty() && self.keep != Keep::Never {
             return Err(Failure::usage(anyhow!(
                 "--keep needs a cluster that outlives the run: pass --cluster, or use `deposed lab \
                  up` and then `deposed lab exec -- deposed run ...`"
             )));
         }
-        if hosts.is_none() && !self.dry_run {
-            sudo::ensure_root()?;
+        if !is_dry_run {
+            campaigns.check_executor(&pool)?;
         }
-
         let mut plan = stored.cloned().unwrap_or_else(|| Plan::new("", plan::random_seed()));
         // Names of nodes go into configuration files, so a stored plan only supplies their number.
         let size = plan.cluster.nodes.len().try_into().unwrap_or(u8::MAX);
-        plan.cluster = match &hosts {
-            Some(hosts) => hosts.plan.clone(),
-            None => plan::embedded_lab(self.lab_nodes.unwrap_or(size)),
-        };
-        if let Some(locator) = self.system.clone() {
-            plan.system = SystemPlan { locator, source: None, ..plan.system };
-        }
-        self.overrides.clone().apply(&mut plan)?;
-        if let Some(stored) = stored.filter(|_| !self.trust_plan && !self.dry_run) {
-            plan::ensure_trusted(stored, &plan, registry)?;
+        plan.cluster = plan::hosts_or_lab(pool.first(), self.design.lab_nodes.unwrap_or(size));
+        self.overrides.clone().apply(&self.design, &mut plan)?;
+        if let Some(stored) = stored.filter(|_| !self.trust_plan && !is_dry_run) {
+            plan::ensure_trusted(stored, &plan, &campaigns.registry)?;
         }
         plan.argv = std::env::args_os().map(|word| word.to_string_lossy().into()).collect();
-        Ok((plan, hosts))
+        Ok((plan, pool))
     }
 
-    /// Returns the flag that tells a child process which cluster the environment has named.
-    pub(super) fn cluster_flag(&self, hosts: &Hosts) -> Option<String> {
-        (!self.cluster.name_a_cluster()).then(|| format!("--cluster={}", hosts.plan.origin))
-    }
-
-    fn execute(&self, test: &Test, nodes: &[NodeSpec]) -> Result<u8, Failure> {
-        let dir = match &self.run_dir {
-            Some(path) => RunDir::create_at(path)?,
-            None => RunDir::create(&self.results.results, &test.plan)?,
-        };
-        let _owner = sudo::UserOwned::new(dir.path());
-        run_log::start(&dir.own_file("run.log"), test.redactor.clone())
-            .map_err(Failure::infrastructure)?;
-        let screen = Screen::new(self.output);
-        let interrupt = Interrupt::new();
-        let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-        let result = runtime.block_on(async {
-            signals::listen(&interrupt, runner::heal_advice(&test.plan))
-                .map_err(Failure::infrastructure)?;
-            Ok(runner::run(test, nodes, &dir, &screen.events(), &interrupt).await)
-        })?;
-        // Do not wait for operations that were abandoned after their timeout.
-        runtime.shutdown_background();
-        screen.close(&result)?;
-        Ok(result.exit_code())
+    /// Returns the engine for the trials of a plan. Others see the `purpose` and the `time` in its claims.
+    pub(super) fn engine<'a>(
+        &self,
+        campaigns: &'a Campaigns,
+        pool: Vec<Hosts>,
+        purpose: String,
+        time: Option<Duration>,
+    ) -> Result<Engine<'a>, Failure> {
+        let mut engine = Engine::new(campaigns, pool, claimant(purpose, time))?;
+        engine.settings.keep = self.keep;
+        engine.settings.keep_for = self.keep_for.unwrap_or(Keep::DEFAULT_TIME);
+        Ok(engine)
     }
 }

@@ -2,51 +2,37 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
-use anyhow::Context;
 use tracing_subscriber::EnvFilter;
 
+use crate::Failure;
+use crate::plan::Test;
 use crate::redact::Redactor;
+use crate::run_dir::{RunDir, io_failure};
 
-/// The log of the current run. A worker of a validation makes many runs.
-static CURRENT: Mutex<Option<RedactedFile>> = Mutex::new(None);
-
-/// Sends all further tracing to a file. `DEPOSED_LOG` sets the filter, such as `debug` or
+/// Sends all further tracing to the log of a run. `DEPOSED_LOG` sets the filter, such as `debug` or
 /// `deposed_nemeses=trace`.
-pub(super) fn start(path: &Path, redactor: Redactor) -> anyhow::Result<()> {
-    let file = File::create(path).with_context(|| format!("create {}", path.display()))?;
-    if current().replace(RedactedFile(file, redactor)).is_some() {
-        return Ok(());
-    }
+pub(super) fn start(dir: &RunDir, test: &Test) -> Result<(), Failure> {
+    let path = &dir.own_file("run.log");
+    let file = File::create(path).map_err(io_failure("create", path))?;
     let filter = EnvFilter::try_from_env("DEPOSED_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
     let subscriber = tracing_subscriber::fmt()
         .json()
         .with_env_filter(filter)
-        .with_writer(|| CurrentLog)
+        .with_writer(Mutex::new(RedactedFile(file, test.redactor.clone())))
         // On a full disk, every failed write would otherwise be printed.
         .log_internal_errors(false)
         .finish();
-    tracing::subscriber::set_global_default(subscriber).context("start the run's log")
+    tracing::subscriber::set_global_default(subscriber).map_err(Failure::infrastructure)
 }
 
-fn current() -> MutexGuard<'static, Option<RedactedFile>> {
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A file, and the secrets to keep out of it.
+/// A file, and the secrets to keep out of it. The subscriber writes whole events, so no secret is split.
 struct RedactedFile(File, Redactor);
 
-/// Redacts each write to [`CURRENT`]. The subscriber writes whole events, so no secret is split.
-struct CurrentLog;
-
-impl Write for CurrentLog {
+impl Write for RedactedFile {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        if let Some(RedactedFile(file, redactor)) = &mut *current() {
-            file.write_all(&redactor.bytes(event))?;
-        }
-        Ok(event.len())
+        self.0.write_all(&self.1.bytes(event)).map(|()| event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -3,19 +3,41 @@
 use std::io;
 use std::time::{Duration, Instant};
 
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::note;
-use crate::exit;
 use crate::interrupt::{Interrupt, InterruptLevel};
+use crate::plan::Plan;
+use crate::{Failure, exit, runner};
 
 /// The time within which a signal that comes again counts once. timeout(1), for one, signals the
 /// process and then its process group.
 const ECHO_TIME: Duration = Duration::from_millis(500);
 
+/// Returns a runtime that turns signals into interrupts for as long as it exists.
+pub(super) fn runtime(interrupt: &Interrupt, advice: String) -> Result<Runtime, Failure> {
+    let runtime = Runtime::new().map_err(Failure::infrastructure)?;
+    runtime.block_on(async { listen(interrupt, advice) }).map_err(Failure::infrastructure)?;
+    Ok(runtime)
+}
+
+/// Does some work on the nodes of a plan, which signals interrupt.
+pub(super) fn block_on<T>(
+    plan: &Plan,
+    work: impl AsyncFnOnce(&Interrupt) -> T,
+) -> Result<T, Failure> {
+    let interrupt = Interrupt::new();
+    let runtime = runtime(&interrupt, runner::heal_advice(plan))?;
+    let result = runtime.block_on(work(&interrupt));
+    // Do not wait for operations that were abandoned after their timeout.
+    runtime.shutdown_background();
+    Ok(result)
+}
+
 /// Installs the handlers. The first signal stops the run, the second skips everything but cleanup,
 /// and the third prints `advice` and exits.
-pub(super) fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
+fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
     let mut signals = [
         ("SIGINT", exit::INTERRUPTED, signal(SignalKind::interrupt())?),
         ("SIGTERM", exit::TERMINATED, signal(SignalKind::terminate())?),

@@ -3,10 +3,12 @@
 pub(crate) mod claim;
 mod connect;
 pub mod doctor;
+mod hosts;
 pub mod inventory;
 mod machine;
 pub mod ssh;
 
 pub use connect::connect_node;
+pub(crate) use hosts::Hosts;
 pub use machine::machine_control;
 pub(crate) use machine::{is_dark, power_cycle};

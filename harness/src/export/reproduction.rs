@@ -7,11 +7,9 @@ use deposed_analysis::{HitRate, Recurrence, RunSummary, Signature};
 use deposed_report::scorecard::ScorecardFinding;
 
 use crate::Failure;
-use crate::lookup::{find_run, trial_of};
-use crate::replay::select_finding;
+use crate::lookup::{find_finding, find_run, trial_of};
 use crate::run_dir::{RunDir, read_json};
-use crate::shrink::Shrunk;
-use crate::validate::dir::find_finding;
+use crate::shrink::{Shrunk, select_finding};
 
 /// A finding, and the simplest run that is known to show it.
 #[derive(Debug)]
@@ -51,7 +49,7 @@ impl Reproduction {
 
     /// The name of the archive and of the directory in it, such as `etcd-87d2484e`.
     pub(crate) fn name(&self) -> String {
-        crate::suite::manifest::slug(&format!("{}-{}", self.finding.system, self.id))
+        crate::campaign::dir::slug(&format!("{}-{}", self.finding.system, self.id))
     }
 
     fn of_scorecard(validation: &Path, found: ScorecardFinding) -> Result<Self, Failure> {
@@ -73,7 +71,7 @@ impl Reproduction {
             .trials
             .iter()
             .rfind(|trial| trial.recurred == Some(true) && trial.config == *minimal)?;
-        let plan = self.run.resolve(Path::new(&trial.dir).join("plan.json")).ok()?;
+        let plan = self.run.resolve(trial.dir.join("plan.json")).ok()?;
         let run = RunDir::open(plan.parent()?)?;
         Some(Self {
             finding: shown_in(&run, &self.finding).ok()?,

@@ -24,6 +24,7 @@ use sha2::{Digest, Sha256};
 
 use super::build::{fetch_image, selected_build};
 use super::trust;
+use crate::cluster::Hosts;
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
 
@@ -68,7 +69,9 @@ pub struct Test {
 }
 
 /// The condition under which a run leaves the store on the nodes, instead of stopping and removing it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize,
+)]
 pub enum Keep {
     /// Always remove it
     Never,
@@ -105,6 +108,11 @@ pub fn embedded_lab(nodes: u8) -> ClusterPlan {
         ..Node::new(format!("n{index}"), deposed_lab::node_v4(index).into())
     };
     ClusterPlan { nodes: (1..=nodes).map(node).collect(), ..ClusterPlan::default() }
+}
+
+/// Describes the hosts, or else a lab of some size. Zero selects the system's default.
+pub(crate) fn hosts_or_lab(hosts: Option<&Hosts>, lab_nodes: u8) -> ClusterPlan {
+    hosts.map_or_else(|| embedded_lab(lab_nodes), |hosts| hosts.plan.clone())
 }
 
 /// Resolves a plan for running. This may download the requested version of the store, so call it

@@ -4,6 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
+use serde::Serialize;
+
+use super::io_failure;
+use crate::Failure;
+
 /// Writes and syncs a temporary file, then renames it to `path`. After an error the previous
 /// contents are intact. A symbolic link is replaced, not followed: a directory from elsewhere may
 /// contain links to any file.
@@ -21,6 +26,15 @@ pub(crate) fn write_atomically(
         fs::rename(&temporary, path)
     };
     written().inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    write_atomically(path, |file| file.write_all(text.as_bytes()))
+        .map_err(io_failure("write", path))
+}
+
+pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
+    write(path, &(serde_json::to_string_pretty(value).map_err(Failure::bug)? + "\n"))
 }
 
 #[cfg(test)]

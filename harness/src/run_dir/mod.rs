@@ -9,8 +9,9 @@ mod layout;
 mod ownership;
 mod read;
 mod system_files;
+mod user_owned;
 
-pub(crate) use atomic_write::write_atomically;
+pub(crate) use atomic_write::{write, write_json};
 pub(crate) use confine::{ensure_self_contained, files_below, follow_inside, resolve_inside};
 pub use deposed_analysis::RunRecord;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
@@ -19,3 +20,4 @@ pub(crate) use ownership::{foreign_files, note_own_file};
 pub(crate) use read::{passed_over, read_json, read_record};
 pub use read::{read_plan, read_scenario};
 pub(crate) use system_files::{SYSTEM_DIR, SystemFiles, used_files};
+pub(crate) use user_owned::UserOwned;

@@ -61,19 +61,6 @@ pub struct Healing {
 /// The result for each node, by name.
 pub type Healings = BTreeMap<String, Result<Healing, Failure>>;
 
-/// Powers the nodes on, undoes every fault that they have journaled, and tears down every store that a
-/// run has left there. An unreachable node does not keep the others from being healed.
-///
-/// # Errors
-/// If somebody else still claims any of the nodes after the wait.
-pub async fn heal(
-    nodes: &[NodeSpec],
-    options: HealOptions,
-    events: &Events,
-) -> Result<Healings, Failure> {
-    heal_as(&healer(false), nodes, options, events).await
-}
-
 /// Returns the claimant of `deposed heal`. It is also unattended if the command that started it is.
 pub(crate) fn healer(is_unattended: bool) -> Claimant {
     let mut claimant = claim::claimant("`deposed heal`".into(), None);
@@ -81,8 +68,12 @@ pub(crate) fn healer(is_unattended: bool) -> Claimant {
     claimant
 }
 
-/// Does the same as [`heal`] for `claimant`.
-pub(crate) async fn heal_as(
+/// Powers the nodes on, undoes every fault that they have journaled, and tears down every store that a
+/// run has left there. An unreachable node does not keep the others from being healed.
+///
+/// # Errors
+/// If somebody else still claims any of the nodes after the wait.
+pub async fn heal(
     claimant: &Claimant,
     nodes: &[NodeSpec],
     options: HealOptions,

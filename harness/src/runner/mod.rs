@@ -58,7 +58,7 @@ pub use conformance::{
 };
 pub use deployment::connect;
 pub use heal::{HealOptions, Healing, Healings, IfInUse, heal};
-pub(crate) use heal::{heal_as, healer, preview_heal};
+pub(crate) use heal::{healer, preview_heal};
 pub use lab::{share_builds, start_lab};
 pub use lifecycle::{heal_advice, run};
 pub use result::RunResult;

@@ -12,10 +12,10 @@ use deposed_checkers::AnomalyKind;
 use deposed_core::FaultPlan;
 use deposed_core::scenario::{Condition, Experiment, Step};
 
-use super::{Played, TrialConfig};
+use crate::campaign::{Played, TrialConfig};
 
-/// The attempts at a simpler configuration, unless the finding is known to recur every time.
-const ATTEMPTS: usize = 2;
+/// The trials of a simpler configuration, unless the finding is known to recur every time.
+const TRIALS: usize = 2;
 /// The duration of a trial whose scenario is taken away.
 const FAULTLESS_TIME: Duration = Duration::from_secs(10);
 /// The rounds in which the faults before a rare finding are played in one trial.
@@ -62,23 +62,23 @@ impl Unshared {
     }
 }
 
-/// A trial that has ended.
+/// A trial's answer to whether the finding recurs.
 #[derive(Clone, Copy)]
-pub(crate) struct Attempt<'a> {
+pub(crate) struct Answer<'a> {
     pub(crate) config: &'a TrialConfig,
     /// Whether the finding recurred, or `None` if the trial could not be run or could not tell.
     pub(crate) hit: Option<bool>,
 }
 
-/// The state of a reduction after the attempts so far.
+/// The state of a reduction after the trials so far.
 #[derive(Debug)]
 pub(crate) struct Reduction {
-    /// The position of the attempt with the simplest configuration that has reproduced the finding once more
+    /// The position of the trial with the simplest configuration that has reproduced the finding once more
     /// after that. `None` stands for the origin.
     pub(crate) simplest: Option<usize>,
     /// Those repetitions. The hit for which a configuration was chosen would bias its rate.
     pub(crate) repeats: HitRate,
-    /// The attempts without any of the settings.
+    /// The trials without any of the settings.
     pub(crate) with_defaults: HitRate,
     /// Whether every simplification was tried.
     pub(crate) is_complete: bool,
@@ -89,32 +89,31 @@ pub(crate) struct Reduction {
 }
 
 impl Origin<'_> {
-    /// Evaluates the attempts so far, which are in the order of their start.
-    pub(crate) fn reduce(&self, attempts: &[Attempt<'_>]) -> Reduction {
+    /// Evaluates the trials so far, which are in the order of their start.
+    pub(crate) fn reduce(&self, trials: &[Answer<'_>]) -> Reduction {
         let cuts = &self.cuts();
         let mut procedure =
-            Procedure { origin: self, cuts, attempts, hits: vec![None], is_done: false };
+            Procedure { origin: self, cuts, trials, hits: vec![None], is_done: false };
         let missing = procedure.simplify_all().err();
         let confirmation = procedure.confirm().err();
         // A single hit can be luck.
         let simplest = procedure.hits.iter().rfind(|&&hit| procedure.repeats(hit).hits > 0);
         let simplest = simplest.copied().flatten();
-        let has_defaults = |attempt: &&Attempt<'_>| {
-            let has_faults = |&hit: &Hit| procedure.config_of(hit).faults == attempt.config.faults;
-            attempt.config.settings.is_empty() && procedure.hits.iter().any(has_faults)
+        let has_defaults = |trial: &&Answer<'_>| {
+            let has_faults = |&hit: &Hit| procedure.config_of(hit).faults == trial.config.faults;
+            trial.config.settings.is_empty() && procedure.hits.iter().any(has_faults)
         };
         let mut repeats = procedure.repeats(simplest);
         if simplest.is_none() && self.is_cut() {
             // Such a run is replayed in parts. A part that has shown the finding is judged by its own repetitions.
-            let is_miss = |attempt: &&Attempt<'_>| {
-                attempt.hit == Some(false) && cuts.contains(attempt.config)
-            };
-            repeats.runs += attempts.iter().filter(is_miss).count() as u32;
+            let is_miss =
+                |trial: &&Answer<'_>| trial.hit == Some(false) && cuts.contains(trial.config);
+            repeats.runs += trials.iter().filter(is_miss).count() as u32;
         }
         Reduction {
             simplest,
             repeats,
-            with_defaults: rate(attempts.iter().filter(has_defaults)),
+            with_defaults: rate(trials.iter().filter(has_defaults)),
             is_complete: procedure.is_done && procedure.last() == simplest && repeats.hits > 0,
             next: missing.or(confirmation.clone()).map(|config| *config),
             confirmation: confirmation.map(|config| *config),
@@ -189,7 +188,7 @@ fn without_start_time(experiment: &Experiment) -> Experiment {
     })
 }
 
-/// The position of an attempt in which the finding recurred, or `None` for the origin.
+/// The position of a trial in which the finding recurred, or `None` for the origin.
 type Hit = Option<usize>;
 /// The result of a part of the procedure. The error is the configuration whose result is missing.
 type Progress<T> = Result<T, Box<TrialConfig>>;
@@ -197,7 +196,7 @@ type Progress<T> = Result<T, Box<TrialConfig>>;
 struct Procedure<'a> {
     origin: &'a Origin<'a>,
     cuts: &'a [TrialConfig],
-    attempts: &'a [Attempt<'a>],
+    trials: &'a [Answer<'a>],
     /// The origin, and then the first hit of each simpler configuration.
     hits: Vec<Hit>,
     is_done: bool,
@@ -230,19 +229,19 @@ impl<'a> Procedure<'a> {
         if let Some(workload) = &self.origin.violation.workload {
             self.try_change(1, |config| config.narrow_to(workload))?;
         }
-        self.try_change(ATTEMPTS, |config| config.settings.clear())?;
+        self.try_change(TRIALS, |config| config.settings.clear())?;
         let rate = self.repeat(self.last(), self.origin.repeats.min(3))?;
         if rate.hits == 0 {
             return Ok(());
         }
-        let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS };
-        self.reduce_faults(attempts)?;
+        let trials = if rate.hits == rate.runs { 1 } else { TRIALS };
+        self.reduce_faults(trials)?;
         for name in self.config().settings.keys() {
-            self.try_change(attempts, |config| drop(config.settings.remove(name)))?;
+            self.try_change(trials, |config| drop(config.settings.remove(name)))?;
         }
         for &size in &self.origin.sizes {
             if size < self.config().nodes {
-                self.try_change(attempts, |smaller| {
+                self.try_change(trials, |smaller| {
                     (smaller.nodes, smaller.concurrency) = (size, 0)
                 })?;
             }
@@ -269,12 +268,12 @@ impl<'a> Procedure<'a> {
         Ok(false)
     }
 
-    fn reduce_faults(&mut self, attempts: usize) -> Progress<()> {
+    fn reduce_faults(&mut self, trials: usize) -> Progress<()> {
         let mut variants = self.config().with_simpler_faults();
         let mut position = 0;
         while let Some(variant) = variants.get(position).cloned() {
             let experiments = count_experiments(self.config());
-            if !self.try_change(attempts, |config| *config = variant)? {
+            if !self.try_change(trials, |config| *config = variant)? {
                 position += 1;
                 continue;
             }
@@ -298,7 +297,7 @@ impl<'a> Procedure<'a> {
             if hit.is_none() && self.origin.is_cut() {
                 // The whole takes long. However little time there is, its first part is worth a try.
                 let is_untried =
-                    |cut: &TrialConfig| self.attempts.iter().all(|attempt| attempt.config != cut);
+                    |cut: &TrialConfig| self.trials.iter().all(|trial| trial.config != cut);
                 let first = self.cuts.first().cloned().filter(is_untried);
                 return first.map_or(Ok(()), |cut| Err(cut.into()));
             }
@@ -309,10 +308,10 @@ impl<'a> Procedure<'a> {
         Ok(())
     }
 
-    /// Takes a simplification if the finding recurs with it within `attempts` trials.
+    /// Takes a simplification if the finding recurs with it within `trials` trials.
     fn try_change(
         &mut self,
-        attempts: usize,
+        trials: usize,
         change: impl FnOnce(&mut TrialConfig),
     ) -> Progress<bool> {
         let mut config = self.config().clone();
@@ -320,11 +319,11 @@ impl<'a> Procedure<'a> {
         if self.hits.iter().any(|&hit| *self.config_of(hit) == config) {
             return Ok(false);
         }
-        let own = self.attempts.iter().enumerate().filter(|(_, attempt)| *attempt.config == config);
+        let own = self.trials.iter().enumerate().filter(|(_, trial)| *trial.config == config);
         let own = Vec::from_iter(own);
-        match own.iter().find(|(_, attempt)| attempt.hit == Some(true)) {
+        match own.iter().find(|(_, trial)| trial.hit == Some(true)) {
             Some(&(position, _)) => self.hits.push(Some(position)),
-            None if own.len() < attempts => return Err(config.into()),
+            None if own.len() < trials => return Err(config.into()),
             None => return Ok(false),
         }
         Ok(true)
@@ -342,11 +341,11 @@ impl<'a> Procedure<'a> {
         rate(self.after(hit))
     }
 
-    /// The later attempts with the configuration of a hit.
-    fn after(&self, hit: Hit) -> impl Iterator<Item = &'a Attempt<'a>> {
-        let later = &self.attempts[hit.map_or(0, |at| at + 1)..];
+    /// The later trials with the configuration of a hit.
+    fn after(&self, hit: Hit) -> impl Iterator<Item = &'a Answer<'a>> {
+        let later = &self.trials[hit.map_or(0, |at| at + 1)..];
         let config = self.config_of(hit);
-        later.iter().filter(move |attempt| attempt.config == config)
+        later.iter().filter(move |trial| trial.config == config)
     }
 
     fn last(&self) -> Hit {
@@ -358,7 +357,7 @@ impl<'a> Procedure<'a> {
     }
 
     fn config_of(&self, hit: Hit) -> &'a TrialConfig {
-        hit.map_or(self.origin.config, |position| self.attempts[position].config)
+        hit.map_or(self.origin.config, |position| self.trials[position].config)
     }
 }
 
@@ -367,9 +366,9 @@ fn count_experiments(config: &TrialConfig) -> usize {
 }
 
 /// Counts hits. A trial that could not be run is neither a hit nor a miss.
-fn rate<'a>(attempts: impl Iterator<Item = &'a Attempt<'a>>) -> HitRate {
+fn rate<'a>(trials: impl Iterator<Item = &'a Answer<'a>>) -> HitRate {
     let mut rate = HitRate::default();
-    attempts.filter_map(|attempt| attempt.hit).for_each(|hit| rate.record(hit));
+    trials.filter_map(|trial| trial.hit).for_each(|hit| rate.record(hit));
     rate
 }
 
@@ -459,7 +458,7 @@ mod tests {
                 ),
                 expected
             );
-            let missed = origin.reduce(&[Attempt { config: &first, hit: Some(false) }]);
+            let missed = origin.reduce(&[Answer { config: &first, hit: Some(false) }]);
             assert_eq!(missed.repeats, HitRate { hits: 0, runs: 1 });
         }
     }
@@ -481,8 +480,8 @@ mod tests {
         };
         let mut done: Vec<(TrialConfig, bool)> = Vec::new();
         loop {
-            let attempts = done.iter().map(|(config, hit)| Attempt { config, hit: Some(*hit) });
-            let reduction = origin.reduce(&Vec::from_iter(attempts));
+            let trials = done.iter().map(|(config, hit)| Answer { config, hit: Some(*hit) });
+            let reduction = origin.reduce(&Vec::from_iter(trials));
             let Some(next) = reduction.next else {
                 let simplest = reduction.simplest.map_or(config, |position| &done[position].0);
                 return (reduction.repeats.hits > 0).then(|| simplest.clone());

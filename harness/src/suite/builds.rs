@@ -5,14 +5,14 @@
 //! only in the new runs, so it is compared afterwards ([`mixture`]).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::process::Command;
 
 use deposed_workloads::local_store;
 
-use super::attempt::summarize;
-use super::dir::SuiteDir;
-use super::manifest::Cell;
-use crate::plan::{self, Consent, Plan};
+use super::night::SuiteDir;
+use super::record::summarize;
+use crate::plan::{self, Consent, Design, Plan};
 use crate::redact::REDACTED;
 use crate::run_dir::RunDir;
 use crate::{RegisteredSystem, Registry};
@@ -23,11 +23,19 @@ const MIXED: &str = "the results mix builds";
 /// The versions and builds that runs found, by the arguments that select the store.
 pub(crate) type Tested = BTreeMap<String, BTreeSet<String>>;
 
-/// Joins the arguments of a cell that select the store: `etcd --store-version=3.5`.
-fn store(cell: &Cell) -> String {
-    let selects = |arg: &&String| arg.starts_with("--store-") || arg.starts_with("--upgrade-to");
-    let selectors = cell.args[1..].iter().filter(selects);
-    Vec::from_iter(cell.args[..1].iter().chain(selectors).map(String::as_str)).join(" ")
+/// Lists the directory of each trial, with the arguments that select its build: `etcd --store-version=3.5`.
+fn trials(dir: &SuiteDir) -> Vec<(String, PathBuf)> {
+    let mut trials = Vec::new();
+    for (series, (cell, records)) in dir.cells().enumerate() {
+        let Design { set, guarantees, lab_nodes, regions, .. } = Design::default();
+        let store = Design { set, guarantees, lab_nodes, regions, ..cell.design.clone() }
+            .arguments()
+            .join(" ");
+        trials.extend(
+            records.iter().map(|record| (store.clone(), dir.trial_dir(series, record.number))),
+        );
+    }
+    trials
 }
 
 /// Names something that differs from what the execution's runs used, as far as this machine can
@@ -50,14 +58,12 @@ pub(crate) fn change(dir: &SuiteDir, registry: &Registry, local_labs: bool) -> O
 /// Returns for each store the plan of the last run that got as far as to record its environment.
 fn last_plans(dir: &SuiteDir) -> Vec<Plan> {
     let mut by_store = BTreeMap::new();
-    for cell in &dir.manifest.cells {
-        for path in dir.run_dirs(cell) {
-            if let Some(run) = RunDir::open(&path)
-                && let Ok(plan) = run.plan()
-                && plan.environment.is_some()
-            {
-                by_store.insert(store(cell), plan);
-            }
+    for (store, path) in trials(dir) {
+        if let Some(run) = RunDir::open(&path)
+            && let Ok(plan) = run.plan()
+            && plan.environment.is_some()
+        {
+            by_store.insert(store, plan);
         }
     }
     by_store.into_values().collect()
@@ -117,11 +123,11 @@ fn changed_file(mut plan: Plan, registry: &Registry) -> Option<String> {
 /// Lists what the execution's runs have tested so far.
 pub(crate) fn tested(dir: &SuiteDir) -> Tested {
     let mut tested = Tested::new();
-    for cell in &dir.manifest.cells {
-        let builds = tested.entry(store(cell)).or_default();
-        for (_, run) in dir.run_dirs(cell).iter().filter_map(|path| summarize(path)) {
-            builds.extend(run.tested());
-        }
+    for (store, path) in trials(dir) {
+        tested
+            .entry(store)
+            .or_default()
+            .extend(summarize(&path).and_then(|(_, result)| result.tested()));
     }
     tested
 }

@@ -1,4 +1,4 @@
-//! Decides a cell's status from its expectation and its attempts.
+//! Decides a cell's status from its expectation and its trials.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -9,8 +9,7 @@ use deposed_analysis::nightly::{CellStatus, Figure, TrialResult};
 use deposed_report::measure;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::Attempt;
-use crate::child::ChildExit;
+use crate::campaign::trial::{Exit, Outcome};
 use crate::exit;
 use deposed_analysis::OUTAGE_WINDOWS;
 
@@ -44,22 +43,22 @@ pub(crate) struct Expectation {
     two_leaders_max: Option<Duration>,
 }
 
-/// The state of a cell after some attempts.
+/// The state of a cell after some trials.
 #[derive(Debug, Default)]
 pub(crate) struct Evaluation {
     pub(crate) status: CellStatus,
     pub(crate) detail: String,
-    /// The anomalies that the attempts should not have found. A retry erases none, however mild.
+    /// The anomalies that the trials should not have found. A retry erases none, however mild.
     pub(crate) unexpected: Vec<FindingSummary>,
-    /// By the id of each of those, the number of the last attempt that showed it, from 1.
+    /// By the id of each of those, the number of the last trial that showed it, from 1.
     pub(crate) last_shown_by: BTreeMap<String, usize>,
-    /// The outcomes of the attempts that had to be repeated.
+    /// The outcomes of the trials that had to be repeated.
     pub(crate) retries: Vec<String>,
-    /// Whether no further attempt is due.
+    /// Whether no further trial is due.
     pub(crate) finished: bool,
-    /// The number of attempts that ran to their end.
-    pub(crate) trials: u32,
-    /// The number of attempts that the infrastructure ended.
+    /// The number of trials that ran to their end.
+    pub(crate) completed: u32,
+    /// The number of trials that the infrastructure ended.
     pub(crate) failures: u32,
 }
 
@@ -67,45 +66,6 @@ impl Evaluation {
     fn set(&mut self, status: CellStatus, detail: impl Into<String>) {
         self.status = status;
         self.detail = detail.into();
-    }
-}
-
-/// The way in which an attempt ended, which decides whether another may follow.
-enum AttemptEnd<'a> {
-    /// The run completed its plan and was checked.
-    Complete(&'a TrialResult),
-    /// The suite stopped it, or its worker died.
-    CutOff,
-    /// It ended early, with the verdict `unknown`.
-    Inconclusive,
-    /// The cell is wrong, or deposed has a bug. A retry would end the same way.
-    Refused { code: u8 },
-    /// The infrastructure failed, in this way.
-    Failed(&'a str),
-}
-
-impl<'a> AttemptEnd<'a> {
-    fn of(attempt: &'a Attempt) -> Self {
-        let may_have_verdict = matches!(
-            attempt.exit,
-            None | Some(ChildExit::Stopped | ChildExit::Code(..=exit::UNKNOWN))
-        );
-        if let Some(run) = &attempt.run
-            && run.complete
-            && may_have_verdict
-        {
-            return Self::Complete(run);
-        }
-        match attempt.exit {
-            None | Some(ChildExit::Stopped) => Self::CutOff,
-            Some(ChildExit::Code(exit::UNKNOWN)) => Self::Inconclusive,
-            Some(ChildExit::Code(code @ exit::NOTHING_SELECTED..exit::INTERRUPTED)) => {
-                Self::Refused { code }
-            }
-            Some(ChildExit::TimedOut) => Self::Failed("exceeded its timeout"),
-            Some(ChildExit::Killed) => Self::Failed("killed by a signal"),
-            Some(_) => Self::Failed(&attempt.error),
-        }
     }
 }
 
@@ -227,25 +187,25 @@ impl Expectation {
         if self.finds.is_empty() { "valid".into() } else { self.finds.join(" or ") }
     }
 
-    /// Evaluates attempts in order. `status_of` says whether an unexpected anomaly of a run is `Known`,
+    /// Evaluates trials in order. `status_of` says whether an unexpected anomaly of a run is `Known`,
     /// `Tolerated` or `Failed`.
     pub(super) fn evaluate(
         &self,
-        attempts: &[Attempt],
+        trials: &[&Outcome],
         retries: u32,
         status_of: impl Fn(&FindingSummary, &TrialResult) -> CellStatus,
     ) -> Evaluation {
         let mut state = Evaluation { detail: "never started".into(), ..Evaluation::default() };
         let mut cut_off = 0;
         let mut worst = CellStatus::Passed;
-        for (index, attempt) in attempts.iter().enumerate() {
+        for (index, trial) in trials.iter().enumerate() {
             // Trying another seed after a miss is no retry.
             if index > 0 && state.status != CellStatus::Missed {
                 state.retries.push(state.detail.clone());
             }
 
             // A violation or a broken bound stands however the run ended, and no retry may replace it.
-            if let Some(run) = &attempt.run {
+            if let Some(run) = &trial.result {
                 let found = self.unexpected(run);
                 state
                     .unexpected
@@ -269,35 +229,44 @@ impl Expectation {
                 }
             }
 
-            match AttemptEnd::of(attempt) {
-                AttemptEnd::Complete(run) => {
-                    state.trials += 1;
+            match (&trial.exit, &trial.result) {
+                (Exit::Done | Exit::Stopped, Some(run)) if run.complete => {
+                    state.completed += 1;
                     let (status, detail) = self.compare(run, &state.unexpected);
                     state.set(if status == CellStatus::Known { worst } else { status }, detail);
-                    if state.trials > 1 {
+                    if state.completed > 1 {
                         state.detail +=
-                            &format!(" (run {} of {})", state.trials, self.trials_max());
+                            &format!(" (run {} of {})", state.completed, self.trials_max());
                     }
                     let is_searching =
                         matches!(state.status, CellStatus::Missed | CellStatus::Unknown);
-                    state.finished = !is_searching || state.trials >= self.trials_max();
+                    state.finished = !is_searching || state.completed >= self.trials_max();
                 }
-                AttemptEnd::CutOff => {
+                (Exit::Stopped, _) => {
                     cut_off += 1;
                     state.set(CellStatus::NotRun, "cut off before its end");
                     state.finished = cut_off >= CUT_OFF_MAX;
                 }
-                AttemptEnd::Inconclusive => {
-                    state.set(CellStatus::Unknown, &attempt.error);
+                (Exit::Done, Some(TrialResult { reason, .. }))
+                | (Exit::Failed { code: exit::UNKNOWN, reason }, _) => {
+                    state.set(CellStatus::Unknown, brief(reason));
                     state.finished = true;
                 }
-                AttemptEnd::Refused { code } => {
-                    state.set(CellStatus::Error, format!("exit code {code}: {}", attempt.error));
+                // The cell is wrong, or deposed has a bug. A retry would end the same way.
+                (
+                    Exit::Failed { code: code @ exit::NOTHING_SELECTED..exit::INTERRUPTED, reason },
+                    _,
+                ) => {
+                    state.set(CellStatus::Error, format!("exit code {code}: {}", brief(reason)));
                     state.finished = true;
                 }
-                AttemptEnd::Failed(detail) => {
+                (exit, _) => {
+                    let reason = match exit {
+                        Exit::Failed { reason, .. } | Exit::Unsupported { reason } => reason,
+                        _ => "it has left no results",
+                    };
                     state.failures += 1;
-                    state.set(CellStatus::Error, detail);
+                    state.set(CellStatus::Error, brief(reason));
                     state.finished = state.failures > retries;
                 }
             }
@@ -348,6 +317,11 @@ impl Expectation {
     }
 }
 
+/// Cuts a reason down to what fits into a night's message.
+fn brief(reason: &str) -> String {
+    reason.chars().take(300).collect()
+}
+
 /// Lists findings with their counts: `3 stale-read, 1 crash “out of memory”`.
 fn counts<'a>(findings: impl IntoIterator<Item = &'a FindingSummary>) -> String {
     let counted = findings.into_iter().map(|found| format!("{} {}", found.count, found.signature));
@@ -360,8 +334,8 @@ mod tests {
 
     use super::*;
 
-    /// Builds an attempt from properties joined by `+`. Other words are violations.
-    fn attempt(words: &str) -> Attempt {
+    /// Builds a trial from properties joined by `+`. Other words are violations.
+    fn trial(words: &str) -> Outcome {
         let mut run = TrialResult {
             complete: true,
             longest: [("w".into(), 2.0), ("outage".into(), 2.5)].into(),
@@ -369,26 +343,27 @@ mod tests {
             ..TrialResult::default()
         };
         let found = |name, severity| FindingSummary::new(Signature::new("", name), severity);
-        let mut exit = Some(ChildExit::Code(0));
+        let mut exit = Exit::Done;
+        let failed = |code| Exit::Failed { code, reason: "exceeded its timeout".into() };
         for word in words.split('+') {
             match word {
                 "valid" => {}
                 "gap" => run.gap = Some(String::new()),
-                "cut" => (run.complete, exit) = (false, None),
-                "hung" => (run.complete, exit) = (false, Some(ChildExit::TimedOut)),
-                "infra" => exit = Some(ChildExit::Code(exit::INFRASTRUCTURE)),
-                "bug" => exit = Some(ChildExit::Code(exit::BUG)),
+                "cut" => (run.complete, exit) = (false, Exit::Stopped),
+                "hung" => (run.complete, exit) = (false, failed(exit::INFRASTRUCTURE)),
+                "infra" => exit = failed(exit::INFRASTRUCTURE),
+                "bug" => exit = failed(exit::BUG),
                 "waived" => run.findings.push(found(word, Severity::Permitted)),
                 _ => run.findings.push(found(word, Severity::Violation)),
             }
         }
-        Attempt { exit, error: String::new(), run: Some(run) }
+        Outcome { exit, result: Some(run), ..Outcome::default() }
     }
 
     #[test]
     fn only_complete_runs_pass_and_only_infrastructure_failures_are_retried() {
         let canary = "finds = ['a', 'waived']\nwithin = 2";
-        for (expect, attempts, status, finished) in [
+        for (expect, trials, status, finished) in [
             ("", "", CellStatus::NotRun, false),
             ("", "waived", CellStatus::Passed, true),
             ("", "gap", CellStatus::Unknown, true),
@@ -430,22 +405,26 @@ mod tests {
             ("lost-writes-max = 0", "valid", CellStatus::Unknown, true),
         ] {
             let expectation: Expectation = toml::from_str(expect).unwrap();
-            let parsed: Vec<_> = attempts.split_whitespace().map(attempt).collect();
-            let state =
-                expectation.evaluate(&parsed, 1, |found, _| match &*found.signature.anomaly {
-                    "known" => CellStatus::Known,
-                    "mild" => CellStatus::Tolerated,
-                    _ => CellStatus::Failed,
-                });
-            assert_eq!((state.status, state.finished), (status, finished), "{expect}: {attempts}");
+            let parsed: Vec<_> = trials.split_whitespace().map(trial).collect();
+            let state = expectation.evaluate(&Vec::from_iter(&parsed), 1, |found, _| match &*found
+                .signature
+                .anomaly
+            {
+                "known" => CellStatus::Known,
+                "mild" => CellStatus::Tolerated,
+                _ => CellStatus::Failed,
+            });
+            assert_eq!((state.status, state.finished), (status, finished), "{expect}: {trials}");
         }
     }
 
     #[test]
     fn every_retry_keeps_its_reason() {
         let canary: Expectation = toml::from_str("finds = ['a']\nwithin = 2").unwrap();
-        let state = canary
-            .evaluate(&["hung", "cut", "valid", "a"].map(attempt), 1, |_, _| CellStatus::Failed);
+        let state =
+            canary.evaluate(&["hung", "cut", "valid", "a"].map(trial).each_ref(), 1, |_, _| {
+                CellStatus::Failed
+            });
         assert_eq!(state.status, CellStatus::Passed);
         assert_eq!(state.retries, ["exceeded its timeout", "cut off before its end"]);
     }

@@ -1,38 +1,26 @@
 //! Reads a suite file, expands its matrices into cells, and reports all its errors at once.
 
 use std::collections::BTreeSet;
-use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use deposed_analysis::nightly::{KnownIssue, TestedConfig};
-use deposed_workloads::{ImageReference, SUITES};
+use deposed_core::plan::ClusterPlan;
+use deposed_workloads::SUITES;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use toml::{Table, Value};
+use toml::de::{DeTable, DeValue};
+use toml::{Spanned, Table, Value};
 
-use super::expectation::Expectation;
-use super::manifest::{Cell, Manifest, Task, expand_variables, hide_variables, secret_flags, slug};
+use super::keys::{Entry, KeyError, Seeds, deserialize, is_key_of};
+use super::manifest::{Cell, Manifest, Work};
+use super::matrix::{combinations, leaves, merged};
 use crate::Failure;
-use crate::plan::{Plan, random_seed};
-use crate::redact::REDACTED;
-
-/// Turns the arguments of `deposed run` into a validated plan.
-pub(crate) type Planner<'a> = &'a dyn Fn(&[String]) -> Result<Plan, String>;
-
-/// The keys that say what is tested, and so apply to a validation too.
-const STORE_KEYS: [&str; 9] = [
-    "system",
-    "lab-nodes",
-    "set",
-    "store-version",
-    "store-path",
-    "store-image",
-    "upgrade-to",
-    "guarantee",
-    "consistency",
-];
+use crate::campaign::dir::slug;
+use crate::campaign::{Campaigns, CellSelection};
+use crate::cluster::Hosts;
+use crate::plan::{Design, Plan, random_seed, variables};
 
 /// A suite file as written.
 #[derive(Debug, Deserialize)]
@@ -50,63 +38,81 @@ pub(crate) struct SuiteFile {
     /// The number of times that a cell is repeated after a failure of the infrastructure.
     retries: Option<u32>,
     /// A file with further `[[issues]]`.
-    pub(crate) known_issues: Option<PathBuf>,
+    known_issues: Option<Spanned<PathBuf>>,
     /// Known issues that are listed in the suite itself.
     #[serde(default)]
-    issues: Vec<Table>,
+    issues: Vec<Spanned<Table>>,
+    /// The variables of the environment whose values are no secrets.
+    #[serde(default)]
+    public_variables: Vec<String>,
     /// The keys that every cell has unless it overrides them.
     #[serde(default)]
-    pub(crate) defaults: Table,
-    /// The runs and validations, each with the flags of `deposed run` as its keys.
-    pub(crate) cells: Vec<Table>,
+    defaults: Table,
+    /// The runs, validations and comparisons.
+    cells: Vec<Spanned<Table>>,
     /// The directory that relative paths start from.
     #[serde(skip)]
     base: PathBuf,
+    #[serde(skip)]
+    source: Source,
 }
 
-/// The keys of one combination of a matrix.
-#[derive(Deserialize)]
-struct Entry {
-    /// The cell's name. The default is the system's.
-    name: Option<String>,
-    /// A one-line description.
-    #[serde(default)]
-    about: String,
-    /// Names and values by which the results are grouped.
-    #[serde(default)]
-    labels: Table,
-    /// A bundled system, or the path of a `system.toml`.
-    system: String,
-    /// A number of random seeds, or a list of seeds.
-    seeds: Option<Seeds>,
-    /// The budget of a validation, which then takes the place of a run.
-    #[serde(default, with = "humantime_serde")]
-    validate: Option<Duration>,
-    /// The time after which an attempt is ended.
-    #[serde(default, with = "humantime_serde")]
-    timeout: Option<Duration>,
-    /// The required result. The default is `valid`.
-    #[serde(default)]
-    expect: Expectation,
-    /// All other keys are flags of `deposed run`.
-    #[serde(flatten)]
-    flags: Table,
-}
+/// The name and the text of a file.
+#[derive(Debug, Default)]
+struct Source(String, String);
 
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a positive number of random seeds, or a list of seeds")]
-enum Seeds {
-    Random(NonZeroU16),
-    Fixed(Vec<u64>),
+impl Source {
+    fn read(path: &Path) -> Result<Self, Failure> {
+        let text =
+            std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
+        Ok(Self(path.display().to_string(), text.map_err(Failure::usage)?))
+    }
+
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        toml::from_str(&self.1).with_context(|| format!("read {}", self.0)).map_err(Failure::usage)
+    }
+
+    /// Puts the file and the line of a byte's offset before a message.
+    fn at(&self, offset: usize, message: &str) -> String {
+        let line = self.1[..offset].matches('\n').count() + 1;
+        format!("{}:{line}: {}", self.0, message.replace('\n', "\n    "))
+    }
+
+    /// Finds the offset of the value that an entry of `[[cells]]` has for a key.
+    fn offset_of(&self, entry: usize, key: &str) -> Option<usize> {
+        let file = DeValue::Table(DeTable::parse(&self.1).ok()?.into_inner());
+        let tables = [file.get("cells")?.get_ref().get(entry), file.get("defaults")];
+        let matrices = tables.map(|table| table?.get_ref().get("matrix"));
+        let value =
+            matrices.iter().chain(&tables).flatten().find_map(|table| table.get_ref().get(key))?;
+        Some(value.span().start)
+    }
+
+    /// Parses and checks the `[[issues]]` of the file, and adds to `errors`.
+    fn issues(&self, tables: &[Spanned<Table>], errors: &mut Vec<String>) -> Vec<KnownIssue> {
+        let mut issues = Vec::new();
+        for spanned in tables {
+            let mut table = spanned.get_ref().clone();
+            // TOML has its own type for a date without quotes.
+            if let Some(date @ Value::Datetime(_)) = table.get_mut("expires") {
+                *date = date.as_datetime().map(ToString::to_string).unwrap_or_default().into();
+            }
+            match deserialize(table).and_then(|issue: KnownIssue| issue.check().map(|()| issue)) {
+                Ok(issue) => issues.push(issue),
+                Err(why) => errors.push(self.at(spanned.span().start, &why)),
+            }
+        }
+        issues
+    }
 }
 
 impl SuiteFile {
     /// Reads a bundled suite by its name, or a file by its path.
     pub(crate) fn find(locator: &str) -> Result<Self, Failure> {
         let path = std::path::absolute(locator).map_err(Failure::usage)?;
-        let mut file: Self = match SUITES.iter().find(|(name, _)| *name == locator) {
-            Some((_, text)) => toml::from_str(text).map_err(Failure::bug)?,
-            None if path.exists() => read_toml(&path)?,
+        let source = match SUITES.iter().find(|(name, _)| *name == locator) {
+            Some((_, text)) => Source(locator.into(), (*text).into()),
+            None if path.exists() => Source::read(locator.as_ref())?,
             None => {
                 let names = SUITES.map(|(name, _)| name).join(", ");
                 return Err(Failure::nothing_selected(anyhow!(
@@ -114,10 +120,11 @@ impl SuiteFile {
                 )));
             }
         };
+        let mut file: Self = source.parse()?;
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         file.name = slug(if file.name.is_empty() { &stem } else { &file.name });
         file.base = path.parent().unwrap_or(&path).into();
-        Ok(file)
+        Ok(Self { source, ..file })
     }
 
     /// Returns the name under which a suite's results are stored, even if its file is invalid.
@@ -133,280 +140,168 @@ impl SuiteFile {
         slug(declared.as_deref().unwrap_or(&stem))
     }
 
-    /// Returns whether any cell has `lab-nodes`, by itself, in its matrix or by default.
-    pub(crate) fn asks_for_labs(&self) -> bool {
-        let mut keys = self.cells.iter().chain([&self.defaults]).flat_map(leaves);
-        keys.any(|(path, _)| matches!(path[..], ["lab-nodes"] | ["matrix", "lab-nodes"]))
+    /// Chooses the clusters on which the suite runs. A `lab-nodes` anywhere asks for labs.
+    pub(crate) fn pool(&self, campaigns: &Campaigns) -> Result<Vec<Hosts>, Failure> {
+        let mut keys =
+            self.cells.iter().map(Spanned::get_ref).chain([&self.defaults]).flat_map(leaves);
+        let asks_for_labs =
+            keys.any(|(path, _)| matches!(path[..], ["lab-nodes"] | ["matrix", "lab-nodes"]));
+        campaigns.choose_pool(None, asks_for_labs.then_some(ClusterPlan::EMBEDDED))
     }
 
-    /// Expands and validates all cells, and draws their seeds.
-    pub(crate) fn plan(&self, planner: Planner<'_>) -> Result<Manifest, Failure> {
-        let mut cells = Vec::new();
+    /// Checks all cells against every cluster, draws their seeds, and puts the selected ones into `manifest`.
+    pub(crate) fn plan(
+        mut self,
+        campaigns: &Campaigns,
+        pool: &[Hosts],
+        selection: &CellSelection,
+        manifest: &mut Manifest,
+    ) -> Result<(), Failure> {
+        let CellSelection { only, seeds, known_issues } = selection;
+        self.defaults.extend(seeds.map(|count| ("seeds".into(), i64::from(count.get()).into())));
         let mut errors = Vec::new();
-        for (number, table) in (1..).zip(&self.cells) {
-            let name =
-                table.get("name").map(|name| format!(" ({})", text(name))).unwrap_or_default();
-            let mut report =
-                |error: String| errors.push(format!("[[cells]] entry {number}{name}: {error}"));
-            let mut defaults = self.defaults.clone();
-            if table.contains_key("validate") {
-                defaults.retain(|key, _| STORE_KEYS.contains(&key));
-            }
-            let expanded = combinations(merged(defaults, table)).map_err(&mut report);
-            for (suffix, keys) in expanded.unwrap_or_default() {
-                cells.extend(
-                    self.cells_for(&suffix, keys, planner).map_err(&mut report).unwrap_or_default(),
-                );
-            }
-        }
-        let mut names = BTreeSet::new();
-        for (number, cell) in (1..).zip(&mut cells) {
-            cell.number = number;
-            if !names.insert(cell.name.clone()) {
-                errors
-                    .push(format!("two cells are named {}: give them distinct `name`s", cell.name));
-            }
-        }
-        let known_issues =
-            self.read_known_issues().map_err(|error| errors.push(error)).unwrap_or_default();
+        let mut cells = self.expand(campaigns, pool, &mut errors);
+        manifest.known_issues = self.read_known_issues(known_issues.as_deref(), &mut errors);
         let mut seen = BTreeSet::new();
         errors.retain(|error| seen.insert(error.clone()));
         if !errors.is_empty() {
-            return Err(Failure::usage(anyhow!(
-                "the suite {} has errors:\n  {}",
-                self.name,
-                errors.join("\n  ")
+            let errors = errors.join("\n  ");
+            return Err(Failure::usage(anyhow!("the suite {} has errors:\n  {errors}", self.name)));
+        }
+        if let Some(word) = only.iter().find(|word| !cells.iter().any(|cell| cell.matches(word))) {
+            return Err(Failure::nothing_selected(anyhow!(
+                "no cell matches --only {word}: `deposed suite list` shows the cells"
             )));
         }
-        let manifest = Manifest::new(&self.name);
-        let retries = self.retries.unwrap_or(manifest.retries);
-        Ok(Manifest { budget: self.budget, retries, known_issues, cells, ..manifest })
+        cells.retain(|cell| only.is_empty() || only.iter().any(|word| cell.matches(word)));
+        if cells.is_empty() {
+            return Err(Failure::nothing_selected(anyhow!(
+                "nothing to run: {} has no cells",
+                self.name
+            )));
+        }
+        manifest.cluster = pool.first().map(|hosts| hosts.plan.origin.clone());
+        manifest.retries = self.retries.unwrap_or(manifest.retries);
+        (manifest.budget, manifest.cells) = (self.budget, cells);
+        Ok(())
+    }
+
+    fn expand(&self, campaigns: &Campaigns, pool: &[Hosts], errors: &mut Vec<String>) -> Vec<Cell> {
+        let mut cells: Vec<Cell> = Vec::new();
+        for (position, entry) in self.cells.iter().enumerate() {
+            let mut report = |(key, why): KeyError| {
+                let offset = key.and_then(|key| self.source.offset_of(position, &key));
+                errors.push(self.source.at(offset.unwrap_or(entry.span().start), &why));
+            };
+            let mut defaults = self.defaults.clone();
+            if ["validate", "compare"].iter().any(|&key| entry.get_ref().contains_key(key)) {
+                defaults.retain(|key, _| is_key_of::<Design>(key));
+            }
+            let expanded =
+                combinations(merged(defaults, entry.get_ref())).map_err(|why| report((None, why)));
+            for (suffix, keys) in expanded.unwrap_or_default() {
+                for cell in self
+                    .cells_for(campaigns, pool, &suffix, keys)
+                    .map_err(&mut report)
+                    .unwrap_or_default()
+                {
+                    if cells.iter().any(|other| other.name == cell.name) {
+                        report((
+                            None,
+                            format!(
+                                "two cells are named {}: give them distinct `name`s",
+                                cell.name
+                            ),
+                        ));
+                    }
+                    cells.push(Cell { number: cells.len() + 1, ..cell });
+                }
+            }
+        }
+        cells
     }
 
     /// Returns one cell for each seed of a combination.
     fn cells_for(
         &self,
+        campaigns: &Campaigns,
+        pool: &[Hosts],
         suffix: &str,
         keys: Table,
-        planner: Planner<'_>,
-    ) -> Result<Vec<Cell>, String> {
-        let entry: Entry =
-            keys.try_into().map_err(|error| error.to_string().trim().replace('\n', " "))?;
-        let foreign = entry.flags.keys().find(|key| !STORE_KEYS.contains(&key.as_str()));
-        if let Some(key) = foreign.filter(|_| entry.validate.is_some()) {
-            return Err(format!(
-                "a validation chooses `{key}` by itself: remove it, or `validate`"
-            ));
-        }
-        let args = self.arguments(&entry)?;
-        let expanded = [expand_variables(&args)?, secret_flags(&args).collect()].concat();
-        let plan = planner(&expanded).map_err(|error| hide_variables(&args, error));
-        let mut errors = Vec::from_iter(entry.expect.error());
-        let set = entry.flags.get("set").and_then(Value::as_table).map(pairs).unwrap_or_default();
-        errors.extend(plan.as_ref().err().map(String::as_str));
-        if !errors.is_empty() {
-            return Err(errors.join("\n  ").replace('\n', "\n  "));
-        }
-        let Plan { system, workload, limits, .. } = plan?;
-        // The checkers of a workload that a user has added can report anomalies of any name.
-        let is_bundled =
-            deposed_workloads::workloads().iter().any(|known| known.name() == workload.name);
-        if is_bundled {
-            entry.expect.check_names()?;
-        }
-        for (name, _) in system.set.iter().filter(|(_, value)| value.contains(REDACTED)) {
-            if !set.iter().any(|(key, value)| key == name && value.contains("${")) {
-                return Err(format!(
-                    "suites do not store secrets: write set.{name} = \"${{VARIABLE}}\""
-                ));
+    ) -> Result<Vec<Cell>, KeyError> {
+        let entry = Entry::read(keys)?;
+        let mut cell = entry.cell(&self.base, &self.public_variables)?;
+        let Plan { system, workload, limits, .. } = check(&cell, campaigns, pool)?;
+        let (workload, name) = match cell.work {
+            Work::Run(_) => {
+                cell.time = limits.time;
+                (workload.name, system.name.clone())
             }
-        }
-        let seeds = match entry.seeds.unwrap_or(Seeds::Random(NonZeroU16::MIN)) {
-            Seeds::Random(count) => (0..count.get()).map(|_| random_seed()).collect(),
-            Seeds::Fixed(seeds) if seeds.is_empty() => return Err("`seeds` is empty".into()),
-            Seeds::Fixed(seeds) => seeds,
-        };
-        let (task, time, workload, name) = match entry.validate {
-            None => (Task::Run, limits.time, workload.name, system.name.clone()),
-            Some(budget) => {
-                (Task::Validate, budget, "validate".to_owned(), format!("{}-validate", system.name))
-            }
+            Work::Validate => ("validate".into(), format!("{}-validate", system.name)),
+            Work::Compare(_) => ("compare".into(), format!("{}-compare", system.name)),
         };
         let name = entry.name.unwrap_or(name) + suffix;
-        let subject = TestedConfig { system: system.name, workload, set: system.set };
-        let cell = |(ordinal, seed): (usize, &u64)| Cell {
-            number: 0,
-            name: if seeds.len() == 1 { name.clone() } else { format!("{name}#{ordinal}") },
-            about: entry.about.clone(),
-            labels: pairs(&entry.labels),
-            subject: subject.clone(),
-            task,
-            args: args.clone(),
-            seed: *seed,
-            expect: entry.expect.clone(),
-            time,
-            timeout: entry
-                .timeout
-                .unwrap_or(time + 4 * limits.check_time + Duration::from_secs(600)),
-        };
-        Ok((1..).zip(&seeds).map(cell).collect())
-    }
-
-    fn arguments(&self, entry: &Entry) -> Result<Vec<String>, String> {
-        let path = |path: &str| {
-            if path.starts_with("${") {
-                path.into()
-            } else {
-                self.base.join(path).display().to_string()
+        cell.subject = TestedConfig { system: system.name, workload, set: system.set };
+        cell.timeout =
+            entry.timeout.unwrap_or(cell.time + 4 * limits.check_time + Duration::from_secs(600));
+        let seeds = match entry.seeds {
+            None => vec![random_seed()],
+            Some(Seeds::Random(count)) => (0..count.get()).map(|_| random_seed()).collect(),
+            Some(Seeds::Fixed(seeds)) if seeds.is_empty() => {
+                return Err((Some("seeds".into()), "`seeds` is empty".into()));
             }
+            Some(Seeds::Fixed(seeds)) => seeds,
         };
-        let is_path = entry.system.contains('/') || entry.system.ends_with(".toml");
-        let mut args = vec![if is_path { path(&entry.system) } else { entry.system.clone() }];
-        for (flag, value) in &entry.flags {
-            let values = match (flag.as_str(), value) {
-                ("seed", _) => return Err(format!("write `seeds = [{value}]` instead of `seed`")),
-                ("store-version" | "upgrade-to", Value::Float(_)) => {
-                    return Err(format!("put `{flag}` in quotes"));
-                }
-                ("upgrade-to", Value::String(build)) if self.base.join(build).exists() => {
-                    vec![path(build)]
-                }
-                ("scenario", Value::Table(_)) => vec![serde_json::json!(value).to_string()],
-                ("store-image", Value::String(image)) if !image.contains("${") => {
-                    let image = ImageReference::parse(image, self.base.as_ref());
-                    vec![image.map_err(|error| error.to_string())?.to_string()]
-                }
-                ("store-path" | "scenario", _) => vec![path(&text(value))],
-                (_, Value::Boolean(enabled)) => {
-                    args.extend(enabled.then(|| format!("--{flag}")));
-                    continue;
-                }
-                (_, Value::Table(table)) => {
-                    pairs(table).iter().map(|(name, value)| format!("{name}={value}")).collect()
-                }
-                (_, Value::Array(items)) => items.iter().map(text).collect(),
-                _ => vec![text(value)],
-            };
-            args.extend(values.iter().map(|value| format!("--{flag}={value}")));
-        }
-        Ok(args)
+        let with_seed = |(ordinal, &seed): (usize, &u64)| {
+            let name = if seeds.len() == 1 { name.clone() } else { format!("{name}#{ordinal}") };
+            Cell { name, seed, ..cell.clone() }
+        };
+        Ok((1..).zip(&seeds).map(with_seed).collect())
     }
 
-    fn read_known_issues(&self) -> Result<Vec<KnownIssue>, String> {
+    /// Returns the suite's own entries, and those of `other` or else of the file that the suite names.
+    fn read_known_issues(&self, other: Option<&Path>, errors: &mut Vec<String>) -> Vec<KnownIssue> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct File {
             #[serde(default)]
-            issues: Vec<Table>,
+            issues: Vec<Spanned<Table>>,
         }
-        let mut issues = known_issues(&self.issues, "[[issues]]")?;
-        if let Some(path) = &self.known_issues {
-            let file: File = read_toml(&self.base.join(path)).map_err(|error| error.to_string())?;
-            issues.extend(known_issues(&file.issues, &path.display().to_string())?);
+        let mut issues = self.source.issues(&self.issues, errors);
+        let source = match (other, &self.known_issues) {
+            (Some(path), _) => Source::read(path),
+            (None, Some(path)) => Source::read(&self.base.join(path.get_ref())).map_err(|error| {
+                Failure::usage(anyhow!(self.source.at(path.span().start, &error.to_string())))
+            }),
+            (None, None) => return issues,
+        };
+        match source.and_then(|source| Ok((source.parse::<File>()?, source))) {
+            Ok((file, source)) => issues.extend(source.issues(&file.issues, errors)),
+            Err(error) => errors.push(error.to_string()),
         }
-        Ok(issues)
+        issues
     }
 }
 
-/// Parses and validates the entries that were listed in `place`.
-fn known_issues(tables: &[Table], place: &str) -> Result<Vec<KnownIssue>, String> {
-    let parse = |table: &Table| {
-        // TOML has its own type for a date without quotes.
-        let mut table = table.clone();
-        if let Some(date @ Value::Datetime(_)) = table.get_mut("expires") {
-            *date = date.as_datetime().map(ToString::to_string).unwrap_or_default().into();
-        }
-        let issue: KnownIssue =
-            table.try_into().map_err(|error| error.to_string().trim().replace('\n', " "))?;
-        issue.check().map(|()| issue)
-    };
-    let numbered = (1..).zip(tables);
-    numbered
-        .map(|(n, table)| parse(table).map_err(|e| format!("{place}: issue {n}: {e}")))
-        .collect()
-}
-
-fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
-    let read = || anyhow::Ok(toml::from_str(&std::fs::read_to_string(path)?)?);
-    read().with_context(|| format!("read {}", path.display())).map_err(Failure::usage)
-}
-
-/// Expands `matrix` and applies `exclude`. Returns each combination's name suffix and keys.
-fn combinations(mut keys: Table) -> Result<Vec<(String, Table)>, String> {
-    let matrix = keys.remove("matrix").map_or(Ok(Table::new()), Value::try_into);
-    let matrix = matrix.map_err(|_| "`matrix` must be a table of lists")?;
-    let exclusions = keys.remove("exclude").map_or(Ok(Vec::<Table>::new()), Value::try_into);
-    let exclusions = exclusions.map_err(|_| "`exclude` must be a list of tables")?;
-    let mut all = vec![(String::new(), keys)];
-    for (path, values) in leaves(&matrix) {
-        let values =
-            values.as_array().ok_or(format!("`matrix.{}` must be a list", path.join(".")))?;
-        let prefix = match path[..] {
-            ["system" | "workload" | "faults" | "store-version" | "store-image"] | [] => {
-                String::new()
-            }
-            [.., name] => format!("{name}="),
-        };
-        let vary = |(suffix, keys): &(String, Table), value: &Value| {
-            let single = |key: &str, value| Table::from_iter([(key.to_owned(), value)]);
-            let nested =
-                path[1..].iter().rfold(value.clone(), |inner, key| single(key, inner).into());
-            (
-                format!("{suffix}/{prefix}{}", text(value)),
-                merged(keys.clone(), &single(path[0], nested)),
-            )
-        };
-        all = all
-            .iter()
-            .flat_map(|partial| values.iter().map(|value| vary(partial, value)))
-            .collect();
+/// Checks a cell in every place, and returns its first plan.
+fn check(cell: &Cell, campaigns: &Campaigns, pool: &[Hosts]) -> Result<Plan, KeyError> {
+    let mut tests = Vec::new();
+    for hosts in Hosts::places(pool) {
+        let refuse = |error: Failure| (None, variables::hide(&cell.command, error.to_string()));
+        tests.extend(cell.tests(campaigns, hosts).map_err(refuse)?);
     }
-    let excludes = |exclusion: &Table, keys: &Table| {
-        leaves(exclusion).iter().all(|leaf| leaves(keys).contains(leaf))
-    };
-    if let Some(unused) = exclusions.iter().find(|e| !all.iter().any(|(_, keys)| excludes(e, keys)))
+    if let Some(name) =
+        cell.designs().iter().zip(&tests).find_map(|(design, test)| design.literal_secret(test))
     {
-        return Err(format!(
-            "the exclusion {} matches no combination",
-            Value::from(unused.clone())
-        ));
-    }
-    all.retain(|(_, keys)| !exclusions.iter().any(|exclusion| excludes(exclusion, keys)));
-    if all.is_empty() { Err("the matrix has no combinations".into()) } else { Ok(all) }
-}
-
-/// Overrides the keys of `base`, merging nested tables.
-fn merged(mut base: Table, overrides: &Table) -> Table {
-    for (key, value) in overrides {
-        let value = match (base.get(key), value) {
-            (Some(Value::Table(old)), Value::Table(new)) => merged(old.clone(), new).into(),
-            _ => value.clone(),
-        };
-        base.insert(key.clone(), value);
-    }
-    base
-}
-
-/// Lists the values that are not tables, each with the keys that lead to it.
-fn leaves(table: &Table) -> Vec<(Vec<&str>, &Value)> {
-    let mut all = Vec::new();
-    for (key, value) in table {
-        let below = value.as_table().map_or_else(|| vec![(Vec::new(), value)], leaves);
-        all.extend(
-            below.into_iter().map(|(path, leaf)| ([vec![key.as_str()], path].concat(), leaf)),
+        let why = format!(
+            "suites do not store secrets: write set.{name} = \"${{VARIABLE}}\", with one that is not public"
         );
+        return Err((Some("set".into()), why));
     }
-    all
-}
-
-fn pairs(table: &Table) -> Vec<(String, String)> {
-    leaves(table).into_iter().map(|(path, value)| (path.join("."), text(value))).collect()
-}
-
-fn text(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
-        other => other.to_string(),
+    let plan = tests.swap_remove(0).plan;
+    // The checkers of a workload that a user has added can report anomalies of any name.
+    if deposed_workloads::workloads().iter().any(|known| known.name() == plan.workload.name) {
+        cell.expect.check_names().map_err(|why| (Some("expect".into()), why))?;
     }
+    Ok(plan)
 }

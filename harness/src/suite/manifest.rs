@@ -1,6 +1,5 @@
 //! `suite.json`: the planned cells of one execution of a suite.
 
-use std::path::Path;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -9,12 +8,15 @@ use deposed_analysis::nightly::{KnownIssue, TestedConfig};
 use serde::{Deserialize, Serialize};
 
 use super::expectation::Expectation;
+use crate::Failure;
+use crate::campaign::strategy::{Clock, Strategy};
+use crate::campaign::{Budget, Campaigns, Comparison, Validation, Variations};
+use crate::cluster::Hosts;
+use crate::plan::{self, Design, Overrides, Plan, Test};
+use crate::validate::target::{Fetch, Target};
 
-/// The schema of `suite.json`, and of the records of its attempts, that this build writes.
-pub(super) const SUITE_SCHEMA: u32 = 1;
-
-/// The plan of one execution. It never changes once it is written.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// The plan of one execution. Its cells never change once it is written.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     #[serde(default)]
     pub(crate) schema: u32,
@@ -36,24 +38,26 @@ pub(crate) struct Manifest {
     pub(crate) fail_on: FailOn,
     /// The cells in the order in which they are started.
     pub(crate) cells: Vec<Cell>,
+    /// The budget since the latest start or resumption.
+    pub(super) clock: Option<Clock>,
+    /// The numbers of the cells that may run beyond it.
+    #[serde(default)]
+    pub(super) assured: Vec<usize>,
+    /// The reason why the file cannot be read. The execution then has no cells, and is a night with this problem.
+    #[serde(skip)]
+    pub(super) unreadable: Option<String>,
 }
 
 impl Manifest {
     /// Creates the manifest of an execution that starts now and has no cells.
     pub(crate) fn new(name: &str) -> Self {
         Self {
-            schema: SUITE_SCHEMA,
+            schema: Self::SCHEMA,
             name: name.into(),
-            selection_of: None,
             id: format!("{:06x}", rand::random::<u32>() >> 8),
-            label: None,
-            cluster: None,
             started: Utc::now(),
-            budget: None,
             retries: 2,
-            known_issues: Vec::new(),
-            fail_on: FailOn::Any,
-            cells: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -67,86 +71,119 @@ pub(crate) struct Cell {
     pub(crate) about: String,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) subject: TestedConfig,
+    /// Its variables are not expanded, so it holds no secrets.
     #[serde(default)]
-    pub(crate) task: Task,
-    /// The arguments of the task's command. `${NAME}` is not yet expanded, so they hold no secrets.
-    pub(crate) args: Vec<String>,
+    pub(super) design: Design,
+    #[serde(default)]
+    pub(super) work: Work,
+    /// The arguments with which a reader could do the same.
+    #[serde(skip)]
+    pub(crate) command: String,
     pub(crate) seed: u64,
     pub(crate) expect: Expectation,
     /// The duration of the workload.
     #[serde(with = "humantime_serde")]
     pub(crate) time: Duration,
-    /// The time after which an attempt counts as hung.
+    /// The time after which a trial counts as hung.
     #[serde(with = "humantime_serde")]
     pub(crate) timeout: Duration,
 }
 
-/// The command that each attempt at a cell executes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The kind of a cell's trials. The budget of a validation or a comparison is the cell's time.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Task {
-    /// `deposed run`, whose result is compared with the cell's expectation.
-    #[default]
-    Run,
-    /// `deposed validate` with the cell's time as its budget. Its findings are treated as a run's.
+pub(super) enum Work {
+    Run(Box<Overrides>),
     Validate,
-    /// A worker of a validation. Its results go to the validation, so it only has to end well.
-    Trials,
+    Compare(Variations),
+}
+
+impl Default for Work {
+    fn default() -> Self {
+        Self::Run(Box::default())
+    }
 }
 
 impl Cell {
-    /// Creates the cell of a validation's worker, which ends by itself within `time`.
-    pub(crate) fn trials(number: usize, args: Vec<String>, time: Duration) -> Self {
-        Self {
-            number,
-            name: format!("worker-{number}"),
-            task: Task::Trials,
-            args,
-            timeout: time + Duration::from_secs(600),
-            ..Self::default()
-        }
+    /// Returns the cell as it runs. Its size of lab does not apply on hosts.
+    pub(super) fn placed(&self, is_on_hosts: bool) -> Self {
+        let mut cell = self.clone();
+        cell.design.lab_nodes.take_if(|_| is_on_hosts);
+        cell
     }
 
-    /// Returns [`Self::args`] with the variables expanded that the task's command does not expand.
-    pub(crate) fn expanded_args(&self) -> Result<Vec<String>, String> {
-        let mut words = Vec::new();
-        for arg in &self.args {
-            // A validation stores its options, so it expands their secrets itself.
-            if self.task == Task::Validate && arg.starts_with("--set=") {
-                words.push(arg.clone());
-            } else {
-                words.extend(expand_variables(std::slice::from_ref(arg))?);
-            }
-        }
-        words.extend(secret_flags(&self.args));
-        Ok(words)
-    }
-
-    /// The command line of an attempt, without the cluster and the user's consent.
-    pub(super) fn command(
+    pub(super) fn plan(
         &self,
+        overrides: &Overrides,
+        hosts: Option<&Hosts>,
         seed: u64,
-        run_dir: &Path,
-        results: &Path,
-    ) -> Result<Vec<String>, String> {
-        let own = [format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())];
-        Ok(match self.task {
-            Task::Run => [vec!["run".into()], self.expanded_args()?, own.into()].concat(),
-            Task::Validate => {
-                let mut words = [vec!["validate".into()], self.expanded_args()?].concat();
-                words.push(format!("--budget={}", humantime::format_duration(self.time)));
-                words.push(format!("--results={}", results.display()));
-                // The suite watches the disk, with the user's limit.
-                words.push("--min-free=1M".into());
-                // The suite has set aside one lab for the cell.
-                words.push("--jobs=1".into());
-                [words, own.into()].concat()
+    ) -> Result<Plan, Failure> {
+        let cluster = plan::hosts_or_lab(hosts, self.design.lab_nodes.unwrap_or(0));
+        let mut plan = Plan { cluster, ..Plan::new("", seed) };
+        overrides.clone().apply(&self.design, &mut plan).map(|()| plan)
+    }
+
+    pub(super) fn validation(&self) -> Validation {
+        let budget = Some(Budget::Time(self.time));
+        Validation { design: self.design.clone(), budget, ..Validation::default() }
+    }
+
+    pub(super) fn comparison(&self, variations: &Variations) -> Comparison {
+        let (design, variations) = (self.design.clone(), variations.clone());
+        Comparison { design, variations, budget: Some(self.time), ..Comparison::default() }
+    }
+
+    pub(super) fn designs(&self) -> Vec<Design> {
+        match &self.work {
+            Work::Compare(variations) => self.comparison(variations).designs(),
+            _ => vec![self.design.clone()],
+        }
+    }
+
+    /// Checks the cell for `hosts`, or else for a lab, without any side effect. Returns the test of each design.
+    pub(super) fn tests(
+        &self,
+        campaigns: &Campaigns,
+        hosts: Option<&Hosts>,
+    ) -> Result<Vec<Test>, Failure> {
+        let cell = self.placed(hosts.is_some());
+        Ok(match &cell.work {
+            Work::Run(overrides) => {
+                vec![plan::validate(
+                    cell.plan(overrides, hosts, 0)?,
+                    &campaigns.registry,
+                    campaigns.consent(),
+                )?]
             }
-            Task::Trials => [&["trials".into()], &self.args[..]].concat(),
+            Work::Validate => {
+                vec![Target::new(campaigns, &cell.design, hosts, Fetch::Nothing)?.test]
+            }
+            Work::Compare(variations) => {
+                let pool = hosts.map_or(&[][..], std::slice::from_ref);
+                let (_, targets) = cell.comparison(variations).preview(campaigns, pool)?;
+                targets.into_iter().map(|target| target.test).collect()
+            }
         })
     }
 
-    /// The expected duration of one attempt, including setup and checking.
+    /// Lists what the cell may do in each place.
+    pub(crate) fn dry_run(&self, campaigns: &Campaigns, pool: &[Hosts]) -> Result<String, Failure> {
+        let cell = self.placed(!pool.is_empty());
+        let of_run =
+            |hosts| Ok(plan::dry_run(&cell.tests(campaigns, hosts)?[0], Hosts::nodes_of(hosts)));
+        match &cell.work {
+            Work::Run(_) => Hosts::places(pool).into_iter().map(of_run).collect(),
+            Work::Validate => cell.validation().dry_run(campaigns, pool),
+            Work::Compare(variations) => cell.comparison(variations).dry_run(campaigns, pool),
+        }
+    }
+
+    /// Names the result that it must have.
+    pub(crate) fn expected(&self) -> String {
+        if matches!(self.work, Work::Compare(_)) { "any".into() } else { self.expect.describe() }
+    }
+
+    /// The expected duration of one trial, including setup and checking.
     pub(crate) fn estimate(&self) -> Duration {
         self.time + Duration::from_secs(15)
     }
@@ -158,66 +195,4 @@ impl Cell {
             || self.name.contains(word)
             || self.labels.iter().any(|(_, value)| value.contains(word))
     }
-}
-
-/// Replaces each `${NAME}` with the value of that environment variable.
-pub(crate) fn expand_variables(args: &[String]) -> Result<Vec<String>, String> {
-    let expand = |arg: &String| {
-        let mut parts = arg.split("${");
-        let mut text = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let (name, rest) = part.split_once('}').ok_or("`${` has no closing brace")?;
-            text += &std::env::var(name)
-                .map_err(|_| format!("the environment variable {name} is not set"))?;
-            text += rest;
-        }
-        Ok(text)
-    };
-    args.iter().map(expand).collect()
-}
-
-/// Lists the names of the variables in some arguments.
-pub(crate) fn variables_in(args: &[String]) -> impl Iterator<Item = &str> {
-    let uses = args.iter().flat_map(|arg| arg.split("${").skip(1));
-    uses.filter_map(|rest| Some(rest.split_once('}')?.0))
-}
-
-/// Lists the variables in some arguments that hold secrets. That is all of them, except for a number or a
-/// duration that is the whole value of a flag of deposed's own, as in `--rate=${RATE}`. The plan must record
-/// that, and to hide it would garble every term and token in the logs that happens to equal it.
-fn secret_variables(args: &[String]) -> impl Iterator<Item = &str> {
-    let is_quantity = |name: &str| {
-        let is_whole_value = |arg: &String| {
-            arg.split_once('=').is_some_and(|(_, value)| value == format!("${{{name}}}"))
-        };
-        let mut uses = args.iter().filter(|arg| arg.contains(&format!("${{{name}}}")));
-        let value = std::env::var(name).unwrap_or_default();
-        let is_number = value.parse::<f64>().is_ok() || humantime::parse_duration(&value).is_ok();
-        is_number && uses.all(|arg| arg.starts_with("--") && is_whole_value(arg))
-    };
-    variables_in(args).filter(move |name| !is_quantity(name))
-}
-
-/// Returns the flags that tell a command which parts of `args` are secrets.
-pub(crate) fn secret_flags(args: &[String]) -> impl Iterator<Item = String> {
-    secret_variables(args).map(|name| format!("--secret-variable={name}"))
-}
-
-/// Puts the variables of `args` back in place of their values, which may be secrets, in a message.
-pub(crate) fn hide_variables(args: &[String], mut message: String) -> String {
-    for name in variables_in(args) {
-        // A shorter value would match parts of other words.
-        if let Some(value) = std::env::var(name).ok().filter(|value| value.len() >= 4) {
-            message = message.replace(&value, &format!("${{{name}}}"));
-        }
-    }
-    message
-}
-
-/// Reduces a name to characters that are safe in paths and URLs.
-pub(crate) fn slug(name: &str) -> String {
-    name.chars()
-        .take(100)
-        .map(|c| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' })
-        .collect()
 }

@@ -11,10 +11,11 @@ use deposed_analysis::nightly::{CellStatus, Sighting, TestedConfig};
 use deposed_checkers::Verdict;
 use deposed_workloads::CachedBuild;
 
-use super::attempt::summarize;
 use super::publish::Archive;
+use super::record::summarize;
 use crate::Failure;
-use crate::run_dir::{RunDir, foreign_files, io_failure};
+use crate::campaign::trial::Record;
+use crate::run_dir::{RunDir, foreign_files, io_failure, read_json};
 
 /// The time after its last use for which a build may be in use by a run with another results directory.
 const BUILD_IN_USE: TimeDelta = TimeDelta::days(1);
@@ -79,18 +80,16 @@ impl StoredRun {
             )));
         }
         fs::remove_dir_all(&self.path).map_err(io_failure("delete", &self.path))?;
-        // Of an attempt in a suite only the record stays, and of a repetition nothing.
-        let is_repetition =
-            self.path.ancestors().nth(2).is_some_and(|directory| directory.ends_with("repeats"));
-        if is_repetition || self.is_attempt() {
+        // Of a trial only the record stays.
+        if self.trial_record().is_some() {
             let _ = fs::remove_file(self.path.with_extension("log"));
         }
         Ok(())
     }
 
-    /// Returns whether the run is an attempt at a cell of a suite.
-    fn is_attempt(&self) -> bool {
-        self.path.ancestors().nth(2).is_some_and(|directory| directory.ends_with("cells"))
+    /// Reads the record that the run has if it is the trial of a campaign.
+    fn trial_record(&self) -> Option<Record> {
+        read_json(&self.path.with_extension("json")).ok()
     }
 
     /// Returns the reason to keep the run although it exceeds the limits, if there is one.
@@ -120,8 +119,8 @@ impl StoredRun {
             Some("it contains another run")
         } else if self.lock().is_err() {
             Some("in use")
-        } else if self.is_attempt() && !self.path.with_extension("json").exists() {
-            Some("its suite has not recorded the result")
+        } else if self.trial_record().is_some_and(|record| record.outcome.is_none()) {
+            Some("its campaign has not recorded the result")
         } else {
             None
         }

@@ -8,8 +8,9 @@ use chrono::Utc;
 use deposed_analysis::nightly::{KnownIssue, Night, Triage, assign_scopes, reopen_known_issues};
 use deposed_report::dashboard::{dashboard, junit, markdown, metrics};
 
-use super::dir::{SUITES_DIR, SuiteDir, write, write_json};
+use super::night::{SUITES_DIR, SuiteDir};
 use crate::Failure;
+use crate::run_dir::{write, write_json};
 
 /// The nights of all suites in a results directory.
 pub(crate) struct Archive {

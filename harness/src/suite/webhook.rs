@@ -8,7 +8,8 @@ use deposed_analysis::nightly::{Night, Triage};
 use deposed_report::dashboard::notifications;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::dir::{SuiteDir, write};
+use super::night::SuiteDir;
+use crate::run_dir::write;
 
 /// The last messages about an execution that arrived.
 const SENT: &str = "notification.sent";

@@ -17,7 +17,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use super::findings::FindingGroup;
 use super::reduction::investigate;
 use super::store::Store;
-use super::trial::{Purpose, Record};
+use crate::campaign::trial::{Purpose, Record};
 
 /// The things that one trial leaves out.
 #[derive(Default)]

@@ -14,7 +14,7 @@ use deposed_history::disturbance::Disk;
 use deposed_nemeses::{AT_CRASH_POINTS, Abilities, NemesisKind};
 
 use super::timers::Skew;
-use super::trial::Record;
+use crate::campaign::trial::Record;
 use crate::plan::Test;
 
 /// The store on a cluster of one size.

@@ -4,38 +4,38 @@ use std::collections::BTreeMap;
 
 use deposed_core::Instrument;
 use deposed_report::scorecard::Omission;
-use serde::{Deserialize, Serialize};
 
-use crate::runner::Conformance;
+use crate::campaign::trial::{Exit, Record};
 
-/// The file `controls.json`.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct ControlResults {
+/// The number of times that the store is set up for its controls, if that fails.
+const SETUPS_MAX: usize = 2;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct ControlResults {
     /// The instruments that have failed, each with what was seen.
     pub(super) failed: BTreeMap<Instrument, String>,
     /// Whether that is because the store could not be set up.
-    #[serde(default)]
     pub(super) has_setup_failed: bool,
 }
 
 impl ControlResults {
-    /// Returns the results, or the reason why the store could not be set up.
-    pub(super) fn of(conformance: &Conformance) -> Result<Self, String> {
-        if let Some(setup) = conformance.checks.first().filter(|setup| !setup.passed) {
-            return Err(setup.detail.clone());
+    /// Returns the results, unless the controls are still to be carried out.
+    pub(super) fn of(records: &[Record]) -> Option<Self> {
+        let mut failed_setups = Vec::new();
+        for outcome in records.iter().flat_map(|record| &record.outcome) {
+            match &outcome.exit {
+                Exit::Controlled { failed } => {
+                    return Some(Self { failed: failed.clone(), has_setup_failed: false });
+                }
+                Exit::Unsupported { reason } => failed_setups.push(reason),
+                _ => {}
+            }
         }
-        let failures = conformance.checks.iter().filter(|check| !check.passed);
-        let failed = failures.filter_map(|check| Some((check.instrument()?, check.detail.clone())));
-        Ok(Self { failed: failed.collect(), has_setup_failed: false })
-    }
-
-    /// Returns the results of controls that could not be carried out. No instrument has been seen to work.
-    pub(super) fn untried(reason: &str) -> Self {
-        let why = format!("its control could not be carried out: {reason}");
-        Self {
-            failed: Instrument::ALL.map(|instrument| (instrument, why.clone())).into(),
-            has_setup_failed: true,
-        }
+        // One trial goes ahead, since a store that crashes in its setup is a finding.
+        let why =
+            format!("its control could not be carried out: {}", failed_setups.get(SETUPS_MAX - 1)?);
+        let failed = Instrument::ALL.map(|instrument| (instrument, why.clone())).into();
+        Some(Self { failed, has_setup_failed: true })
     }
 
     /// Returns what the scorecard lacks because of these results.

@@ -11,8 +11,8 @@ use deposed_core::scenario::{Experiment, ExperimentRecord};
 use deposed_core::{CrashPoint, Effect, PointCall};
 use serde::{Deserialize, Serialize};
 
-use super::trial::{Credit, Goal, Record, Topic};
-use crate::shrink::Played;
+use crate::campaign::Played;
+use crate::campaign::trial::{Credit, Goal, Record, Topic};
 
 /// The times that a survey or a row is begun in vain before it is given up.
 const MISSES_MAX: u32 = 2;

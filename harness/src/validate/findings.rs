@@ -14,12 +14,12 @@
 use std::collections::BTreeSet;
 
 use deposed_analysis::validation::{Column, FaultsNeeded, Injected};
-use deposed_analysis::{FindingRecord, Impact, Recurrence, RunSummary, Signature};
+use deposed_analysis::{FindingRecord, Impact, Recurrence, Signature};
 use deposed_core::FaultFamily;
 
 use super::store::Store;
 use super::symptoms::is_exact;
-use super::trial::{FindingKey, Purpose, Record};
+use crate::campaign::trial::{FindingKey, Purpose, Record};
 
 /// The violations that probably have one cause.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ pub(crate) struct FindingGroup<'a> {
     /// The injections that came before it in the simplest trial.
     causes: Vec<&'a Injected>,
     /// The test of whether another run shows it.
-    recurrence: Recurrence,
+    pub(super) recurrence: Recurrence,
     /// All its violations, each with its trial.
     pub(super) occurrences: Vec<(&'a Record, &'a FindingRecord)>,
 }
@@ -236,12 +236,7 @@ impl<'a> FindingGroup<'a> {
 
     /// Whether a trial has the finding's main symptom, or `None` if it cannot tell.
     pub(super) fn recurs_in(&self, record: &Record) -> Option<bool> {
-        self.recurs_in_run(record.checked_run()?)
-    }
-
-    /// The same for a run.
-    pub(super) fn recurs_in_run(&self, run: &RunSummary) -> Option<bool> {
-        self.recurrence.in_run(run)
+        self.recurrence.in_run(record.checked_run()?)
     }
 
     /// The violation of a trial that is the finding's main symptom, if it has one.

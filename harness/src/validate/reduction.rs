@@ -7,8 +7,9 @@ use deposed_analysis::validation::Injected;
 
 use super::findings::FindingGroup;
 use super::store::Store;
-use super::trial::{End, Purpose, Record, Trial};
-use crate::shrink::{Attempt, Origin, Reduction, Unshared};
+use crate::campaign::trial::{End, Purpose, Record, Trial};
+use crate::shrink::remedy::{Remedy, protection_against};
+use crate::shrink::{Answer, Origin, Reduction, Unshared};
 
 /// The runs that measure the rate of a finding.
 pub(super) const REPEATS: usize = 3;
@@ -29,6 +30,33 @@ pub(super) struct Investigation<'a> {
     pub(super) confirmation: Option<Trial>,
 }
 
+impl<'a> Investigation<'a> {
+    /// Returns the remedy of its finding, if the description names one.
+    pub(super) fn remedy(
+        &self,
+        finding: &FindingGroup<'a>,
+        records: &'a [Record],
+        store: &Store,
+    ) -> Option<Remedy<'a>> {
+        let Trial { config, estimate, .. } = &self.simplest.trial;
+        let mut options = store.options.clone();
+        options.extend(config.settings.clone());
+        let signature = &finding.main.signature;
+        let faults =
+            finding.suspect_injections().iter().map(|injection| injection.family).collect();
+        Some(Remedy {
+            key: finding.key(),
+            signature,
+            recurrence: finding.recurrence.clone(),
+            protection: protection_against(signature, &faults, &store.protections, &options)?,
+            config,
+            estimate: *estimate,
+            is_recurring: self.reduction.repeats.hits > 0,
+            records,
+        })
+    }
+}
+
 /// Evaluates the reduction trials of a finding.
 pub(super) fn investigate<'a>(
     finding: &FindingGroup<'a>,
@@ -40,11 +68,11 @@ pub(super) fn investigate<'a>(
     let own = Vec::from_iter(records.iter().filter(|record| record.trial.purpose == purpose));
     let mut ended = own.clone();
     ended.retain(|record| record.end().is_some_and(|end| *end != End::CutOff));
-    let attempts =
-        Vec::from_iter(ended.iter().map(|record| Attempt {
-            config: &record.trial.config,
-            hit: finding.recurs_in(record),
-        }));
+    let answers = Vec::from_iter(
+        ended
+            .iter()
+            .map(|record| Answer { config: &record.trial.config, hit: finding.recurs_in(record) }),
+    );
     let mut sizes = Vec::from_iter(store.clusters.iter().map(|cluster| cluster.nodes));
     sizes.sort_unstable();
     let is_idle = own.iter().all(|record| record.outcome.is_some());
@@ -65,7 +93,7 @@ pub(super) fn investigate<'a>(
         };
         let origin =
             Origin { unshared, config, violation, played, sizes: sizes.clone(), repeats: REPEATS };
-        let mut reduction = origin.reduce(&attempts);
+        let mut reduction = origin.reduce(&answers);
         // A rare finding may be reduced under other settings, although the search has seen it without them.
         reduction.with_defaults.hits += seen_with_defaults;
         reduction.with_defaults.runs += seen_with_defaults;

@@ -21,25 +21,25 @@ use super::cluster::UsableFault;
 use super::controls::ControlResults;
 use super::coverage::Coverage;
 use super::crash_points::{self, Site};
-use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
+use super::manifest::Manifest;
 use super::reduction::{Investigation, investigate};
-use super::remedy::Remedy;
 use super::store::Store;
-use super::trial::{End, Purpose, Record, Topic};
+use crate::campaign::trial::{End, Purpose, Record, Topic};
 
-/// A validation, finished or not.
-pub(crate) struct Validation<'a> {
+/// The inputs of the scorecard of a validation, finished or not.
+pub(super) struct Scoring<'a> {
     pub(crate) store: &'a Store,
     pub(crate) manifest: &'a Manifest,
     pub(crate) records: &'a [Record],
+    pub(super) controls: Option<ControlResults>,
     /// The validation's directory, as the user would type it.
     pub(crate) path: &'a Path,
     /// The flags that `deposed run` needs besides a plan, such as the cluster.
     pub(crate) run_flags: &'a [String],
 }
 
-impl Validation<'_> {
+impl Scoring<'_> {
     /// Builds the scorecard. `interrupted` is the reason why the validation has not run to its end.
     pub(crate) fn scorecard(&self, elapsed: Duration, interrupted: Option<String>) -> Scorecard {
         let plan = &self.manifest.plan;
@@ -85,7 +85,7 @@ impl Validation<'_> {
             unsupported_faults,
             deposed: plan.deposed.clone(),
             started: plan.created,
-            budget_seconds: self.manifest.budget.as_secs(),
+            budget_seconds: self.manifest.clock.budget.as_secs(),
             elapsed_seconds: elapsed.as_secs(),
             trials: trials.len() as u64,
             judgement,
@@ -103,7 +103,7 @@ impl Validation<'_> {
 
     fn describe(&self, finding: &FindingGroup<'_>) -> scorecard::ScorecardFinding {
         let investigation = investigate(finding, self.records, self.store);
-        let remedy = Remedy::of(finding, &investigation, self.records, self.store);
+        let remedy = investigation.remedy(finding, self.records, self.store);
         let Investigation { simplest: record, reduction, .. } = investigation;
         let (_, rounds) = record.round();
         let played = steps_that_show(finding, record).unwrap_or_default();
@@ -126,7 +126,7 @@ impl Validation<'_> {
             (Some(workload), _) | (None, [workload]) => workload.clone(),
             _ => "mixed".into(),
         };
-        let run = ValidationDir::relative_run_path(record.number);
+        let run = format!("trials/{:04}", record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
         let seen = finding.violation_in(record).unwrap_or(finding.main);
@@ -298,7 +298,7 @@ impl Validation<'_> {
     /// Lists what the validation has not tested, and why.
     fn left_out(&self) -> Vec<Omission> {
         let mut omissions =
-            Vec::from_iter(self.manifest.controls.iter().flat_map(ControlResults::omissions));
+            Vec::from_iter(self.controls.iter().flat_map(ControlResults::omissions));
         omissions.extend_from_slice(&self.store.left_out);
         omissions.extend(self.faults_left_out());
         omissions.extend(omission("workload", self.workloads_left_out(), "in no conclusive trial"));

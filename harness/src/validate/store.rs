@@ -11,22 +11,13 @@ use deposed_report::scorecard::Omission;
 use super::cluster::SizedCluster;
 use super::probes::Probes;
 use super::timers::Timers;
+use crate::campaign::TrialConfig;
 use crate::plan::{self, Consent, Search, Test};
-use crate::shrink::TrialConfig;
 
 /// A walk waits for writes, so most of its clients must not wait long for a node that is gone.
 pub(super) const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sizes of the smallest clusters that survive the loss of one node, and of two.
 const USUAL_SIZES: [usize; 2] = [3, 5];
-
-/// The user's choices on one cluster.
-pub(crate) struct Target {
-    /// The plan that trials start from. It is unresolved and has secrets, but names the build.
-    pub(crate) base: Plan,
-    /// The same plan resolved, without faults other than an upgrade.
-    pub(crate) test: Test,
-    pub(crate) store: Store,
-}
 
 /// A store on a given set of nodes, as its description presents it.
 #[derive(Debug, Clone, Default)]

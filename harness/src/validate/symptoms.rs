@@ -13,7 +13,7 @@ use deposed_core::FaultFamily;
 
 use super::findings::FindingGroup;
 use super::store::Store;
-use super::trial::Record;
+use crate::campaign::trial::Record;
 
 /// The guarantees by the distance of their violations from a cause. Among the operations of one
 /// workload, a violation may follow from one in an earlier row: a store that has lost data serves stale

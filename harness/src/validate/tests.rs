@@ -24,16 +24,16 @@ use deposed_report::scorecard::Scorecard;
 use super::baseline;
 use super::cluster::TargetRule;
 use super::coverage::Coverage;
-use super::dir::Manifest;
 use super::findings::{FindingGroup, group};
+use super::manifest::Manifest;
 use super::reduction::investigate;
-use super::scorecard::Validation;
+use super::scorecard::Scoring;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Focus, Goal, Outcome, Purpose, Record, Topic, Trial};
 use crate::Registry;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Focus, Goal, Outcome, Purpose, Record, Topic, Trial};
 use crate::plan::{self, Consent, Plan, Test};
-use crate::shrink::TrialConfig;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const SEEDS: std::ops::Range<u64> = 0..20;
@@ -328,7 +328,7 @@ fn scorecard(records: &[Record]) -> Scorecard {
     let plan = test_of("toy").plan;
     let store = &*TOY_STORE;
     let manifest = &Manifest::new(plan, MINUTE);
-    Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
+    Scoring { store, manifest, records, path: "".as_ref(), run_flags: &[], controls: None }
         .scorecard(MINUTE, None)
 }
 
@@ -1346,8 +1346,14 @@ fn a_remedy_is_tried_once_its_finding_recurs_and_its_trials_count_for_nothing_el
             }
         });
         let manifest = &Manifest::new(test_of("toy").plan, MINUTE);
-        let validation =
-            Validation { store, manifest, records: &records, path: "".as_ref(), run_flags: &[] };
+        let validation = Scoring {
+            store,
+            manifest,
+            records: &records,
+            path: "".as_ref(),
+            run_flags: &[],
+            controls: None,
+        };
         let card = validation.scorecard(MINUTE, None);
         let text = Vec::from_iter(card.terminal().split_whitespace()).join(" ");
         assert!(

@@ -115,9 +115,12 @@ fn a_finding_is_reported_reduced_and_repeated_and_its_validation_resumes() {
     // A validation that somebody else has written must not read this user's environment.
     let manifest = std::fs::read(dir.join("validation.json")).unwrap();
     let mut foreign: Value = serde_json::from_slice(&manifest).unwrap();
-    foreign["target"].as_array_mut().unwrap().push("--set=password=${HOME}".into());
+    foreign["design"]["set"] = serde_json::json!([["password", "${HOME}"]]);
     std::fs::write(dir.join("validation.json"), foreign.to_string()).unwrap();
     sandbox.run(&format!("shrink {}", id())).exits(64).prints(&["${HOME}"]);
+    foreign["design"]["store-version"] = "${HOME}".into();
+    std::fs::write(dir.join("validation.json"), foreign.to_string()).unwrap();
+    sandbox.run(&format!("shrink {}", id())).exits(64).prints(&["would read the variable HOME"]);
 }
 
 /// Runs the benchmark on one defect, with a budget or else the default.

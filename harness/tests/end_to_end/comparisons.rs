@@ -20,7 +20,7 @@ off = { keep = "no" }
 faults = ["pause"]
 "#;
 
-fn switchable_store() -> Sandbox {
+pub(crate) fn switchable_store() -> Sandbox {
     let sandbox = Sandbox::new();
     write_store(&sandbox, ":", "unlink $path if $hello->{settings}{keep} eq 'no'");
     let description = std::fs::read_to_string(sandbox.dir.path().join("toy/system.toml")).unwrap();

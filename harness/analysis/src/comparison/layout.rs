@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Layout {
     /// The designs.
-    pub designs: Vec<Design>,
+    pub designs: Vec<ComparedDesign>,
     /// The experiments, the most telling first.
     pub experiments: Vec<ComparedExperiment>,
     /// The protections, if the designs were made by switching these off.
@@ -27,7 +27,7 @@ pub struct Layout {
 
 /// A store in one version, of one size and with one set of options.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Design {
+pub struct ComparedDesign {
     /// The words that tell it from the others.
     pub name: String,
     /// The name of its system.

@@ -17,7 +17,7 @@ use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
 use crate::RunSummary;
-pub use layout::{ComparedExperiment, Cover, Design, Layout, SwitchedProtection};
+pub use layout::{ComparedDesign, ComparedExperiment, Cover, Layout, SwitchedProtection};
 pub use measure::Measure;
 pub use protections::{ProtectionResult, Reliance};
 pub use row::{Contrast, Difference, RUNS_MAX, Row, Sample, price};
@@ -177,7 +177,7 @@ impl Comparison {
     }
 
     /// Returns the designs that have no run at all, although they should.
-    pub fn untested_designs(&self) -> Vec<&Design> {
+    pub fn untested_designs(&self) -> Vec<&ComparedDesign> {
         let mut untested = Vec::new();
         for (position, design) in self.layout.designs.iter().enumerate() {
             let mut samples = self.rows.iter().filter_map(|row| row.sample(position));

@@ -54,8 +54,10 @@ const MEASURED: [&[[f64; 3]]; 3] = [
 
 /// Lays out a chain of designs, each the reference of the next.
 fn layout(designs: usize, faults: &[&str]) -> Layout {
-    let design =
-        |position: usize| Design { reference: position.checked_sub(1), ..Design::default() };
+    let design = |position: usize| ComparedDesign {
+        reference: position.checked_sub(1),
+        ..ComparedDesign::default()
+    };
     let experiment = |fault: &&str| ComparedExperiment {
         workload: "log".into(),
         fault: Some(fault.parse().unwrap()),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_analysis::comparison::{Design, Difference, Measure, Reliance, Row, Sample};
+use deposed_analysis::comparison::{ComparedDesign, Difference, Measure, Reliance, Row, Sample};
 
 use super::ComparisonReport;
 use super::wording::{self, circumstance, middle, spread};
@@ -258,7 +258,7 @@ impl ComparisonReport {
         } else if designs.iter().all(|design| design.timers == designs[0].timers) {
             vec![assumptions::timers(&designs[0].timers)]
         } else {
-            let sentence = |design: &Design| {
+            let sentence = |design: &ComparedDesign| {
                 format!("{}: {}", design.name, assumptions::timers(&design.timers))
             };
             designs.iter().map(sentence).collect()
@@ -311,7 +311,7 @@ impl ComparisonReport {
         sentences
     }
 
-    pub(crate) fn design(&self, position: usize) -> &Design {
+    pub(crate) fn design(&self, position: usize) -> &ComparedDesign {
         &self.comparison.layout.designs[position]
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_analysis::comparison::{
-    Design, Difference, Measure, ProtectionResult, Reliance, Row, Sample,
+    ComparedDesign, Difference, Measure, ProtectionResult, Reliance, Row, Sample,
 };
 use deposed_checkers::Verdict;
 
@@ -245,7 +245,7 @@ fn timelines(
 
 fn method(report: &ComparisonReport) -> Vec<Block> {
     let comparison = &report.comparison;
-    let row = |(design, version): (&Design, &Option<String>)| {
+    let row = |(design, version): (&ComparedDesign, &Option<String>)| {
         [
             Text::new(Style::Strong, &design.name),
             version.clone().unwrap_or_default().into(),

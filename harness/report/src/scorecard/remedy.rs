@@ -1,5 +1,6 @@
 //! The wording of a protection that was tried against a finding.
 
+use deposed_analysis::HitRate;
 use deposed_analysis::comparison::Row;
 
 use super::{RemedyResult, ScorecardFinding};
@@ -7,20 +8,23 @@ use crate::comparison::wording::{difference, spread, title};
 use crate::text::{self, list, with_full_stop};
 
 impl ScorecardFinding {
-    /// Says whether the protection that the description names has helped, and what it costs.
     pub(crate) fn remedy_sentences(&self) -> Option<String> {
-        let RemedyResult { protection, settings, note, recurrences, other_anomalies, price } =
-            self.remedy.as_ref()?;
+        Some(self.remedy.as_ref()?.sentences(self.repeats))
+    }
+}
+
+impl RemedyResult {
+    /// Says whether the protection has helped against a finding of this `rate`, and what it costs.
+    pub fn sentences(&self, rate: HitRate) -> String {
+        let Self { protection, settings, note, recurrences, other_anomalies, price } = self;
         let name = format!("{protection} ({})", text::settings(settings));
         if recurrences.runs == 0 {
-            return Some(format!(
+            return format!(
                 "The description names {name}, but no run has shown whether that helps."
-            ));
+            );
         }
-        let mut sentences = vec![format!(
-            "With {name} it recurred in {recurrences}, and without it in {}.",
-            self.repeats
-        )];
+        let mut sentences =
+            vec![format!("With {name} it recurred in {recurrences}, and without it in {rate}.")];
         if !other_anomalies.is_empty() {
             let others = list(&Vec::from_iter(other_anomalies.iter().cloned()));
             sentences.push(format!("The runs with it showed {others}."));
@@ -31,7 +35,7 @@ impl ScorecardFinding {
         }
         sentences.extend(prices);
         sentences.extend(note.as_deref().map(with_full_stop));
-        Some(sentences.join(" "))
+        sentences.join(" ")
     }
 }
 

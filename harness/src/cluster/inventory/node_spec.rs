@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::Secret;
 
 /// The policy for checking SSH host keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostKeyPolicy {
     /// Require the key to be in a known-hosts file.

@@ -2,26 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::comparison::Design;
+use deposed_analysis::comparison::ComparedDesign;
 use deposed_checkers::{Consistency, Guarantee, Stream};
 use deposed_core::plan::{Plan, Protection};
 
-use crate::validate::store::Target;
+use crate::validate::target::Target;
 
-/// A design as the user has chosen it.
-pub(crate) struct Candidate {
-    /// The arguments of `deposed validate` that select it.
-    pub(crate) arguments: Vec<String>,
-    pub(crate) target: Target,
-}
-
-impl Candidate {
-    pub(super) fn design(&self, name: String, reference: Option<usize>) -> Design {
-        let plan = &self.target.test.plan;
-        Design {
+impl Target {
+    pub(super) fn compared(&self, name: String, reference: Option<usize>) -> ComparedDesign {
+        let plan = &self.test.plan;
+        ComparedDesign {
             name,
             system: plan.system.name.clone(),
-            arguments: self.arguments.clone(),
+            arguments: self.design.arguments(),
             nodes: plan.cluster.nodes.len(),
             timers: plan.system.timers.clone(),
             reference,

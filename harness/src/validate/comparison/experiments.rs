@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
-use deposed_analysis::comparison::{ComparedExperiment, Design, Layout};
+use deposed_analysis::comparison::{ComparedDesign, ComparedExperiment, Layout};
 use deposed_checkers::Guarantee;
 use deposed_core::scenario::{Condition, Experiment, Scenario, Step};
 use deposed_core::{FaultPlan, FaultSpec};
 
 use super::designs::{guarantees_at_stake, switched_protections};
 use crate::Failure;
+use crate::campaign::TrialConfig;
 use crate::plan::{self, Consent};
-use crate::shrink::TrialConfig;
-use crate::validate::store::Target;
+use crate::validate::target::Target;
 
 /// The workload that can count lost writes and tell which leader acknowledged them.
 const DEFAULT_WORKLOAD: &str = "failover-log";
@@ -236,7 +236,7 @@ fn clients(workload: &str, players: &[&Target]) -> usize {
 /// Fails unless a design can play an experiment.
 pub(super) fn check(
     config: &TrialConfig,
-    design: &Design,
+    design: &ComparedDesign,
     target: &Target,
     consent: Consent,
 ) -> Result<(), Failure> {

@@ -4,6 +4,7 @@
 //! trials in [turns]. The results are a pure function of the records, in [`deposed_analysis::comparison`].
 
 mod designs;
+mod execute;
 mod experiments;
 mod protections;
 #[cfg(test)]
@@ -16,18 +17,21 @@ use deposed_core::FaultSpec;
 use deposed_core::plan::Plan;
 use serde::{Deserialize, Serialize};
 
-use super::dir::is_same_store;
-use super::store::Target;
-use super::trial::{End, Purpose, Record};
+use super::target::Target;
 use crate::Failure;
-use crate::plan::{Consent, Search};
-use crate::shrink::TrialConfig;
-pub(crate) use designs::Candidate;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Purpose, Record};
+use crate::plan::{Consent, Design, Search, is_same_store};
+
+/// Makes a design ready.
+type Prepare<'a> = &'a dyn Fn(&Design) -> Result<Target, Failure>;
 
 /// The designs and experiments of a comparison, with all that its workers need.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ComparisonPlan {
     pub(crate) layout: Layout,
+    #[serde(default)]
+    pub(crate) designs: Vec<Design>,
     /// The resolved plan of each design, which names its build.
     pub(crate) plans: Vec<Plan>,
     /// The configuration of each experiment, except for the number of nodes.
@@ -42,18 +46,18 @@ pub(crate) struct Selection<'a> {
 }
 
 impl ComparisonPlan {
-    /// Plans a comparison of each candidate with the first. Where their levels differ, `amend` makes each anew with
-    /// a further flag that holds it to the stronger.
+    /// Plans a comparison of each candidate with the first. Where their levels differ, each is made anew and held
+    /// to the stronger.
     ///
     /// # Errors
     /// If they have no workload or no fault in common, or cannot all play the selected ones.
     pub(crate) fn of_designs(
-        candidates: &mut [Candidate],
-        amend: &dyn Fn(&Candidate, String) -> Result<Candidate, Failure>,
+        candidates: &mut [Target],
+        prepare: Prepare<'_>,
         selection: Selection<'_>,
         consent: Consent,
     ) -> Result<Self, Failure> {
-        let targets = Vec::from_iter(candidates.iter().map(|candidate| &candidate.target));
+        let targets = Vec::from_iter(&*candidates);
         let workloads = match selection.workloads {
             [] => experiments::telling_workloads(&targets)?,
             selected => selected.to_vec(),
@@ -64,13 +68,14 @@ impl ComparisonPlan {
         };
         if let Some(level) = &layout.level {
             for candidate in &mut *candidates {
-                *candidate = amend(candidate, format!("--consistency={level}"))?;
+                candidate.design.guarantees.consistency = Some(level.clone());
+                *candidate = prepare(&candidate.design)?;
             }
         }
-        let targets = Vec::from_iter(candidates.iter().map(|candidate| &candidate.target));
+        let targets = Vec::from_iter(&*candidates);
         for (position, name) in designs::names(&targets).into_iter().enumerate() {
             let reference = (position > 0).then_some(0);
-            layout.designs.push(candidates[position].design(name, reference));
+            layout.designs.push(candidates[position].compared(name, reference));
         }
         let faults = match selection.faults {
             [] => experiments::default_faults(&targets)?,
@@ -112,7 +117,8 @@ impl ComparisonPlan {
             }
         }
         let plans = targets.iter().map(|target| target.test.plan.clone()).collect();
-        Ok(Self { layout, plans, configs })
+        let designs = targets.iter().map(|target| target.design.clone()).collect();
+        Ok(Self { layout, designs, plans, configs })
     }
 
     /// Whether the trials of the one are trials of the other.

@@ -10,23 +10,20 @@ use deposed_analysis::comparison::{Cover, Layout, SwitchedProtection};
 use deposed_checkers::Guarantees;
 use deposed_core::plan::Protection;
 
-use super::{Candidate, ComparisonPlan, Selection, experiments};
+use super::{ComparisonPlan, Prepare, Selection, experiments};
 use crate::Failure;
 use crate::plan::Consent;
-use crate::validate::store::Target;
+use crate::validate::target::Target;
 
 type Options = BTreeMap<String, String>;
-
-/// Makes the candidate that is the user's design with further flags.
-pub(crate) type Vary<'a> = &'a dyn Fn(&[String]) -> Result<Candidate, Failure>;
 
 /// The designs and experiments so far.
 struct Planner<'a> {
     own: &'a Target,
-    vary: Vary<'a>,
+    prepare: Prepare<'a>,
     selection: Selection<'a>,
     layout: Layout,
-    candidates: Vec<Candidate>,
+    candidates: Vec<Target>,
 }
 
 impl ComparisonPlan {
@@ -38,16 +35,16 @@ impl ComparisonPlan {
     pub(crate) fn of_protections(
         own: &Target,
         names: &[String],
-        vary: Vary<'_>,
+        prepare: Prepare<'_>,
         selection: Selection<'_>,
         consent: Consent,
-    ) -> Result<(Self, Vec<Candidate>), Failure> {
+    ) -> Result<(Self, Vec<Target>), Failure> {
         let mut planner =
-            Planner { own, vary, selection, layout: Layout::default(), candidates: Vec::new() };
+            Planner { own, prepare, selection, layout: Layout::default(), candidates: Vec::new() };
         for protection in selected(own, names)? {
             planner.add_protection(protection)?;
         }
-        let targets = Vec::from_iter(planner.candidates.iter().map(|candidate| &candidate.target));
+        let targets = Vec::from_iter(&planner.candidates);
         Ok((Self::complete(planner.layout, &targets, consent)?, planner.candidates))
     }
 }
@@ -147,18 +144,18 @@ impl Planner<'_> {
         }
         let changed =
             options.iter().filter(|(name, value)| self.own.store.options.get(*name) != Some(value));
-        let mut flags =
-            Vec::from_iter(changed.map(|(name, value)| format!("--set={name}={value}")));
-        let mut candidate = (self.vary)(&flags)?;
+        let mut design = self.own.design.clone();
+        design.set.extend(changed.map(|(name, value)| (name.clone(), value.clone())));
+        let mut candidate = (self.prepare)(&design)?;
         if let Some(reference) = reference {
-            let promising = &self.candidates[reference].target;
-            let own = &candidate.target.test.plan.system.guarantees;
+            let promising = &self.candidates[reference];
+            let own = &candidate.test.plan.system.guarantees;
             let mut demands = demands(&promising.test.plan.system.guarantees, own);
             demands.retain(|demand| promising.store.can_check(demand));
-            flags.extend(demands.iter().map(|demand| format!("--guarantee={demand}")));
-            candidate = (self.vary)(&flags)?;
+            design.guarantees.guarantee.extend(demands);
+            candidate = (self.prepare)(&design)?;
         }
-        self.layout.designs.push(candidate.design(name, reference));
+        self.layout.designs.push(candidate.compared(name, reference));
         self.candidates.push(candidate);
         Ok(self.candidates.len() - 1)
     }
@@ -171,7 +168,7 @@ impl Planner<'_> {
                 return Ok(named.to_vec());
             }
         }
-        let target = &self.candidates[with].target;
+        let target = &self.candidates[with];
         let usual = experiments::default_workload(&[target])?;
         let guarantees = protection.guarantees();
         let mut suitable = Vec::from_iter(&target.store.workloads);

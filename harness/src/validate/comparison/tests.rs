@@ -5,58 +5,47 @@ use deposed_checkers::Verdict;
 
 use super::*;
 use crate::Registry;
-use crate::plan;
-use crate::validate::store::Store;
-use crate::validate::trial::Outcome;
+use crate::campaign::Campaigns;
+use crate::campaign::trial::Outcome;
+use crate::plan::values::parse;
+use crate::validate::target::Fetch;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Makes a design as the command line does. It understands `--set`, `--consistency` and `--guarantee`.
-fn candidate(system: &str, nodes: u8, flags: &[String]) -> Result<Candidate, Failure> {
-    let mut base = Plan { cluster: plan::embedded_lab(nodes), ..Plan::new(system, 1) };
-    base.faults.faults = deposed_core::FaultPlan::none().faults;
-    for setting in flags.iter().filter_map(|flag| flag.strip_prefix("--set=")) {
-        let (name, value) = setting.split_once('=').unwrap();
-        base.system.set.insert(name.into(), value.into());
-    }
-    let mut test = plan::validate(base.clone(), &Registry::builtin(), Consent::default())?;
-    let flags = &Vec::from_iter(
-        flags.iter().map(|flag| flag.replace("--consistency", "--guarantee=consistency")),
-    )[..];
-    for demand in flags.iter().filter_map(|flag| flag.strip_prefix("--guarantee=")) {
-        test.plan.system.guarantees.apply(demand).unwrap();
-        base.system.guarantee_overrides.push(demand.into());
-    }
-    let store = Store::new(&test, &base, Consent::default(), false);
-    Ok(Candidate { arguments: flags.into(), target: Target { base, test, store } })
+fn prepare(design: &Design) -> Result<Target, Failure> {
+    Target::new(&Campaigns::new(Registry::builtin()), design, None, Fetch::Nothing)
+}
+
+fn candidate(system: &str, nodes: u8, flags: &str) -> Result<Target, Failure> {
+    prepare(&parse(
+        "compare",
+        &shlex::split(&format!("{system} --lab-nodes={nodes} {flags}")).unwrap(),
+    )?)
 }
 
 fn of_designs(designs: &[(&str, u8, &str)], workload: &str) -> Result<ComparisonPlan, Failure> {
-    let make = |&(system, nodes, flag): &(&str, u8, &str)| {
-        candidate(system, nodes, &[flag.into()]).unwrap()
-    };
+    let targets =
+        designs.iter().map(|&(system, nodes, flag)| candidate(system, nodes, flag).unwrap());
     let workloads = Vec::from_iter(workload.split_whitespace().map(String::from));
     let selection = Selection { workloads: &workloads, faults: &[] };
-    let amend = |design: &Candidate, flag| {
-        let plan = &design.target.test.plan;
-        candidate(
-            &plan.system.name,
-            plan.cluster.nodes.len() as u8,
-            &[&design.arguments[..], &[flag]].concat(),
-        )
-    };
     ComparisonPlan::of_designs(
-        &mut Vec::from_iter(designs.iter().map(make)),
-        &amend,
+        &mut Vec::from_iter(targets),
+        &prepare,
         selection,
         Consent::default(),
     )
 }
 
 fn of_protections(system: &str, nodes: u8) -> Result<ComparisonPlan, Failure> {
-    let own = candidate(system, nodes, &[])?.target;
-    let vary = &|flags: &[String]| candidate(system, nodes, flags);
-    Ok(ComparisonPlan::of_protections(&own, &[], vary, Selection::default(), Consent::default())?.0)
+    let own = candidate(system, nodes, "")?;
+    Ok(ComparisonPlan::of_protections(
+        &own,
+        &[],
+        &prepare,
+        Selection::default(),
+        Consent::default(),
+    )?
+    .0)
 }
 
 fn names(comparison: &ComparisonPlan) -> Vec<&str> {
@@ -105,8 +94,8 @@ fn the_protections_of_every_bundled_store_can_be_played() {
     for name in registry.systems.keys() {
         let defaults = registry.system(name).unwrap().summary().unwrap().info.defaults;
         let nodes = defaults.nodes.unwrap_or(3) as u8;
-        let own = candidate(name, nodes, &[]);
-        if own.is_ok_and(|own| !own.target.store.protections.is_empty()) {
+        let own = candidate(name, nodes, "");
+        if own.is_ok_and(|own| !own.store.protections.is_empty()) {
             of_protections(name, nodes).unwrap_or_else(|error| panic!("{name}: {error}"));
         }
     }

@@ -10,8 +10,8 @@ use deposed_analysis::comparison::{RUNS_ENOUGH, RUNS_MAX};
 
 use super::ComparisonPlan;
 use super::experiments::load_time;
-use crate::shrink::TrialConfig;
-use crate::validate::trial::{End, Purpose, Record, Trial};
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Purpose, Record, Trial};
 
 /// The default budget, unless the experiments need more. With the setup, that is under ten minutes.
 const DEFAULT_BUDGET: Duration = Duration::from_secs(9 * 60);

@@ -14,13 +14,13 @@ use deposed_core::ChaCha8Rng;
 use deposed_core::FaultFamily::{self, Clock, Crash, Partition, Pause, PowerLoss};
 
 use super::{Search, fit};
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Goal, Purpose, Record, Topic, Trial};
 use crate::validate::baseline::LongFault;
 use crate::validate::cluster::{SizedCluster, TargetRule};
 use crate::validate::findings::FindingGroup;
 use crate::validate::store::StoreWorkload;
 use crate::validate::timers::Skew;
-use crate::validate::trial::{End, Goal, Purpose, Record, Topic, Trial};
 use crate::validate::walk;
 
 /// The challenges that each of those entries should have.

@@ -6,12 +6,12 @@ use deposed_analysis::validation::Column;
 use deposed_core::ChaCha8Rng;
 
 use super::{Search, fit};
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{Focus, Goal, Purpose, Trial};
 use crate::validate::avoidance::Avoidance;
 use crate::validate::cluster::SizedCluster;
 use crate::validate::coverage::Coverage;
 use crate::validate::crash_points::{self, Row, Site};
-use crate::validate::trial::{Focus, Goal, Purpose, Trial};
 use crate::validate::walk;
 
 /// The longest trial, unless one row or the setup asks for more. Many short ones divide evenly among the workers, and

@@ -9,9 +9,9 @@ use std::time::Duration;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 
 use super::Search;
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{Purpose, Topic, Trial};
 use crate::validate::avoidance::Avoidance;
-use crate::validate::trial::{Purpose, Topic, Trial};
 use crate::validate::walk::{self, FLIP};
 
 /// The flips that complete the row of one kind of file.

@@ -11,11 +11,11 @@ use deposed_core::ChaCha8Rng;
 use deposed_core::scenario::{Condition, Step};
 
 use super::{RATE_MIN, Search};
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{Purpose, Record, Trial};
 use crate::validate::baseline::time_alone;
 use crate::validate::coverage::Coverage;
 use crate::validate::store::WALK_OP_TIMEOUT;
-use crate::validate::trial::{Purpose, Record, Trial};
 use crate::validate::walk::{self, WARM_UP};
 
 /// The mean number of clients of a workload that runs alone.

@@ -30,12 +30,12 @@ use super::cluster::SizedCluster;
 use super::coverage::Coverage;
 use super::findings::{FindingGroup, group};
 use super::reduction::{Investigation, REPEATS, investigate};
-use super::remedy::{self, Remedy};
 use super::scorecard;
 use super::store::{Store, StoreWorkload, Variant};
-use super::trial::{End, Focus, Goal, Purpose, Record, Topic, Trial};
 use super::walk::{self, log_uniform};
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Focus, Goal, Purpose, Record, Topic, Trial};
+use crate::shrink::remedy;
 
 /// The kinds of trial that share the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +96,9 @@ const TRIALS_PER_BUDGET_MIN: u32 = 6;
 impl Purpose {
     const fn kind(self) -> Kind {
         match self {
-            Self::Contention | Self::Baseline | Self::Timers | Self::Comparison { .. } => {
+            Self::Contention | Self::Baseline | Self::Timers => Kind::Baseline,
+            // These are never among the trials of a search.
+            Self::Comparison { .. } | Self::Controls | Self::Cell | Self::Repetition => {
                 Kind::Baseline
             }
             Self::Reduction { .. } | Self::Remedy { .. } | Self::Price { .. } => Kind::Reduction,
@@ -408,7 +410,7 @@ impl<'a> Search<'a> {
         finding: &FindingGroup<'_>,
         investigation: Investigation<'_>,
     ) -> Option<Trial> {
-        let remedy = match Remedy::of(finding, &investigation, self.records, self.store) {
+        let remedy = match investigation.remedy(finding, self.records, self.store) {
             Some(remedy) if self.focus.is_none() => remedy.next(),
             _ => None,
         };

@@ -6,8 +6,8 @@ use deposed_analysis::Gap;
 use deposed_analysis::validation::{open_gaps, recurs_in, tries_in};
 
 use super::Search;
-use crate::shrink::TrialConfig;
-use crate::validate::trial::{End, Purpose, Record, Trial};
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Purpose, Record, Trial};
 
 /// The number of times that the experiments before something odd are played again.
 const ODDITY_ROUNDS: usize = 3;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use deposed_core::{ChaCha8Rng, FaultFamily};
 
 use super::Search;
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{Purpose, Trial};
 use crate::validate::avoidance::Avoidance;
-use crate::validate::trial::{Purpose, Trial};
 use crate::validate::walk;
 
 /// The time after which a trial begins no further episode. Trials differ in their workloads and settings.

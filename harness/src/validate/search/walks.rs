@@ -13,12 +13,12 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::{RATE_MAX, RATE_MIN, Search};
-use crate::shrink::TrialConfig;
+use crate::campaign::TrialConfig;
+use crate::campaign::trial::{End, Focus, Purpose, Trial};
 use crate::validate::avoidance::Avoidance;
 use crate::validate::baseline::LongFault;
 use crate::validate::cluster::{SizedCluster, UsableFault};
 use crate::validate::coverage::Coverage;
-use crate::validate::trial::{End, Focus, Purpose, Trial};
 use crate::validate::walk::{self, Request, log_uniform};
 use crate::validate::{alternatives, scorecard};
 

@@ -9,9 +9,9 @@ use rand::seq::IndexedRandom;
 use super::ending;
 use super::phase::Phase;
 use super::planner::{PlannedFault, Planner};
+use crate::campaign::trial::{Goal, Topic};
 use crate::validate::cluster::TargetRule;
 use crate::validate::crash_points::{self, Row, Site};
-use crate::validate::trial::{Goal, Topic};
 
 /// Lists the points of a site.
 pub(super) fn survey<'a>(p: &mut Planner<'a>, site: Site<'a>) {

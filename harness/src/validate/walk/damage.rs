@@ -9,8 +9,8 @@ use deposed_core::scenario::{Condition, Load, Role};
 use deposed_nemeses::{DamageLog, WIPE_AT_ONCE};
 
 use super::planner::{PlannedFault, Planner};
+use crate::campaign::trial::Topic;
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::Topic;
 
 /// The option of `corrupt` for the rows of the table of damage, and the name of their situation.
 pub(in crate::validate) const FLIP: &str = "flip";

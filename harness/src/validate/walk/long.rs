@@ -6,9 +6,9 @@ use deposed_core::scenario::Condition;
 use super::WARM_UP;
 use super::moves::weight;
 use super::planner::Planner;
+use crate::campaign::trial::Topic;
 use crate::validate::baseline::{LongFault, Part};
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::Topic;
 
 /// The writes through a leader's successor among which each workload of a mix has a few.
 const WRITES_AFTER_FAILOVER: usize = 50;

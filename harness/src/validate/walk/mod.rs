@@ -44,7 +44,7 @@ use super::cluster::{SizedCluster, TargetRule, UsableFault};
 use super::coverage::Coverage;
 use super::crash_points::{Row, Site};
 use super::timers::Timers;
-use super::trial::Topic;
+use crate::campaign::trial::Topic;
 
 /// A situation's name in the coverage, its share of the time, and the function that adds its steps. That
 /// adds none if the walk lacks the faults or the nodes for it.

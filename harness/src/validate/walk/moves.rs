@@ -11,8 +11,8 @@ use deposed_core::scenario::{Condition, Load, Role};
 use rand::seq::IndexedRandom;
 
 use super::planner::{PlannedFault, Planner};
+use crate::campaign::trial::Topic;
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::Topic;
 
 /// The weight of what matters most to a replicated store: the faults that take nodes away, and the
 /// leader as their target. Everything else has the weight 1.

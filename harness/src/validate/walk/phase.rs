@@ -8,8 +8,8 @@ use rand::seq::IteratorRandom;
 use super::ending;
 use super::moves::{self, weight};
 use super::planner::{PlannedFault, Planner};
+use crate::campaign::trial::Topic;
 use crate::validate::cluster::{SizedCluster, TargetRule, UsableFault};
-use crate::validate::trial::Topic;
 
 /// The number of writes in which a node is expected to show its background work.
 const WORK: usize = 2000;

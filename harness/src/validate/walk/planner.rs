@@ -10,10 +10,10 @@ use deposed_core::{
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
+use crate::campaign::trial::{Credit, Goal, Topic};
 use crate::validate::cluster::{SizedCluster, TargetRule, UsableFault};
 use crate::validate::coverage::Coverage;
 use crate::validate::timers::{Skew, Timers};
-use crate::validate::trial::{Credit, Goal, Topic};
 
 /// The time that a store may need to start on a busy machine, besides its elections.
 const START_TIME: Duration = Duration::from_secs(20);

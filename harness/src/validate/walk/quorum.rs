@@ -11,8 +11,8 @@ use rand::seq::IndexedRandom;
 use super::crash_points;
 use super::moves::{self, Relation, Work};
 use super::planner::Planner;
+use crate::campaign::trial::Topic;
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::Topic;
 
 /// One leader after another is removed, and each returns only when its successor has gone. With two
 /// leaders in a row that never meet, the node in between is all that links their majorities. This is

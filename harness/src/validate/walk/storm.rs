@@ -11,8 +11,8 @@ use deposed_history::disturbance::Processes;
 use rand::seq::IndexedRandom;
 
 use super::planner::Planner;
+use crate::campaign::trial::Topic;
 use crate::validate::cluster::{TargetRule, UsableFault};
-use crate::validate::trial::Topic;
 
 /// The bounds of the length of an episode, in failover times. It is to have room for many elections.
 const LENGTH: (f64, f64) = (12.0, 36.0);

@@ -63,14 +63,14 @@ fn all_errors_are_reported_before_anything_starts() {
     sandbox.run("suite run s.toml").exits(64).prints(&[
         "nowhere.toml",
         "two cells are named twice",
-        "entry 3: unexpected key 'worklaod'",
+        "s.toml:4: unknown key `worklaod` (did you mean `workload`?)",
         "meteor",
         "psychic",
         "matches no combination",
         "need `finds`",
-        "unexpected key 'allow-data-loss'",
+        "s.toml:7: unknown key `allow-data-loss`",
         "NOT_SET",
-        "a validation chooses `faults` by itself",
+        "`validate` chooses `faults` by itself",
         "unknown anomaly `stale-raed`",
         "expect.window takes `failover`",
     ]);
@@ -96,4 +96,37 @@ fn secrets_come_from_the_environment_and_are_not_stored() {
         .prints(&["not `[redacted]`"]);
     Finished::of(sandbox.command("grep".as_ref(), "-r hunter22 results").output().unwrap())
         .exits(1);
+}
+
+#[test]
+fn an_error_has_the_line_of_its_key() {
+    let sandbox = Sandbox::new();
+    let lines = [
+        "[defaults]", "system = 'etcd'", "time = 'soon'", "[[cells]]", "[[cells]]", "time = '1s'",
+        "matrix.clients = ['nowhere']", "[[issues]]", "id = '87d2484e'",
+    ];
+    sandbox.write("s.toml", &lines.join("\n"));
+    let expected = ["s.toml:3: `time`", "s.toml:7: `clients` must be one of", "s.toml:8: "];
+    sandbox.run("suite list s.toml").exits(64).prints(&expected);
+}
+
+#[test]
+fn every_kind_of_cell_gets_the_whole_design_and_only_public_variables_are_shown() {
+    let sandbox = Sandbox::new();
+    sandbox.write(
+        "s.toml",
+        "public-variables = ['VERSION']
+        cells = [{}, { validate = '1h' }, { compare = '1h', vary.election_ms = [1000, 2000] }]
+        [defaults]
+        system = 'etcd'
+        lab-nodes = 3
+        store-version = '${VERSION}'
+        set.read = '${READ}'
+        regions = 'east=n1+n2,west=n3,east/west=40ms'",
+    );
+    let mut list = sandbox.deposed("suite run s.toml --dry-run");
+    list.envs([("VERSION", "3.4.16"), ("READ", "serializable")]);
+    let text = Finished::of(list.output().unwrap()).exits(0).text;
+    let design = "etcd --lab-nodes=3 --store-version=3.4.16 --set=read=${READ} --regions=east=";
+    assert_eq!(text.matches(design).count(), 3, "{text}");
 }

@@ -1,12 +1,13 @@
 //! The local executor: resumption, limits, failing cells and cluster pools.
 
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use super::{CANARY, ENDLESS};
 use crate::lab::DetachedLab;
 use crate::sandbox::{Finished, Sandbox};
 use crate::toy::write_store;
-use crate::waiting::until;
+use crate::processes::{process_tree, signal};
 
 #[test]
 fn a_killed_suite_resumes_without_repeating_finished_cells() {
@@ -106,9 +107,10 @@ fn a_night_waits_for_a_colleague_and_removes_what_a_killed_run_has_left() {
     let cell = "system = 'second/', scenario.steps = [{ wait = 'writes:20' }], time = '5m'";
     sandbox.write("s.toml", &format!("cells = [{{ name = 'a', {cell} }}]"));
     let mut suite = lab.deposed("suite run s.toml");
-    let suite = suite.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut suite = suite.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let log = || std::fs::read_to_string(sandbox.night("cells/001-a/heal.log")).unwrap_or_default();
-    until("the wait", || log().contains("waiting for the run"));
+    let mut notes = BufReader::new(suite.stderr.as_mut().unwrap()).lines();
+assert!(notes.any(|line| line.unwrap().contains("waiting for hosts")));
     colleague.kill().unwrap();
     colleague.wait().unwrap();
     Finished::of(suite.wait_with_output().unwrap()).exits(0);
@@ -122,4 +124,39 @@ fn the_canary_runs_whatever_the_budget() {
     sandbox.write_suite(&format!("cells = [{{ name = 'a' }}, {CANARY}]"));
     sandbox.run("suite run s.toml --budget 1s").exits(2);
     assert_eq!(sandbox.cells(), ["a not-run 0", "canary passed 1"]);
+}
+
+#[test]
+fn trials_take_the_cluster_of_a_pool_that_nobody_claims() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "racks", 2);
+    let file = sandbox.run(&format!("lab exec --name {} -- printenv DEPOSED_CLUSTER", lab.name));
+    let text = std::fs::read_to_string(file.exits(0).text.trim()).unwrap();
+    let parts = Vec::from_iter(text.split("[[nodes]]"));
+    sandbox.write("a.toml", &[parts[0], parts[1]].join("[[nodes]]"));
+    sandbox.write("b.toml", &[parts[0], parts[2]].join("[[nodes]]"));
+    sandbox.run("new toy").exits(0);
+    let steps = crate::sandbox::until_writes(20);
+    lab.run(&format!("run toy --cluster a.toml --keep always {steps}")).exits(0);
+    sandbox.write_suite("cells = [{ name = 'a', system = 'toy/', seeds = 2 }]");
+    lab.run("suite run s.toml --cluster a.toml --cluster b.toml").exits(0);
+    assert_eq!(sandbox.cells(), ["a#1 passed 1", "a#2 passed 1"]);
+    lab.run("heal --dry-run --cluster a.toml").exits(0).prints(&["would stop and remove toy"]);
+}
+
+#[test]
+fn no_process_of_a_night_has_its_secret_in_the_command_line() {
+    let sandbox = Sandbox::new();
+    let standby = include_str!("../../../../workloads/systems/standby.toml");
+    sandbox.write("store.toml", &format!("{standby}\n[options.licence]\ndefault = ''\n"));
+    let keys = "name = 'a', system = 'store.toml', set.licence = '${LICENCE}'";
+    sandbox.write_suite(&format!("cells = [{{ {keys}, {ENDLESS} }}]"));
+    let mut suite = sandbox.deposed("suite run s.toml");
+    suite.env("LICENCE", "greenheron");
+    let suite = sandbox.start_until(suite, "001-a");
+    let read = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let seen: String = process_tree(suite.id()).into_iter().map(read).collect();
+    signal(&suite, "INT");
+    Finished::of(suite.wait_with_output().unwrap()).exits(130);
+    assert!(seen.contains("campaign-task") && !seen.contains("greenheron"), "{seen}");
 }

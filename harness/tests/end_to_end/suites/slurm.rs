@@ -125,3 +125,27 @@ fn cells_run_as_array_tasks_and_an_interrupt_cancels_them() {
     assert!(sandbox.night("cells/001-long/1/report.html").exists());
     assert_eq!(run("squeue --noheader").exits(0).text, "");
 }
+
+#[test]
+#[ignore = "takes about five minutes"]
+fn a_night_holds_a_comparison_and_reduces_its_new_finding() {
+    let sandbox = crate::comparisons::switchable_store();
+    let slurm = Slurm::start(&sandbox);
+    sandbox.write(
+        "s.toml",
+        "budget = '1h'
+        defaults = { system = 'toy/', set.password = '${PASSWORD}' }
+        cells = [
+            { name = 'designs', compare = '2m', vary.keep = ['yes', 'no'], faults = 'pause' },
+            { name = 'lossy', set.keep = 'no', faults = 'pause', fault-duration = '1s', time = '3s', rate = 60 },
+        ]",
+    );
+    let deposed = env!("CARGO_BIN_EXE_deposed");
+    let night = slurm.run(&format!("env PASSWORD=greenheron {deposed} suite run s.toml --executor slurm --jobs 2"));
+    night.exits(1).prints(&["keep=no", "reducing the new finding", "needs no fault"]);
+    assert_eq!(sandbox.cells(), ["designs passed 1", "lossy failed 1"]);
+    assert!(sandbox.night("cells/001-designs/1/comparison.html").exists());
+    let mut files = sandbox.night("cells/002-lossy/1/shrink/latest").read_dir().unwrap().flatten();
+    assert!(files.any(|file| file.file_name().to_string_lossy().starts_with("slurm-")));
+    slurm.run("grep -rl greenheron results").exits(1);
+}
