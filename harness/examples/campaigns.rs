@@ -25,7 +25,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             comparison.variations.against.push(Design { lab_nodes: Some(1), ..Design::default() });
             comparison.run(campaigns)?.1.title()
         }
-        _ => Suite { suite: name.clone(), budget: Some(time), ..Suite::default() }.run(campaigns)?.text,
+        _ => {
+            Suite { suite: name.clone(), budget: Some(time), ..Suite::default() }
+                .run(campaigns)?
+                .text
+        }
     };
     println!("{title}");
     Ok(())

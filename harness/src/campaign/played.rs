@@ -10,7 +10,7 @@ use deposed_core::scenario::{
     Condition, Experiment, ExperimentPart, ExperimentRecord, Scenario, Step, StepResult,
 };
 
-/// The least time for which a replay waits for each of its crash points.
+/// The least time for which a later trial waits for each of its crash points.
 const CRASH_POINT_WAIT: Duration = Duration::from_secs(10);
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -74,7 +74,7 @@ impl<'a> Played<'a> {
         for record in
             self.run.experiments.iter().filter(|record| positions.contains(&record.experiment))
         {
-            let played = self.replay(record, observed_ms);
+            let played = self.as_played(record, observed_ms);
             if played.step_count() > 0 && record.began_ns / NS_PER_MS <= observed_ms {
                 experiments.push(played);
             }
@@ -82,7 +82,7 @@ impl<'a> Played<'a> {
         (!experiments.is_empty()).then(|| self.scenario.with_experiments(experiments))
     }
 
-    fn replay(&self, record: &ExperimentRecord, until_ms: u64) -> Experiment {
+    fn as_played(&self, record: &ExperimentRecord, until_ms: u64) -> Experiment {
         let Some(planned) = self.scenario.experiments.get(record.experiment) else {
             return Experiment::default();
         };
@@ -125,7 +125,7 @@ impl<'a> Played<'a> {
 }
 
 /// Has the last wait for the trigger of the step at `armed` wait until that fires. A search soon moves on,
-/// since it does not know whether a point is to come, but a replay does.
+/// since it does not know whether a point is to come, but a later trial does.
 fn awaiting_crash_point(experiment: &Experiment, armed: usize) -> Experiment {
     let Some(Step::Inject { name, .. }) = experiment.steps().nth(armed) else {
         return experiment.clone();

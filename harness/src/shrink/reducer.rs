@@ -76,7 +76,7 @@ pub(crate) struct Reduction {
     /// The position of the trial with the simplest configuration that has reproduced the finding once more
     /// after that. `None` stands for the origin.
     pub(crate) simplest: Option<usize>,
-    /// Those repetitions. The hit for which a configuration was chosen would bias its rate.
+    /// Those later trials. The hit for which a configuration was chosen would bias its rate.
     pub(crate) repeats: HitRate,
     /// The trials without any of the settings.
     pub(crate) with_defaults: HitRate,
@@ -105,7 +105,7 @@ impl Origin<'_> {
         };
         let mut repeats = procedure.repeats(simplest);
         if simplest.is_none() && self.is_cut() {
-            // Such a run is replayed in parts. A part that has shown the finding is judged by its own repetitions.
+            // Such a run is played again in parts. A part that has shown the finding is judged by its own later trials.
             let is_miss =
                 |trial: &&Answer<'_>| trial.hit == Some(false) && cuts.contains(trial.config);
             repeats.runs += trials.iter().filter(is_miss).count() as u32;
@@ -129,7 +129,7 @@ impl Origin<'_> {
         took.mul_f64(share).min(config.time)
     }
 
-    /// Returns whether the run is replayed in parts. A single experiment that the user wrote is not.
+    /// Returns whether the run is played again in parts. A single experiment that the user wrote is not.
     fn is_cut(&self) -> bool {
         self.played.is_some_and(|played| played.run.experiments.len() > 1)
             || self.config.faults.faults_are_optional()
@@ -160,7 +160,7 @@ impl Origin<'_> {
             let setup = &mut scenario.experiments[0].setup;
             let after_selection = usize::from(matches!(setup.first(), Some(Step::Workloads(_))));
             setup.insert(after_selection, Step::wait(Condition::Time(WARM_UP)));
-            // The time limit must not end a replay that goes a little slower.
+            // The time limit must not end a later trial that goes a little slower.
             let once = TrialConfig {
                 faults: FaultPlan::of(scenario),
                 time: self.config.time * 2,

@@ -180,7 +180,7 @@ impl SuiteDir {
             retries,
             link: link_to(linked),
             finding_links: in_others.filter_map(|(id, last)| Some((id, link_to(last)?))).collect(),
-            attempts: records.len(),
+            trials: records.len(),
             runs: records.into_iter().filter_map(|record| record.outcome?.result).collect(),
         }
     }

@@ -14,7 +14,7 @@ pub(crate) fn sort(cells: &mut [Cell], nights: &[Night]) {
     // A cell that takes the controller down with it has had its turn too.
     let had_turn = |night: &Night, cell: &Cell| {
         let mut results = night.cells.iter().filter(|result| result.name == cell.name);
-        results.any(|result| result.status.has_run() || night.has_died && result.attempts > 0)
+        results.any(|result| result.status.has_run() || night.has_died && result.trials > 0)
     };
     cells.sort_by_cached_key(|cell| nights.iter().rposition(|night| had_turn(night, cell)));
     if let Some(canary) = cells.iter().position(is_canary) {

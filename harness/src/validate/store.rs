@@ -248,11 +248,6 @@ impl Store {
         Search { faults: faults.map(|fault| fault.name.clone()).collect(), variations }
     }
 
-    /// The number of nodes that the trials need.
-    pub(crate) fn nodes_max(&self) -> usize {
-        self.clusters.iter().map(|cluster| cluster.nodes).max().unwrap_or(0)
-    }
-
     /// Returns whether some workload checks what a `--guarantee NAME=VALUE` asks for.
     pub(crate) fn can_check(&self, assignment: &str) -> bool {
         self.workloads.iter().any(|workload| workload.can_check(assignment))

@@ -54,14 +54,17 @@ fn a_binary_with_its_own_store_gets_the_whole_command_line() {
 fn a_program_without_the_command_line_starts_campaigns() {
     let sandbox = Sandbox::new();
     let example = Path::new(env!("CARGO_BIN_EXE_deposed")).with_file_name("examples/campaigns");
-    let run = |words: &str| Finished::of(sandbox.command(&example, words).output().unwrap()).exits(0);
-    let cell = "system = 'standby', lab-nodes = 1, time = '5m', scenario.steps = [{ wait = 'writes:50' }]";
+    let run =
+        |words: &str| Finished::of(sandbox.command(&example, words).output().unwrap()).exits(0);
+    let cell =
+        "system = 'standby', lab-nodes = 1, time = '5m', scenario.steps = [{ wait = 'writes:50' }]";
     sandbox.write("s.toml", &format!("cells = [{{ {cell} }}]"));
     run("suite s.toml 1h").prints(&["1 passed"]);
     sandbox.run("new toy").exits(0);
     run("validate toy 1s");
     run("compare toy 1s");
-    for page in ["validations/toy/latest/scorecard.html", "comparisons/toy/latest/comparison.html"] {
+    for page in ["validations/toy/latest/scorecard.html", "comparisons/toy/latest/comparison.html"]
+    {
         assert!(sandbox.results().join(page).exists(), "{page}");
     }
 }

@@ -108,18 +108,19 @@ pub struct CellResult {
     pub detail: String,
     /// The findings of its runs that are against the expectation, known issues included.
     pub unexpected: Vec<FindingSummary>,
-    /// Whether an attempt was under way when the results were read.
+    /// Whether a trial was under way when the results were read.
     pub running: bool,
-    /// The reason for each attempt after the first, other than to try another seed.
+    /// The reason for each trial after the first, other than to try another seed.
     pub retries: Vec<String>,
-    /// The last attempt's report or log, relative to the results directory.
+    /// The last trial's report or log, relative to the results directory.
     pub link: Option<String>,
-    /// By the id of a finding, the same for the last attempt that showed it, if that is another.
+    /// By the id of a finding, the same for the last trial that showed it, if that is another.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub finding_links: BTreeMap<String, String>,
-    /// The number of attempts, including failed and interrupted ones.
-    pub attempts: usize,
-    /// The checked runs among the attempts, oldest first.
+    /// The number of trials, including failed and interrupted ones.
+    #[serde(rename = "attempts")]
+    pub trials: usize,
+    /// The checked runs among the trials, oldest first.
     pub runs: Vec<TrialResult>,
 }
 

@@ -258,7 +258,7 @@ fn every_limit_of_a_known_issue_is_enforced_and_explained() {
 }
 
 #[test]
-fn a_finding_has_the_version_and_the_report_of_its_own_attempt() {
+fn a_finding_has_the_version_and_the_report_of_its_own_trial() {
     let mut nights = pattern("x");
     let retry = TrialResult { version: Some("2.0".into()), ..TrialResult::default() };
     nights[0].cells[0].runs.push(retry);

@@ -22,7 +22,7 @@ const SUCCESS: Gauge = (
 const CELLS: Gauge = ("suite_cells", "Cells of the latest execution by status.");
 const FINDINGS: Gauge = ("suite_findings", "Findings by state.");
 const CELL_SUCCESS: Gauge = ("cell_success", "Whether the cell was green when it last ran.");
-const CELL_RETRIES: Gauge = ("cell_retries", "Attempts that had to be repeated when it last ran.");
+const CELL_RETRIES: Gauge = ("cell_retries", "Trials that had to be repeated when it last ran.");
 
 const fn gauge_of(figure: Figure) -> Gauge {
     match figure {

@@ -102,8 +102,15 @@ fn secrets_come_from_the_environment_and_are_not_stored() {
 fn an_error_has_the_line_of_its_key() {
     let sandbox = Sandbox::new();
     let lines = [
-        "[defaults]", "system = 'etcd'", "time = 'soon'", "[[cells]]", "[[cells]]", "time = '1s'",
-        "matrix.clients = ['nowhere']", "[[issues]]", "id = '87d2484e'",
+        "[defaults]",
+        "system = 'etcd'",
+        "time = 'soon'",
+        "[[cells]]",
+        "[[cells]]",
+        "time = '1s'",
+        "matrix.clients = ['nowhere']",
+        "[[issues]]",
+        "id = '87d2484e'",
     ];
     sandbox.write("s.toml", &lines.join("\n"));
     let expected = ["s.toml:3: `time`", "s.toml:7: `clients` must be one of", "s.toml:8: "];

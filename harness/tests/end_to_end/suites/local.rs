@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use super::{CANARY, ENDLESS};
 use crate::lab::DetachedLab;
+use crate::processes::{process_tree, signal};
 use crate::sandbox::{Finished, Sandbox};
 use crate::toy::write_store;
-use crate::processes::{process_tree, signal};
 
 #[test]
 fn a_killed_suite_resumes_without_repeating_finished_cells() {
@@ -110,7 +110,7 @@ fn a_night_waits_for_a_colleague_and_removes_what_a_killed_run_has_left() {
     let mut suite = suite.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let log = || std::fs::read_to_string(sandbox.night("cells/001-a/heal.log")).unwrap_or_default();
     let mut notes = BufReader::new(suite.stderr.as_mut().unwrap()).lines();
-assert!(notes.any(|line| line.unwrap().contains("waiting for hosts")));
+    assert!(notes.any(|line| line.unwrap().contains("waiting for hosts")));
     colleague.kill().unwrap();
     colleague.wait().unwrap();
     Finished::of(suite.wait_with_output().unwrap()).exits(0);

@@ -141,7 +141,9 @@ fn a_night_holds_a_comparison_and_reduces_its_new_finding() {
         ]",
     );
     let deposed = env!("CARGO_BIN_EXE_deposed");
-    let night = slurm.run(&format!("env PASSWORD=greenheron {deposed} suite run s.toml --executor slurm --jobs 2"));
+    let night = slurm.run(&format!(
+        "env PASSWORD=greenheron {deposed} suite run s.toml --executor slurm --jobs 2"
+    ));
     night.exits(1).prints(&["keep=no", "reducing the new finding", "needs no fault"]);
     assert_eq!(sandbox.cells(), ["designs passed 1", "lossy failed 1"]);
     assert!(sandbox.night("cells/001-designs/1/comparison.html").exists());
