@@ -31,7 +31,7 @@ fn a_binary_with_its_own_store_gets_the_whole_command_line() {
         Finished::of(sandbox.command(&example, &with_test_defaults(words)).output().unwrap())
     };
     run("list").exits(0).prints(&["gauge", "watermarks", "stall", "etcd"]);
-    run(&format!("run gauge --lab-nodes 2 {}", until_writes(100)))
+    run(&format!("run gauge --lab-nodes 2 --recovery-time 1s {}", until_writes(100)))
         .exits(1)
         .prints(&["linearizable"]);
     let report = std::fs::read_to_string(sandbox.latest().join("report.html")).unwrap();
