@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use deposed_agent::disk::{Footprint, Reach};
 use deposed_agent::{FaultReply, FaultRequest, Observation, Spec};
 use deposed_core::{FaultError, Remote};
 use tokio::sync::{Mutex, OnceCell};
@@ -89,16 +88,6 @@ impl Agent {
         self.send(FaultRequest::Fire { name: name.to_owned() }).await.map(drop)
     }
 
-    /// Returns [`FaultError::Contradicted`] unless the store has a file where `footprint` looks.
-    pub(crate) async fn ensure_footprint(&self, footprint: Footprint) -> Result<()> {
-        self.observe(FaultRequest::Footprint(footprint)).await.map(drop)
-    }
-
-    /// Returns [`FaultError::Contradicted`] if a service has data that disk faults do not reach.
-    pub(crate) async fn ensure_reach(&self, reach: Reach) -> Result<()> {
-        self.observe(FaultRequest::Reach(reach)).await.map(drop)
-    }
-
     /// Returns the agent's observation of a fault, or an error if it is not in effect.
     pub(crate) async fn verify(&self, name: &str) -> Result<Observation> {
         self.observe(FaultRequest::Prove { name: name.to_owned() }).await
@@ -108,7 +97,8 @@ impl Agent {
         self.observe(FaultRequest::Undo { name: name.to_owned() }).await
     }
 
-    async fn observe(&self, request: FaultRequest) -> Result<Observation> {
+    /// Returns [`FaultError::Contradicted`] unless the observation that a request asks for holds.
+    pub(crate) async fn observe(&self, request: FaultRequest) -> Result<Observation> {
         match self.send(request).await? {
             FaultReply::Observed(observation) => {
                 ensure!(observation.holds, "{}", observation.summary);

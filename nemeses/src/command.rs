@@ -2,8 +2,7 @@
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::Steps;
-use deposed_core::{Command, CustomFault, FaultError, InputError, Remote, Service};
+use deposed_core::{Command, CustomFault, FaultError, InputError, Remote, Service, Steps};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
 use serde_json::{Value, json};

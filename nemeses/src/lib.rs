@@ -48,3 +48,8 @@ pub use shared::{DamageLog, ObstructedLinks, Removed, SharedState};
 pub use syntax::Keyword;
 
 type Result<T, E = deposed_core::FaultError> = std::result::Result<T, E>;
+
+/// Locks a mutex even if a task has panicked with it, since faults must still be healed then.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

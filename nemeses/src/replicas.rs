@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::{Activity, DigestDifference, FaultContext, StateDetail};
+use deposed_core::{Activity, DigestDifference, FaultContext, StateDetail, majority};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-
-use deposed_core::majority;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time that replicas get to reach one position once the clients have paused.

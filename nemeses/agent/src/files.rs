@@ -52,11 +52,8 @@ pub enum FileChange {
 
 impl Request for ChangeFile {
     type Reply = ();
-
     /// This allows for a part of 1 MiB on a link of 20 kB/s.
-    fn time_limit(&self) -> Duration {
-        Duration::from_secs(60)
-    }
+    const TIME_LIMIT: Duration = Duration::from_secs(60);
 
     fn execute(self, _: &Session, input: Vec<u8>) -> Result<()> {
         let path = &self.path;

@@ -38,10 +38,7 @@ pub enum Heal {
 
 impl Request for Heal {
     type Reply = ();
-
-    fn time_limit(&self) -> Duration {
-        Duration::from_secs(120)
-    }
+    const TIME_LIMIT: Duration = Duration::from_secs(120);
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
         let state = session.state();

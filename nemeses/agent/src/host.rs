@@ -73,10 +73,7 @@ pub struct ReadClock;
 
 impl Request for ReadClock {
     type Reply = i64;
-
-    fn time_limit(&self) -> Duration {
-        Duration::from_secs(5)
-    }
+    const TIME_LIMIT: Duration = Duration::from_secs(5);
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<i64> {
         Ok(crate::clock::now_ns())

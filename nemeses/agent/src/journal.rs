@@ -73,8 +73,7 @@ impl Journal {
     /// # Errors
     /// If the write fails, in which case the fault must not be applied.
     pub fn write(&self, record: &Record) -> Result<()> {
-        let path = self.path(record);
-        files::write_json(&path, record).map_err(AgentError::at("write", &path))
+        files::save(&self.path(record), record)
     }
 
     /// Undoes one fault, and removes its record if it is verifiably gone.

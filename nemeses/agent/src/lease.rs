@@ -26,7 +26,7 @@ impl Lease {
     /// If the file cannot be written.
     pub fn renew(&self, ttl: Duration) -> Result<()> {
         let until = (uptime()? + ttl).as_millis();
-        files::write_json(&self.path, &until).map_err(AgentError::at("write", &self.path))
+        files::save(&self.path, &until)
     }
 
     /// Expires the lease now.

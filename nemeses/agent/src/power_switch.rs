@@ -64,10 +64,7 @@ static SWITCH: Mutex<Option<Switch>> = Mutex::new(None);
 
 impl Request for ExchangeWithSwitch {
     type Reply = Option<PowerOff>;
-
-    fn time_limit(&self) -> Duration {
-        Duration::from_secs(5)
-    }
+    const TIME_LIMIT: Duration = Duration::from_secs(5);
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<Option<PowerOff>> {
         let mut slot = SWITCH.lock().unwrap_or_else(PoisonError::into_inner);

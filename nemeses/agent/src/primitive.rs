@@ -19,6 +19,13 @@ pub struct Observation {
     pub figures: serde_json::Value,
 }
 
+impl Observation {
+    /// Creates an observation without measurements.
+    pub fn new(holds: bool, summary: impl Into<String>) -> Self {
+        Self { holds, summary: summary.into(), figures: serde_json::json!({}) }
+    }
+}
+
 /// A node-side fault. A value of the type specifies one injection and is sent by the controller.
 pub trait Primitive: Serialize + DeserializeOwned {
     /// Everything needed to undo the fault. It is journaled before the fault is applied.

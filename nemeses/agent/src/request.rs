@@ -17,9 +17,12 @@ pub trait Request: Listed + Serialize + DeserializeOwned + Send {
     /// The answer if it succeeds.
     type Reply: Serialize + DeserializeOwned + Send;
 
-    /// Returns the time for which the controller waits for the reply.
+    /// The time for which the controller waits for the reply.
+    const TIME_LIMIT: Duration = TIME_LIMIT;
+
+    /// Returns that time, for a request in which it depends on the contents.
     fn time_limit(&self) -> Duration {
-        TIME_LIMIT
+        Self::TIME_LIMIT
     }
 
     /// Returns whether the request may be sent again after a lost connection.

@@ -107,10 +107,7 @@ pub struct FindBuild {
 
 impl Request for FindBuild {
     type Reply = bool;
-
-    fn time_limit(&self) -> Duration {
-        TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = TIME_LIMIT;
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<bool> {
         note_use(&self.dir)?;
@@ -129,10 +126,7 @@ pub struct InstallBuild {
 
 impl Request for InstallBuild {
     type Reply = ();
-
-    fn time_limit(&self) -> Duration {
-        TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = TIME_LIMIT;
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
         let installed = self.install(session.state());

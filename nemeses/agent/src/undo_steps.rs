@@ -4,9 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::deployment::Steps;
+use crate::sys::files;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
 /// Takes some steps when the lease expires or on `deposed heal`. An undo request from the controller
@@ -42,18 +42,11 @@ impl Primitive for UndoSteps {
     }
 
     fn prove(&self, undo: &Pending) -> Result<Observation> {
-        Ok(Observation {
-            holds: undo.marker.exists(),
-            summary: "undo steps".into(),
-            figures: json!({}),
-        })
+        Ok(Observation::new(undo.marker.exists(), "undo steps"))
     }
 
     fn accept(undo: &Pending) -> Result<()> {
-        if undo.marker.exists() {
-            fs::remove_file(&undo.marker).map_err(AgentError::at("remove", &undo.marker))?;
-        }
-        Ok(())
+        files::remove(&undo.marker)
     }
 
     fn undo(undo: &Pending) -> Result<()> {
@@ -68,10 +61,6 @@ impl Primitive for UndoSteps {
     }
 
     fn prove_undone(undo: &Pending) -> Result<Observation> {
-        Ok(Observation {
-            holds: !undo.marker.exists(),
-            summary: "undo steps".into(),
-            figures: json!({}),
-        })
+        Ok(Observation::new(!undo.marker.exists(), "undo steps"))
     }
 }

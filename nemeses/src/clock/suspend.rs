@@ -41,7 +41,6 @@ impl NodeFault for Suspend {
     const HITS_AUXILIARY: bool = true;
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        Pause.check(node).await?;
         check_tracing(node).await
     }
 

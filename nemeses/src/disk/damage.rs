@@ -18,8 +18,9 @@ use async_trait::async_trait;
 use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::files::{InspectPath, PathKind, ReadFile};
 use deposed_agent::{Observation, Spec};
-use deposed_core::ServiceAction;
-use deposed_core::{Command, DamageOutcome, FaultError, Service, run_step};
+use deposed_core::{
+    Command, DamageOutcome, FaultError, Service, ServiceAction, Target, minority, run_step,
+};
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Disk;
 use rand::RngExt;
@@ -36,7 +37,6 @@ use crate::node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt}
 use crate::replicas::{self, Comparison};
 use crate::shared::DamageLog;
 use crate::syntax::{Keyword, option_index, split};
-use deposed_core::{Target, minority};
 
 pub(super) const OPTIONS: [Keyword; 2] = [
     ("flip", "flip one bit, in any file or as in flip=*.wal"),

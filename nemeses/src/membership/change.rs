@@ -6,19 +6,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use deposed_core::ServiceAction;
-use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
+use deposed_core::{Command, FaultContext, FaultError, Membership, Service, ServiceAction};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::poll::{self, MemberList, Poll};
-use crate::Result;
 use crate::evidence::ensure;
 use crate::replicas;
 use crate::shared::Removed;
+use crate::{Result, lock};
 
 /// The time for which a removal is tried at least, besides two failovers.
 const REMOVAL_TIME: Duration = Duration::from_secs(20);
@@ -161,7 +160,7 @@ impl Change {
                     self.set_member(false).await?;
                 }
                 let poll = self.poll().await;
-                let decision = poll.decision(&self.in_doubt());
+                let decision = poll.decision(&lock(&self.in_doubt));
                 match decision {
                     Some(false) => {}
                     Some(true) if *phase == Phase::Leaving => {
@@ -236,7 +235,7 @@ impl Change {
         if let Err(error) = result {
             tracing::info!(node = self.node, "{error}");
             if !is_member {
-                self.in_doubt().insert(via.to_owned());
+                lock(&self.in_doubt).insert(via.to_owned());
             }
             return Err(error);
         }
@@ -287,9 +286,5 @@ impl Change {
             }
         }
         Ok(true)
-    }
-
-    fn in_doubt(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.in_doubt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,11 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::Node;
-use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, MEMBERSHIP_FAULT, Membership,
-    Nemesis, NemesisHooks,
+    Nemesis, NemesisHooks, Node, Steps, Target,
 };
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
@@ -36,7 +34,6 @@ use crate::node_fault::start_all_steps;
 use crate::shared::Removed;
 use crate::syntax::{Keyword, log_uniform, option_index};
 use crate::target::among;
-use deposed_core::Target;
 
 const OPTIONS: [Keyword; 4] = [
     ("running", "remove the node while it runs"),

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_core::{Command, FaultContext, FaultError, Membership, Node, excerpt};
+use deposed_core::{Command, FaultContext, FaultError, Membership, Node, excerpt, majority};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::Result;
 use crate::evidence::ensure;
-use deposed_core::majority;
 
 /// The answers of the other members about one node. One that did not answer has `None`.
 pub(super) struct Poll(pub(super) BTreeMap<String, Option<bool>>);

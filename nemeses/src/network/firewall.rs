@@ -15,10 +15,8 @@ pub(super) async fn blocked_packets(
     injection: &str,
     includes_ipv6: bool,
 ) -> Result<BTreeMap<IpAddr, u64>> {
-    let rules = remote
-        .ask(ListRules { table: "filter".into(), chain: chain_name(injection), includes_ipv6 })
-        .await?;
-    Ok(parse_counters(&rules.join("\n")))
+    let rules = remote.ask(ListRules { chain: chain_name(injection), includes_ipv6 }).await?;
+    Ok(parse_counters(&rules))
 }
 
 fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {

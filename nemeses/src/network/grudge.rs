@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_core::scenario::{Role, Roles};
-use deposed_core::{ClusterView, PartitionShape, Target, TargetBias, majority, minority};
+use deposed_core::PartitionShape::{Bridge, Halves, MajoritiesRing, OneWay};
+use deposed_core::scenario::Roles;
+use deposed_core::{ClusterView, Target, TargetBias, majority, minority};
 use deposed_history::disturbance::Links;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -70,63 +71,25 @@ impl Grudge {
     }
 }
 
-/// A kind of partition. [`Shape::KEYWORDS`] describes the symbolic ones.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Shape {
-    Halves,
-    One,
-    Minority,
-    MajoritiesRing,
-    Bridge,
-    OneWay,
-    Primaries,
-    /// The named nodes are separated from the rest.
-    Nodes(Vec<String>),
-    /// The nodes that have a role in a scenario are separated from the rest.
-    Role(Role),
-    /// Two sides are cut from each other, and all other links stay up.
-    Between(Side, Side),
+/// A kind of partition: a target that has been checked against the cluster. [`Shape::KEYWORDS`] describes the
+/// symbolic ones. Named nodes, and those of a role, are separated from the rest.
+#[derive(Clone)]
+pub(super) struct Shape(Target);
+
+/// Checks one side of [`Target::Between`], and sorts its names.
+fn check_side(side: &Target, nodes: &[String]) -> Result<Target, String> {
+    match side {
+        Target::Primaries | Target::Role(_) => Ok(side.clone()),
+        Target::Nodes(names) => node_list(names, nodes, &["primaries"]).map(Target::Nodes),
+        other => Err(unknown_target(&other.to_string(), nodes, &["primaries"])),
+    }
 }
 
-/// One side of [`Shape::Between`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Side {
-    Primaries,
-    Nodes(Vec<String>),
-    Role(Role),
-}
-
-impl Side {
-    fn of(target: &Target, nodes: &[String]) -> Result<Self, String> {
-        match target {
-            Target::Primaries => Ok(Self::Primaries),
-            Target::Role(role) => Ok(Self::Role(*role)),
-            Target::Nodes(names) => node_list(names, nodes, &["primaries"]).map(Self::Nodes),
-            other => Err(unknown_target(&other.to_string(), nodes, &["primaries"])),
-        }
-    }
-
-    fn with_roles(self, roles: &Roles) -> Self {
-        match self {
-            Self::Role(role) => Self::Nodes(roles.nodes(role).to_vec()),
-            side => side,
-        }
-    }
-
-    fn keyword(&self) -> String {
-        match self {
-            Self::Primaries => "primaries".into(),
-            Self::Nodes(names) => names.join("+"),
-            Self::Role(role) => role.to_string(),
-        }
-    }
-
-    fn nodes<'a>(&'a self, primaries: &'a [String]) -> &'a [String] {
-        match self {
-            Self::Primaries => primaries,
-            Self::Nodes(names) => names,
-            Self::Role(_) => &[],
-        }
+fn nodes_of<'a>(side: &'a Target, primaries: &'a [String]) -> &'a [String] {
+    match side {
+        Target::Primaries => primaries,
+        Target::Nodes(names) => names,
+        _ => &[],
     }
 }
 
@@ -169,81 +132,66 @@ impl Shape {
         ("primaries/n1+n2", "cut only the links between two sides; also n1/n2"),
     ];
 
-    const SYMBOLIC: [Self; 7] = [
-        Self::Halves,
-        Self::One,
-        Self::Minority,
-        Self::MajoritiesRing,
-        Self::Bridge,
-        Self::OneWay,
-        Self::Primaries,
+    const SYMBOLIC: [Target; 7] = [
+        Target::Shape(Halves),
+        Target::One,
+        Target::Minority,
+        Target::Shape(MajoritiesRing),
+        Target::Shape(Bridge),
+        Target::Shape(OneWay),
+        Target::Primaries,
     ];
 
     pub(super) fn of(target: &Target, nodes: &[String]) -> Result<Self, String> {
-        let words = Self::SYMBOLIC.map(|shape| shape.keyword());
+        let words = Self::SYMBOLIC.map(|shape| shape.to_string());
         let words = words.each_ref().map(String::as_str);
-        let shape = match target {
-            Target::One => Self::One,
-            Target::Minority => Self::Minority,
-            Target::Primaries => Self::Primaries,
-            Target::Shape(PartitionShape::Halves) => Self::Halves,
-            Target::Shape(PartitionShape::Bridge) => Self::Bridge,
-            Target::Shape(PartitionShape::MajoritiesRing) => Self::MajoritiesRing,
-            Target::Shape(PartitionShape::OneWay) => Self::OneWay,
-            Target::Role(role) => Self::Role(*role),
-            Target::Nodes(names) => Self::Nodes(node_list(names, nodes, &words)?),
+        let shape = Self(match target {
+            Target::Nodes(names) => Target::Nodes(node_list(names, nodes, &words)?),
             Target::Between(sides) => {
-                Self::Between(Side::of(&sides[0], nodes)?, Side::of(&sides[1], nodes)?)
+                Target::between(check_side(&sides[0], nodes)?, check_side(&sides[1], nodes)?)
             }
             Target::Majority | Target::All => {
                 return Err(unknown_target(&target.to_string(), nodes, &words));
             }
-        };
+            other => other.clone(),
+        });
         shape.check(nodes.len())?;
         Ok(shape)
     }
 
-    pub(super) fn keyword(&self) -> String {
-        match self {
-            Self::Halves => "halves".into(),
-            Self::One => "one".into(),
-            Self::Minority => "minority".into(),
-            Self::MajoritiesRing => "majorities-ring".into(),
-            Self::Bridge => "bridge".into(),
-            Self::OneWay => "one-way".into(),
-            Self::Primaries => "primaries".into(),
-            Self::Nodes(names) => names.join("+"),
-            Self::Role(role) => role.to_string(),
-            Self::Between(a, b) => format!("{}/{}", a.keyword(), b.keyword()),
-        }
-    }
-
     /// Replaces the roles of a scenario by their nodes.
     pub(super) fn with_roles(self, roles: &Roles) -> Self {
-        match self {
-            Self::Role(role) => Self::Nodes(roles.nodes(role).to_vec()),
-            Self::Between(a, b) => Self::Between(a.with_roles(roles), b.with_roles(roles)),
-            shape => shape,
-        }
+        let resolve = |side| match side {
+            Target::Role(role) => Target::Nodes(roles.nodes(role).to_vec()),
+            other => other,
+        };
+        Self(match self.0 {
+            Target::Between(sides) => Target::Between(Box::new(sides.map(resolve))),
+            whole => resolve(whole),
+        })
     }
 
     pub(super) const fn names_nodes(&self) -> bool {
-        matches!(self, Self::Nodes(_) | Self::Between(..))
+        matches!(self.0, Target::Nodes(_) | Target::Between(..))
     }
 
     /// Checks that the shape cuts something in a cluster of `n` nodes.
     pub(super) fn check(&self, n: usize) -> Result<(), String> {
-        let needed = match self {
-            Self::MajoritiesRing => 4,
-            Self::Minority | Self::Bridge => 3,
+        let needed = match &self.0 {
+            Target::Shape(MajoritiesRing) => 4,
+            Target::Minority | Target::Shape(Bridge) => 3,
             _ => 2,
         };
         if n < needed {
             return Err(format!("this shape needs at least {needed} nodes, not {n}"));
         }
-        match self {
-            Self::Nodes(names) if names.len() == n => Err("all nodes are on the same side".into()),
-            Self::Between(a, b) if a == b && a.nodes(&[]).len() < 2 => {
+        match &self.0 {
+            Target::Nodes(names) if names.len() == n => {
+                Err("all nodes are on the same side".into())
+            }
+            Target::Between(sides)
+                if sides[0] == sides[1] && nodes_of(&sides[0], &[]).len() < 2 =>
+            {
                 Err("both sides are the same".into())
             }
             _ => Ok(()),
@@ -253,14 +201,14 @@ impl Shape {
     /// Draws a shape that is possible among the available nodes, weighted by the view's bias.
     pub(super) fn draw(view: &ClusterView, rng: &mut ChaCha8Rng) -> Self {
         let has_leader = view.primaries.iter().any(|node| view.available.contains(node));
-        let weight = |shape: &Self| match (shape, view.bias) {
+        let weight = |shape: &Self| match (&shape.0, view.bias) {
             _ if shape.check(view.available.len()).is_err() => 0,
-            (Self::Primaries, _) if !has_leader => 0,
-            (Self::Primaries, TargetBias::Leader | TargetBias::Any) => 1,
-            (Self::Primaries, _) | (_, TargetBias::Leader) => 0,
+            (Target::Primaries, _) if !has_leader => 0,
+            (Target::Primaries, TargetBias::Leader | TargetBias::Any) => 1,
+            (Target::Primaries, _) | (_, TargetBias::Leader) => 0,
             _ => 1u32,
         };
-        Self::SYMBOLIC.choose_weighted(rng, weight).cloned().unwrap_or(Self::One)
+        Self::SYMBOLIC.map(Self).choose_weighted(rng, weight).cloned().unwrap_or(Self(Target::One))
     }
 
     /// Draws a partition of this shape. Its grudge is empty if it needs a leader and there is none.
@@ -275,28 +223,32 @@ impl Shape {
         let n = order.len();
         let mut grudge = Grudge::default();
         let mut near_side = Vec::new();
-        let mut split = |grudge: &mut Grudge, order: &mut [String], size| {
-            let description = split(grudge, order, size);
-            near_side = order[..size].to_vec();
-            description
+        // Cuts the first `size` nodes from the rest, and describes the cut.
+        let mut split = |order: &mut [String], size| {
+            let (a, b) = order.split_at_mut(size);
+            a.sort();
+            b.sort();
+            grudge.cut(a, b);
+            near_side = a.to_vec();
+            format!("{} | {}", a.join(" "), b.join(" "))
         };
-        let cut = match self {
-            Self::Halves => split(&mut grudge, &mut order, n / 2),
-            Self::One => split(&mut grudge, &mut order, 1),
-            Self::Minority => split(&mut grudge, &mut order, rng.random_range(1..=minority(n))),
-            Self::Nodes(names) => {
+        let cut = match &self.0 {
+            Target::Shape(Halves) => split(&mut order, n / 2),
+            Target::One => split(&mut order, 1),
+            Target::Minority => split(&mut order, rng.random_range(1..=minority(n))),
+            Target::Nodes(names) => {
                 order.sort_by_key(|node| !names.contains(node));
-                split(&mut grudge, &mut order, names.len())
+                split(&mut order, names.len())
             }
-            // Without its nodes, a role cuts nothing.
-            Self::Role(_) => String::new(),
-            Self::MajoritiesRing => ring(&mut grudge, &order),
-            Self::Bridge => {
+            // Without its nodes, a role cuts nothing. The other two are no shapes.
+            Target::Role(_) | Target::Majority | Target::All => String::new(),
+            Target::Shape(MajoritiesRing) => ring(&mut grudge, &order),
+            Target::Shape(Bridge) => {
                 let bridge = order.pop().expect("three nodes or more");
-                let sides = split(&mut grudge, &mut order, (n - 1) / 2);
+                let sides = split(&mut order, (n - 1) / 2);
                 format!("{sides} bridged by {bridge}")
             }
-            Self::OneWay => {
+            Target::Shape(OneWay) => {
                 let (group, rest) = order.split_at_mut(rng.random_range(1..=n / 2));
                 let (from, to) = if rng.random() { (group, rest) } else { (rest, group) };
                 from.sort();
@@ -304,7 +256,7 @@ impl Shape {
                 grudge.block(to, from);
                 format!("{} -x-> {}", from.join(" "), to.join(" "))
             }
-            Self::Primaries => {
+            Target::Primaries => {
                 order.sort();
                 let (leaders, rest): (Vec<String>, Vec<String>) =
                     order.into_iter().partition(|node| primaries.contains(node));
@@ -315,8 +267,8 @@ impl Shape {
                 groups.extend((!rest.is_empty()).then(|| rest.join(" ")));
                 groups.join(" | ")
             }
-            Self::Between(a, b) => {
-                let [a, b] = [a, b].map(|side| side.nodes(primaries));
+            Target::Between(sides) => {
+                let [a, b] = sides.each_ref().map(|side| nodes_of(side, primaries));
                 grudge.cut(a, b);
                 near_side = a.to_vec();
                 let b: Vec<&str> =
@@ -324,17 +276,8 @@ impl Shape {
                 format!("{} | {} only", a.join(" "), b.join(" "))
             }
         };
-        Partition { shape: self.keyword(), cut, grudge, near_side }
+        Partition { shape: self.0.to_string(), cut, grudge, near_side }
     }
-}
-
-/// Cuts the first `size` nodes from the rest and describes the cut.
-fn split(grudge: &mut Grudge, order: &mut [String], size: usize) -> String {
-    let (a, b) = order.split_at_mut(size);
-    a.sort();
-    b.sort();
-    grudge.cut(a, b);
-    format!("{} | {}", a.join(" "), b.join(" "))
 }
 
 /// Leaves each node just enough of its nearest neighbours in a ring to form a majority.
@@ -419,11 +362,11 @@ mod tests {
             assert_eq!(views.iter().map(BTreeSet::len).sum::<usize>(), n);
             views.iter().map(BTreeSet::len).min().unwrap()
         };
-        for_all(&Shape::Halves, |n, grudge| assert_eq!(two(n, grudge), n / 2));
-        for_all(&Shape::One, |n, grudge| assert_eq!(two(n, grudge), 1));
-        for_all(&Shape::Primaries, |n, grudge| assert_eq!(two(n, grudge), 1));
-        for_all(&Shape::Minority, |n, grudge| assert!(two(n, grudge) * 2 < n));
-        for_all(&Shape::Nodes(vec!["n1".into()]), |n, grudge| {
+        for_all(&Shape(Target::Shape(Halves)), |n, grudge| assert_eq!(two(n, grudge), n / 2));
+        for_all(&Shape(Target::One), |n, grudge| assert_eq!(two(n, grudge), 1));
+        for_all(&Shape(Target::Primaries), |n, grudge| assert_eq!(two(n, grudge), 1));
+        for_all(&Shape(Target::Minority), |n, grudge| assert!(two(n, grudge) * 2 < n));
+        for_all(&Shape(Target::Nodes(vec!["n1".into()])), |n, grudge| {
             assert_eq!(two(n, grudge), 1);
             assert_eq!(visible(grudge, n, "n1").len(), 1);
         });
@@ -450,7 +393,7 @@ mod tests {
 
     #[test]
     fn a_ring_gives_everyone_a_majority_of_its_own() {
-        for_all(&Shape::MajoritiesRing, |n, grudge| {
+        for_all(&Shape(Target::Shape(MajoritiesRing)), |n, grudge| {
             assert!(symmetric(grudge));
             assert_eq!(views(grudge, n).len(), n);
             let exact = n.is_multiple_of(2) || majority(n) % 2 == 1;
@@ -459,12 +402,12 @@ mod tests {
                 assert_eq!(sees, majority(n) + usize::from(!exact), "{n} nodes");
             }
         });
-        assert!(Shape::MajoritiesRing.check(3).is_err());
+        assert!(Shape(Target::Shape(MajoritiesRing)).check(3).is_err());
     }
 
     #[test]
     fn a_bridge_joins_two_sides() {
-        for_all(&Shape::Bridge, |n, grudge| {
+        for_all(&Shape(Target::Shape(Bridge)), |n, grudge| {
             assert!(symmetric(grudge));
             let bridges: Vec<String> =
                 names(n).into_iter().filter(|node| visible(grudge, n, node).len() == n).collect();
@@ -480,7 +423,7 @@ mod tests {
 
     #[test]
     fn one_way_blocks_one_direction() {
-        for_all(&Shape::OneWay, |n, grudge| {
+        for_all(&Shape(Target::Shape(OneWay)), |n, grudge| {
             for (receiver, sender) in grudge.links() {
                 assert!(!grudge.drops(sender, receiver));
             }
@@ -496,19 +439,20 @@ mod tests {
     fn every_primary_is_isolated() {
         let nodes = names(5);
         let mut rng = ChaCha8Rng::seed_from_u64(3);
-        let drawn = Shape::Primaries.partition(&nodes, &nodes[1..3], &mut rng);
+        let drawn = Shape(Target::Primaries).partition(&nodes, &nodes[1..3], &mut rng);
         assert_eq!(drawn.cut, "n2 | n3 | n1 n4 n5");
         assert_eq!(visible(&drawn.grudge, 5, "n2").len(), 1);
         assert_eq!(visible(&drawn.grudge, 5, "n3").len(), 1);
         assert_eq!(visible(&drawn.grudge, 5, "n1").len(), 3);
-        assert!(Shape::Primaries.partition(&nodes, &[], &mut rng).grudge.0.is_empty());
+        assert!(Shape(Target::Primaries).partition(&nodes, &[], &mut rng).grudge.0.is_empty());
     }
 
     #[test]
     fn only_possible_shapes_are_drawn() {
         let mut rng = ChaCha8Rng::seed_from_u64(9);
-        let mut drawn =
-            |view| BTreeSet::from_iter((0..300).map(|_| Shape::draw(&view, &mut rng).keyword()));
+        let mut drawn = |view| {
+            BTreeSet::from_iter((0..300).map(|_| Shape::draw(&view, &mut rng).0.to_string()))
+        };
         assert_eq!(drawn(view(5, TargetBias::Any)).len(), 7);
         let others = drawn(view(5, TargetBias::Followers));
         assert!(others.len() == 6 && !others.contains("primaries"));

@@ -23,7 +23,7 @@ pub(super) fn entry<'a>(
     let mut fault = entry_for_addresses(injection, BTreeMap::new(), effect, topology);
     for peer in peers {
         let mut addresses = topology.addresses(peer);
-        addresses.retain(|ip| ip.is_ipv4() || topology.hosts[node].filters_ipv6);
+        addresses.retain(|ip| ip.is_ipv4() || topology.hosts[node].firewall.filters_ipv6);
         fault.peers.insert(peer.clone(), addresses);
         fault.exemptions.extend(topology.ssh_exemptions(node, peer));
     }
@@ -42,8 +42,7 @@ pub(super) fn entry_for_addresses(
         peers,
         roaming: Roaming::default(),
         exemptions: BTreeSet::new(),
-        ports: topology.store_traffic.ports(),
-        ip_protocols: topology.store_traffic.ip_protocols(),
+        ports: topology.store_traffic.0.clone(),
         all_traffic: true,
         effect,
         is_standing: false,

@@ -9,10 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::network::Ping;
 use deposed_agent::{LinkCounts, LinkEffect, Observation, Shape, Spec};
-use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
-    ServicePort, TargetBias,
+    ServicePort, Steps, Target, TargetBias,
 };
 use futures_util::future::join_all;
 use rand::RngExt;
@@ -29,7 +28,6 @@ use crate::kind::{Built, FaultArgs};
 use crate::shared::ObstructedLinks;
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 use crate::target::among;
-use deposed_core::Target;
 
 pub(super) const OPTIONS: [Keyword; 5] = [
     ("loss", "drop packets: loss=10%"),
@@ -278,7 +276,7 @@ impl Nemesis for Packets {
         // Only TCP has connections to show which links the store uses.
         let traffic = &topology.store_traffic;
         if traffic.0.iter().all(|port| matches!(port, ServicePort::Tcp(_))) {
-            let connections = connections_on(cx, &choice.nodes, &traffic.ports()).await?;
+            let connections = connections_on(cx, &choice.nodes, traffic).await?;
             let connected = |a: &str, b: &str| {
                 connections
                     .get(a)

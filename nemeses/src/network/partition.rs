@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_agent::network::{Ping, chain_name};
+use deposed_agent::network::Ping;
 use deposed_agent::{BlockAction, Cut, LinkEffect, LinkFault, Spec};
-use deposed_core::Steps;
 use deposed_core::{
-    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks,
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Steps,
+    majority,
 };
 use deposed_history::Disturbance;
 use rand_chacha::ChaCha8Rng;
@@ -29,7 +29,6 @@ use crate::agents::Agents;
 use crate::evidence::{ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use crate::shared::ObstructedLinks;
-use deposed_core::majority;
 
 /// The time that the store gets to send something across a new cut.
 const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
@@ -88,32 +87,23 @@ impl Partitioner {
 
     fn spec(&self, name: &str, receiver: &str, grudge: &Grudge) -> Spec {
         let topology = &self.topology;
-        let host = &self.topology.hosts[receiver];
-        let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
         let mut roaming = topology.roaming(receiver, |sender| grudge.drops(receiver, sender));
-        roaming.addresses.retain(|ip| ip.is_ipv4() || host.filters_ipv6);
-        if self.mode == Mode::Delay {
-            return Spec::Links(LinkFault {
-                roaming,
-                ports: self.traffic().ports(),
-                ip_protocols: self.traffic().ip_protocols(),
-                all_traffic: self.only.is_none(),
-                ..links::entry(name, receiver, grudge.senders(receiver), LinkEffect::Keep, topology)
-            });
-        }
-        Spec::Cut(Cut {
-            chain: chain_name(name),
-            exemptions: grudge
-                .senders(receiver)
-                .flat_map(|sender| topology.ssh_exemptions(receiver, sender))
-                .collect(),
-            sources: sources.filter(|ip| ip.is_ipv4() || host.filters_ipv6).collect(),
+        let firewall = topology.hosts[receiver].firewall;
+        roaming.addresses.retain(|ip| ip.is_ipv4() || firewall.filters_ipv6);
+        let entry = LinkFault {
             roaming,
-            action: if self.mode == Mode::Reject { BlockAction::Reject } else { BlockAction::Drop },
-            ports: self.traffic().ports(),
-            ip_protocols: self.traffic().ip_protocols(),
+            ports: self.traffic().0.clone(),
             all_traffic: self.only.is_none(),
-        })
+            ..links::entry(name, receiver, grudge.senders(receiver), LinkEffect::Keep, topology)
+        };
+        let action = match self.mode {
+            Mode::Drop => BlockAction::Drop,
+            Mode::Reject => BlockAction::Reject,
+            Mode::Delay => return Spec::Links(entry),
+        };
+        let LinkFault { chain, exemptions, peers, roaming, ports, all_traffic, .. } = entry;
+        let sources = peers.into_values().flatten().collect();
+        Spec::Cut(Cut { chain, exemptions, sources, roaming, action, ports, all_traffic })
     }
 
     /// Returns the number of the store's packets that a receiver has blocked, for each sender that it blocks.
@@ -177,7 +167,7 @@ impl Partitioner {
         grudge: &Grudge,
     ) -> Result<Option<String>> {
         let window = self.applied_at.elapsed().saturating_sub(IN_FLIGHT);
-        let connections = connections_on(cx, nodes, &self.traffic().ports()).await?;
+        let connections = connections_on(cx, nodes, self.traffic()).await?;
         Ok(grudge.links().find_map(|link @ (receiver, sender)| {
             let ends = connections.get(receiver)?.iter();
             let mut active = ends.filter(|end| end.last_received.is_some_and(|age| age < window));

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -27,13 +27,13 @@ use tokio::task::JoinSet;
 
 use super::links;
 use super::topology::Topology;
-use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{at_node, ensure, eventually, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use crate::shared::ObstructedLinks;
 use crate::syntax::{Keyword, log_uniform};
 use crate::target::among;
+use crate::{Result, lock};
 
 pub(super) const OPTIONS: [Keyword; 1] =
     [("without=restart+late", "leave out some of the rules restart, late, keep and drop")];
@@ -117,10 +117,6 @@ impl Elections {
         });
         Some(Self { won_by_node, _poll: poll })
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the nodes whose reports in a poll are not yet `known`, and adds those. A leader that is merely

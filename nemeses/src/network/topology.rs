@@ -5,9 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use deposed_agent::host::DescribeHost;
 use deposed_agent::network::{
-    Connection, InspectFirewall, Interface, ListConnections, ListInterfaces, ListListeners,
+    Connection, Firewall, InspectFirewall, Interface, ListConnections, ListInterfaces,
+    ListListeners,
 };
-use deposed_agent::{Mac, Port, Protocol, Roaming, SshExemption};
+use deposed_agent::{Mac, Roaming, SshExemption};
 use deposed_core::{FaultContext, FaultError, ServicePort};
 
 use super::traffic::Traffic;
@@ -24,8 +25,7 @@ const COMMON_PROTOCOLS: [u8; 6] = [1, 2, 6, 17, 58, 255];
 /// The network configuration of one node.
 #[derive(Default)]
 pub(super) struct Host {
-    has_iptables: bool,
-    pub(super) filters_ipv6: bool,
+    pub(super) firewall: Firewall,
     /// The controller's address as this node sees it, with the port of this node's sshd.
     pub(super) ssh: Option<SocketAddr>,
     addresses: BTreeSet<IpAddr>,
@@ -66,12 +66,7 @@ impl Topology {
             let remote = cx.remote(node)?;
             let firewall = remote.ask(InspectFirewall).await?;
             let ssh = remote.ask(DescribeHost).await?.ssh;
-            Ok(Host {
-                has_iptables: firewall.filters_ipv4,
-                filters_ipv6: firewall.filters_ipv6,
-                ssh,
-                ..Host::default()
-            })
+            Ok(Host { firewall, ssh, ..Host::default() })
         });
         let mut topology = Self { hosts: hosts.await?, ..Self::default() };
         topology.refresh_addresses(cx, &nodes).await?;
@@ -85,9 +80,9 @@ impl Topology {
                     "{} does not identify {name}; give each node a unique address other than loopback",
                     node.addr
                 )
-            } else if !host.has_iptables {
+            } else if !host.firewall.filters_ipv4 {
                 format!("{name}: iptables does not work; install iptables")
-            } else if has_ipv6_links && has_ipv6(name) && !host.filters_ipv6 {
+            } else if has_ipv6_links && has_ipv6(name) && !host.firewall.filters_ipv6 {
                 format!("{name}: ip6tables does not work, so IPv6 would get past the fault")
             } else {
                 continue;
@@ -238,15 +233,15 @@ impl Topology {
     }
 }
 
-/// Lists the TCP connections of `nodes` that have one of `ports` at either end.
+/// Lists the TCP connections of `nodes` that have a port of `traffic` at either end.
 pub(super) async fn connections_on(
     cx: &FaultContext,
     nodes: &[String],
-    ports: &BTreeSet<Port>,
+    traffic: &Traffic,
 ) -> Result<BTreeMap<String, Vec<Connection>>> {
     on_nodes(nodes, |node| async move {
-        let tcp = ports.iter().filter(|port| port.protocol == Protocol::Tcp);
-        let list = ListConnections { ports: tcp.map(|port| port.number).collect() };
+        let tcp = traffic.0.iter().filter(|port| matches!(port, ServicePort::Tcp(_)));
+        let list = ListConnections { ports: tcp.map(|port| port.number()).collect() };
         let mut connections = cx.remote(node)?.ask(list).await?;
         connections.retain(|connection| !connection.peer.ip().is_loopback());
         Ok(connections)

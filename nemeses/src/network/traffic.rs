@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use deposed_agent::{Port, Protocol};
 use deposed_core::{Service, ServicePort};
 
 use crate::kind::FaultArgs;
@@ -29,23 +28,6 @@ impl Traffic {
         Ok(Self(ports))
     }
 
-    pub(super) fn ports(&self) -> BTreeSet<Port> {
-        let port = |port: &ServicePort| match *port {
-            ServicePort::Tcp(number) => Some(Port { protocol: Protocol::Tcp, number }),
-            ServicePort::Udp(number) => Some(Port { protocol: Protocol::Udp, number }),
-            ServicePort::Ip(_) => None,
-        };
-        self.0.iter().filter_map(port).collect()
-    }
-
-    pub(super) fn ip_protocols(&self) -> BTreeSet<u8> {
-        let protocol = |port: &ServicePort| match *port {
-            ServicePort::Ip(number) => Some(number),
-            ServicePort::Tcp(_) | ServicePort::Udp(_) => None,
-        };
-        self.0.iter().filter_map(protocol).collect()
-    }
-
     /// Returns the part that is not in `other`, if there is any.
     pub(super) fn without(&self, other: &Self) -> Option<Self> {
         Some(Self(&self.0 - &other.0)).filter(|rest| !rest.0.is_empty())
@@ -69,8 +51,10 @@ fn ports_of(name: &str, services: &[Service]) -> Result<Vec<ServicePort>, String
 impl fmt::Display for Traffic {
     /// `tcp/2379+tcp/2380`, as in a fault's specification.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ports = self.ports().into_iter().map(|port| port.to_string());
-        let protocols = self.ip_protocols().into_iter().map(|number| format!("ip/{number}"));
-        f.write_str(&Vec::from_iter(ports.chain(protocols)).join("+"))
+        let words = self.0.iter().map(|port| match port {
+            ServicePort::Tcp(number) => format!("tcp/{number}"),
+            other => other.to_string(),
+        });
+        f.write_str(&Vec::from_iter(words).join("+"))
     }
 }

@@ -10,10 +10,9 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Evidence, FaultContext, FaultError, InputError, Nemesis, NemesisHooks,
-    Service, TargetBias, data_disk,
+    Service, Steps, Target, TargetBias, data_disk,
 };
 use deposed_history::Disturbance;
 use futures_util::future::join_all;
@@ -28,7 +27,6 @@ use crate::evidence::{at_node, combine, on_nodes};
 use crate::kind::{Built, FaultArgs};
 use crate::syntax::unknown;
 use crate::target::among;
-use deposed_core::Target;
 
 /// The part of a node that a fault acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -268,7 +266,7 @@ impl<F: NodeFault> Adapter<F> {
         affected.sort_by_key(|service| service.stage);
         let mut services = Vec::new();
         for service in affected {
-            services.push(TargetService::inspect(service, &*remote).await?);
+            services.push(TargetService { processes: service.processes(&*remote).await?, service });
         }
         let agent = self.agents.on(&remote).await?;
         Ok(TargetNode {

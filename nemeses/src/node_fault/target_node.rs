@@ -7,7 +7,7 @@ use deposed_agent::deployment::{InspectProcesses, ProcessDetails, ServiceId};
 use deposed_agent::disk::{Footprint, Reach};
 use deposed_agent::image::Mount;
 use deposed_agent::network::ListListeners;
-use deposed_agent::{Observation, Process, Spec};
+use deposed_agent::{FaultRequest, Observation, Process, Spec};
 use deposed_core::{Command, FaultContext, Remote, Service, ServiceAction, Steps};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -26,12 +26,6 @@ pub struct TargetService {
     pub service: Service,
     /// The processes, main process first.
     pub processes: Vec<Process>,
-}
-
-impl TargetService {
-    pub(super) async fn inspect(service: Service, remote: &dyn Remote) -> Result<Self> {
-        Ok(Self { processes: service.processes(remote).await?, service })
-    }
 }
 
 /// Returns the undo of a fault that stops services. A store that does not start must not make it fail.
@@ -107,7 +101,7 @@ impl TargetNode {
             others: others.collect(),
             load_time,
         };
-        self.agent.ensure_footprint(footprint).await
+        self.agent.observe(FaultRequest::Footprint(footprint)).await.map(drop)
     }
 
     /// Fails if the store also writes data where no disk fault acts.
@@ -131,7 +125,7 @@ impl TargetNode {
                     .map(|mount| Mount { source: mount.source.into(), target: mount.target.into() })
                     .collect(),
             };
-            self.agent.ensure_reach(reach).await?;
+            self.agent.observe(FaultRequest::Reach(reach)).await?;
         }
         Ok(())
     }

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::Steps;
-use deposed_core::{Service, Termination};
+use deposed_core::{InputError, Service, Steps, Termination};
 use deposed_history::StopFigures;
 use serde_json::{Value, json};
 
@@ -14,7 +13,6 @@ use crate::evidence::{ensure, observed};
 use crate::kind::FaultArgs;
 use crate::node_fault::{NodeFault, TargetNode, start_all_steps};
 use crate::syntax::{Keyword, TIME_UNITS, quantity};
-use deposed_core::InputError;
 
 /// Stops the services gracefully, the last one first. Proven if no process is left and their ports
 /// are closed.

@@ -2,8 +2,7 @@
 
 use async_trait::async_trait;
 use deposed_agent::{Observation, Spec, SupervisorAction};
-use deposed_core::ServiceAction;
-use deposed_core::{InputError, Service};
+use deposed_core::{InputError, Service, ServiceAction};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};

@@ -8,8 +8,7 @@ use deposed_agent::host::InspectThread;
 use deposed_agent::image::Mount;
 use deposed_agent::trace::{self, Action, CallFailure, Report, Restarts, Trace, TracedService};
 use deposed_agent::{Observation, Spec};
-use deposed_core::FaultError;
-use deposed_core::ServiceAction;
+use deposed_core::{FaultError, ServiceAction};
 use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, When};
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -186,23 +185,16 @@ impl NodeFault for Triggered {
         let start = node.steps(&ServiceAction::TryStart);
         let action = match self.strike {
             Strike::Kill => Action::Kill { trigger, tear: None, suppress_restart, start },
-            Strike::Tear => Action::Kill {
-                trigger,
-                tear: Some(node.parameter("seed")?),
-                suppress_restart,
-                start,
-            },
+            Strike::Tear => {
+                let tear = Some(node.parameter("seed")?);
+                Action::Kill { trigger, tear, suppress_restart, start }
+            }
             Strike::Hold => Action::Hold(trigger),
             Strike::Fail(_) => {
                 let failures = node.parameter("failures")?;
                 let seed = node.parameter("seed")?;
-                Action::Fail {
-                    trigger,
-                    failures,
-                    seed,
-                    stop: node.steps(&ServiceAction::Kill),
-                    start,
-                }
+                let stop = node.steps(&ServiceAction::Kill);
+                Action::Fail { trigger, failures, seed, stop, start }
             }
         };
         let ignores_scripts = self.is_at_first_start;

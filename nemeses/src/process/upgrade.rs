@@ -4,15 +4,14 @@
 //! other build. The executor restarts it like any other node, and so notices if it cannot start.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::Steps;
 use deposed_core::{
     Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, NemesisHooks, Series,
-    Service, Upgradable,
+    Service, Steps, Target, Upgradable,
 };
 use deposed_history::{Build, UpgradeStep};
 use rand_chacha::ChaCha8Rng;
@@ -20,13 +19,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::stop::{GracefulStop, Terminations};
-use crate::Result;
 use crate::evidence::{combine, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, unknown};
 use crate::target::among;
-use deposed_core::Target;
+use crate::{Result, lock};
 
 pub(super) const OPTIONS: [Keyword; 2] = [
     ("rollback", "upgrade every node, then return each to the old build"),
@@ -38,10 +36,6 @@ const START_TIME: Duration = Duration::from_secs(10);
 
 /// See [`SharedState::upgrade`](crate::SharedState::upgrade).
 type StepsTaken = Arc<Mutex<Vec<(String, Build)>>>;
-
-fn lock(taken: &StepsTaken) -> MutexGuard<'_, Vec<(String, Build)>> {
-    taken.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn upgradable(cx: &FaultContext) -> Result<&dyn Upgradable> {
     cx.system.upgradable().ok_or_else(|| FaultError::Unsupported(NO_SECOND_BUILD.into()))
@@ -139,10 +133,6 @@ impl NodeFault for Step {
     /// The node starts again on whichever build it has by then.
     fn undo_steps(&self, node: &str, services: &[Service], parameters: &Value) -> Option<Steps> {
         GracefulStop::PATIENT.undo_steps(node, services, parameters)
-    }
-
-    async fn check(&self, node: &TargetNode) -> Result<()> {
-        GracefulStop::PATIENT.check(node).await
     }
 
     async fn inject(&self, node: &TargetNode, state: &mut StepState) -> Result<()> {

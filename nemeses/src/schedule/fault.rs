@@ -1,9 +1,8 @@
 //! A fault as the user specified it, with the nemesis that carries it out.
 
-use crate::footprint::Footprint;
-use deposed_core::{FaultContext, FaultError, FaultFamily, FaultSpec, NemesisHooks, Target};
+use deposed_core::{FaultError, FaultFamily, FaultSpec, NemesisHooks, Target};
 
-use crate::Result;
+use crate::footprint::Footprint;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind};
 
 /// A parsed fault specification with its nemesis.
@@ -32,18 +31,8 @@ impl Fault {
         format!("{}{suffix}", self.kind.name)
     }
 
-    /// Checks the nodes before the system is set up.
-    pub(crate) async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
-        self.nemesis.prepare(cx).await.map_err(|error| self.qualify(error))
-    }
-
-    /// Inspects the running system before the first injection.
-    pub(super) async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        self.nemesis.baseline(cx).await.map_err(|error| self.qualify(error))
-    }
-
     /// Prefixes a refusal with the specification that caused it.
-    fn qualify(&self, error: FaultError) -> FaultError {
+    pub(super) fn qualify(&self, error: FaultError) -> FaultError {
         match error {
             FaultError::Unsupported(reason) => {
                 FaultError::Unsupported(format!("{}: {reason}", self.spec))

@@ -1,7 +1,7 @@
 //! Locks on nodes, which keep concurrent faults from conflicting.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use deposed_history::Disturbance;
 use deposed_history::disturbance::Processes;
@@ -72,7 +72,7 @@ impl State {
 
 impl TargetLocks {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::lock(&self.0)
     }
 
     pub(super) fn available(&self, footprint: Footprint, nodes: &[String]) -> Vec<String> {

@@ -3,7 +3,7 @@
 //! That is so if one of the procedure's occasions has come, every fault is healed, no node is still starting, and
 //! the clients' writes have then failed for a failover time. Any longer wait for the store is pointless.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use deposed_core::scenario::Shortfall;
@@ -12,6 +12,7 @@ use deposed_history::{FaultEvent, Header, History, Op, injections};
 use tokio::time::sleep;
 
 use super::locks::TargetLocks;
+use crate::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -39,20 +40,15 @@ struct State {
 impl Operator {
     pub(super) fn new(cx: &FaultContext) -> Self {
         let procedure = cx.system.recovery_procedure();
-        let replicas = cx.cluster.nodes().filter(|node| cx.system.is_replica(node));
         Self {
             occasions: procedure
                 .map(|procedure| procedure.occasions().to_vec())
                 .unwrap_or_default(),
-            replicas: replicas.map(|node| node.name.to_string()).collect(),
+            replicas: super::executor::replicas(cx.cluster.nodes(), &*cx.system),
             failover_time: cx.system.info().failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
             starts: Arc::default(),
             state: Mutex::default(),
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes an event of the history. The analysis decides by the same rule whether the procedure was due.
@@ -60,7 +56,7 @@ impl Operator {
         if self.occasions.is_empty() {
             return;
         }
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let index = state.events.len() as u64;
         state.events.push(Op { index, time: index, ..event.to_op() });
         let faults = injections(&History::from_ops(Header::default(), &state.events));
@@ -70,24 +66,24 @@ impl Operator {
 
     /// Forgets the faults so far, because the store has got over them or gets its procedure now.
     pub(super) fn reset(&self) {
-        *self.state() = State::default();
+        *lock(&self.state) = State::default();
     }
 
     /// Returns whether one of the procedure's occasions has come.
     pub(super) fn is_due(&self) -> bool {
-        self.state().is_due
+        lock(&self.state).is_due
     }
 
     /// Returns whether [`Self::until_needed`] has ended a wait, so that some node may still be joining.
     pub(super) fn has_ended_wait(&self) -> bool {
-        self.state().has_ended_wait
+        lock(&self.state).has_ended_wait
     }
 
     /// Counts a node as starting for as long as the result lives.
     #[must_use]
     pub(super) fn begin_start(&self) -> Arc<()> {
         let start = Arc::clone(&self.starts);
-        self.state().calm = None;
+        lock(&self.state).calm = None;
         start
     }
 
@@ -98,7 +94,7 @@ impl Operator {
             if let Some(since) = self.due_since(locks)
                 && let Some(outage) = activity.outage(since, self.failover_time, asked)
             {
-                self.state().has_ended_wait = true;
+                lock(&self.state).has_ended_wait = true;
                 return outage;
             }
             sleep(POLL_INTERVAL).await;
@@ -107,7 +103,7 @@ impl Operator {
 
     fn due_since(&self, locks: &TargetLocks) -> Option<Instant> {
         let period = locks.quiet_period()?;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if !state.is_due || Arc::strong_count(&self.starts) > 1 {
             return None;
         }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_core::ServiceAction;
-use deposed_core::{Activity, FaultContext, FaultError, RemoteError, Stop, SystemError};
+use deposed_core::{
+    Activity, FaultContext, FaultError, RemoteError, ServiceAction, Stop, SystemError,
+};
 use tokio::time::sleep;
 
 use super::coordinator::Coordinator;

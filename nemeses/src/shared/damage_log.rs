@@ -1,7 +1,7 @@
 //! The nodes whose data a run has damaged.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use deposed_core::{Activity, DamageOutcome};
@@ -37,7 +37,7 @@ impl DamageLog {
     }
 
     pub(crate) fn log(&self) -> MutexGuard<'_, Log> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::lock(&self.0)
     }
 
     pub(crate) fn note_outcome(&self, node: &str, outcome: DamageOutcome) {

@@ -1,7 +1,9 @@
 //! The links between nodes on which active faults lose or hold packets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use crate::lock;
 
 /// A link as the names of its two ends.
 type Link = (String, String);
@@ -14,20 +16,16 @@ pub struct ObstructedLinks(Arc<Mutex<BTreeMap<String, BTreeSet<Link>>>>);
 impl ObstructedLinks {
     pub(crate) fn add<'a>(&self, injection: &str, links: impl Iterator<Item = (&'a str, &'a str)>) {
         let links = links.map(|(first, second)| (first.to_owned(), second.to_owned()));
-        self.by_injection().insert(injection.into(), links.collect());
+        lock(&self.0).insert(injection.into(), links.collect());
     }
 
     pub(crate) fn remove(&self, injection: &str) {
-        self.by_injection().remove(injection);
+        lock(&self.0).remove(injection);
     }
 
     /// Returns whether either direction between two nodes is obstructed.
     pub(crate) fn separate(&self, first: &str, second: &str) -> bool {
         let directions = [(first.into(), second.into()), (second.into(), first.into())];
-        self.by_injection().values().flatten().any(|link| directions.contains(link))
-    }
-
-    fn by_injection(&self) -> MutexGuard<'_, BTreeMap<String, BTreeSet<Link>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).values().flatten().any(|link| directions.contains(link))
     }
 }

@@ -1,9 +1,11 @@
 //! The nodes that changes of membership keep out of the cluster.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use deposed_core::minority;
+
+use crate::lock;
 
 /// The nodes of a run that are leaving the cluster, out of it, or not yet ready after their return.
 #[derive(Clone, Default)]
@@ -12,23 +14,19 @@ pub struct Removed(Arc<Mutex<BTreeSet<String>>>);
 impl Removed {
     /// Returns the nodes, sorted by name.
     pub(crate) fn nodes(&self) -> Vec<String> {
-        self.lock().iter().cloned().collect()
+        lock(&self.0).iter().cloned().collect()
     }
 
     /// Adds a node, unless those that remain would be no majority of all `replicas`. They can then
     /// finish any change alone, whichever of the others count as members.
     pub(crate) fn reserve(&self, node: &str, replicas: usize) -> bool {
-        let mut nodes = self.lock();
+        let mut nodes = lock(&self.0);
         nodes.len() < minority(replicas) && nodes.insert(node.to_owned())
     }
 
     /// Takes out nodes that are members again.
     pub(crate) fn release(&self, nodes: &[String]) {
-        self.lock().retain(|node| !nodes.contains(node));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).retain(|node| !nodes.contains(node));
     }
 }
 

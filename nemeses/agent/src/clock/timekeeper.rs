@@ -186,6 +186,6 @@ impl Primitive for Timekeeper {
         if holds {
             files::remove(&clocks.page)?;
         }
-        Ok(Observation { holds, summary, figures: json!({}) })
+        Ok(Observation::new(holds, summary))
     }
 }

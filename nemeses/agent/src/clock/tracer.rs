@@ -223,7 +223,7 @@ impl Tracer {
             // The kernel would restart a wait with the deadline that was converted earlier.
             _ if is_detaching && (!is_restarting || event == Event::GroupStop) => {
                 self.threads.remove(&tid);
-                ptrace::detach_with(tid, signal)
+                ptrace::detach(tid, signal)
             }
             Event::GroupStop => ptrace::listen(tid),
             _ if self.state == State::StandingStill => {

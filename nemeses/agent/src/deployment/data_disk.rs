@@ -62,10 +62,7 @@ pub struct MakeDataDisk {
 impl Request for MakeDataDisk {
     /// The reason, if the node does not allow it.
     type Reply = Option<String>;
-
-    fn time_limit(&self) -> Duration {
-        record::TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = record::TIME_LIMIT;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Option<String>> {
         if is_mount_point(DATA_ROOT.as_ref()) {
@@ -137,10 +134,7 @@ pub struct RemoveDataDisk;
 
 impl Request for RemoveDataDisk {
     type Reply = ();
-
-    fn time_limit(&self) -> Duration {
-        record::TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = record::TIME_LIMIT;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<()> {
         let _lock = lock()?;

@@ -139,10 +139,7 @@ pub struct ArchiveData {
 
 impl Request for ArchiveData {
     type Reply = Option<PathBuf>;
-
-    fn time_limit(&self) -> Duration {
-        COMPRESSION_TIME
-    }
+    const TIME_LIMIT: Duration = COMPRESSION_TIME;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Option<PathBuf>> {
         let data = registered(&self.service)?.owned_data()?;
@@ -202,10 +199,7 @@ pub struct CoreDumps {
 
 impl Request for FindCoreDumps {
     type Reply = CoreDumps;
-
-    fn time_limit(&self) -> Duration {
-        COMPRESSION_TIME
-    }
+    const TIME_LIMIT: Duration = COMPRESSION_TIME;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<CoreDumps> {
         let mut files = Vec::new();

@@ -110,10 +110,7 @@ pub struct RemoveLeftover {
 impl Request for RemoveLeftover {
     /// The reason why files have stayed, if any have.
     type Reply = Option<String>;
-
-    fn time_limit(&self) -> Duration {
-        record::TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = record::TIME_LIMIT;
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<Option<String>> {
         // Nodes that share a machine find the same leftovers.

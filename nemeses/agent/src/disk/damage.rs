@@ -268,9 +268,8 @@ impl DamageUndo {
         self.backup.with_extension("remedy")
     }
 
-    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
-        let attempted = format!("{what} {}", self.data.display());
-        move |error| AgentError::new(&attempted, error)
+    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError {
+        AgentError::at(what, &self.data)
     }
 
     fn runs(&self) -> bool {
@@ -388,9 +387,8 @@ impl DamageUndo {
 
     fn restore_file(&self, file: &Path) -> io::Result<()> {
         // The backup may be on another file system, so copy first and rename afterwards.
-        let mut beside = file.to_owned().into_os_string();
-        beside.push(".deposed-old");
-        copy(&File::open(self.old_file())?, beside.as_ref())?;
+        let beside = file.with_added_extension("deposed-old");
+        copy(&File::open(self.old_file())?, &beside)?;
         fs::rename(beside, file)?;
         file.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
@@ -481,9 +479,7 @@ impl Primitive for Damage {
             return Err(refused(&"it is a mount point; let the store use a subdirectory"));
         }
         let backup = beside.join(format!(".deposed-backup-{}", name.display()));
-        let stop = self.stop.clone();
-        let start = self.start.clone();
-        let runs = self.runs.clone();
+        let Self { stop, start, runs, .. } = self.clone();
         Ok(DamageUndo { data, backup, stop, start, runs })
     }
 

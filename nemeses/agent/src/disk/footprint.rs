@@ -9,9 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::{Observation, Process};
 
@@ -67,7 +65,7 @@ impl Footprint {
                     .map_or(String::new(), |file| format!(", but writes to {}", file.display()))
             ),
         };
-        Observation { holds: found.is_some(), summary, figures: json!({}) }
+        Observation::new(found.is_some(), summary)
     }
 }
 
@@ -88,7 +86,7 @@ pub(super) fn is_written(link: &Path) -> bool {
 /// Returns when the oldest process started, rounded up.
 pub(super) fn start_time(processes: &[Process]) -> Option<SystemTime> {
     let ticks = processes.iter().map(|process| process.start_ticks).min()?;
-    let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
+    let uptime = crate::lease::uptime().ok()?;
     SystemTime::now().checked_sub(uptime.saturating_sub(TICK.mul_f64((ticks + 1) as f64)))
 }
 

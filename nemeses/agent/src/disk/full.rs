@@ -90,8 +90,7 @@ impl Primitive for DiskFull {
     }
 
     fn apply(&self, undo: &DiskFullUndo) -> Result<()> {
-        undo.fill()
-            .map_err(|error| AgentError::new(format!("fill {}", undo.filler().display()), error))
+        undo.fill().map_err(AgentError::at("fill", &undo.filler()))
     }
 
     fn hold(&self, undo: &DiskFullUndo, ready: &Path) -> Result<()> {
@@ -135,14 +134,10 @@ impl Primitive for DiskFull {
     fn prove_undone(undo: &DiskFullUndo) -> Result<Observation> {
         let written = undo.try_write();
         let holds = written.is_ok() && !undo.filler().exists();
-        Ok(Observation {
-            holds,
-            summary: match written {
-                Ok(()) if holds => "the disk accepts writes".into(),
-                Ok(()) => "the filler file still exists".into(),
-                Err(error) => error.to_string(),
-            },
-            figures: json!({}),
+        Ok(match written {
+            Ok(()) if holds => Observation::new(true, "the disk accepts writes"),
+            Ok(()) => Observation::new(false, "the filler file still exists"),
+            Err(error) => Observation::new(false, error.to_string()),
         })
     }
 }

@@ -83,9 +83,8 @@ impl PowerCutUndo {
         self.file_system.point.join(format!(".deposed-unsynced-{}", self.canaries))
     }
 
-    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
-        let attempted = format!("{what} {}", self.file_system.point.display());
-        move |error| AgentError::new(&attempted, error)
+    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError {
+        AgentError::at(what, &self.file_system.point)
     }
 
     /// Kills the store, and unmounts once nobody uses the disk any more.
@@ -224,8 +223,7 @@ impl Primitive for PowerCut {
         let before = Inventory::of(&self.data);
         undo.remount()?;
         let losses = before.losses(&Inventory::of(&self.data), cut);
-        files::write_json(&undo.outcome, &Outcome { written_back, losses })
-            .map_err(AgentError::at("write", &undo.outcome))
+        files::save(&undo.outcome, &Outcome { written_back, losses })
     }
 
     fn prove(&self, undo: &PowerCutUndo) -> Result<Observation> {
@@ -278,13 +276,7 @@ impl Primitive for PowerCut {
 
     fn prove_undone(undo: &PowerCutUndo) -> Result<Observation> {
         let is_writable = undo.file_system.is_mounted() && undo.file_system.is_writable();
-        Ok(Observation {
-            holds: is_writable,
-            summary: match is_writable {
-                true => "the disk is mounted and accepts writes".into(),
-                false => "the disk rejects writes".into(),
-            },
-            figures: json!({}),
-        })
+        let state = if is_writable { "is mounted and accepts writes" } else { "rejects writes" };
+        Ok(Observation::new(is_writable, format!("the disk {state}")))
     }
 }

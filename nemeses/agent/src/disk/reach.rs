@@ -7,15 +7,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use wildmatch::WildMatch;
 
 use super::footprint::{descriptors, find_file, is_written, start_time};
 use crate::image::{self, Mount};
+use crate::trace::operation::TRANSIENT;
 use crate::{Observation, Process};
-
-/// Places that hold nothing a store recovers from.
-const TRANSIENT: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log"];
 
 /// A search for data of a service outside the data directories: a file that it has open or mapped
 /// for writing, or one in a volume of its image that has changed since it started.
@@ -46,7 +43,7 @@ impl Reach {
                 file.display()
             )
         });
-        Observation { holds: found.is_none(), summary, figures: json!({}) }
+        Observation::new(found.is_none(), summary)
     }
 
     fn open_file(&self) -> Option<PathBuf> {
@@ -112,6 +109,8 @@ impl Reach {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use std::fs::File;
     use std::time::{Duration, SystemTime};
 

@@ -30,10 +30,7 @@ pub struct UnpackLayer {
 impl Request for UnpackLayer {
     /// Whether the layer was intact. If not, nothing was unpacked.
     type Reply = bool;
-
-    fn time_limit(&self) -> Duration {
-        TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = TIME_LIMIT;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<bool> {
         // The node's other users must not reach the image's set-user-ID programs.
@@ -65,10 +62,7 @@ pub struct PrepareImage {
 
 impl Request for PrepareImage {
     type Reply = ();
-
-    fn time_limit(&self) -> Duration {
-        TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = TIME_LIMIT;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<()> {
         self.prepare().map_err(|error| AgentError::new("prepare the image", error))?;

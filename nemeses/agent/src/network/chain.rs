@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::sys::tool::{Running, Tool};
 use crate::{AgentError, Observation, Result};
@@ -33,9 +32,9 @@ impl Family {
         address.is_ipv6() == (self == Self::V6)
     }
 
-    /// Lists the rules of a chain with their counters. Fails if it does not exist.
-    pub(super) fn list(self, table: &str, chain: &str) -> Result<String> {
-        Tool::new(self.tool()).args(["-w", "5", "-t", table, "-vS", chain]).run()
+    /// Lists the rules of a chain of the table `filter` with their counters. Fails if it does not exist.
+    pub(super) fn list(self, chain: &str) -> Result<String> {
+        Tool::new(self.tool()).args(["-w", "5", "-t", "filter", "-vS", chain]).run()
     }
 
     /// Lists the chains and rules of a table. A node without this family's tools has none.
@@ -151,7 +150,7 @@ impl Chain {
         let present = self.families.iter().any(|&family| self.exists(family));
         let summary =
             format!("the firewall rules are {}", if present { "present" } else { "absent" });
-        Observation { holds: present == expected, summary, figures: json!({}) }
+        Observation::new(present == expected, summary)
     }
 
     /// Removes a chain in an unknown state, such as half-created.

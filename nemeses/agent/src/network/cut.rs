@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::chain::{Chain, Family};
-use crate::{Observation, Primitive, Result, StateDir};
+use crate::{Observation, Primitive, Result, ServicePort, StateDir};
 
 /// The built-in chains from which the rules are entered.
 const HOOKS: [&str; 2] = ["INPUT", "FORWARD"];
@@ -66,52 +66,9 @@ pub enum BlockAction {
     Reject,
 }
 
-/// A TCP or UDP port. It matches packets with this source or destination port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Port {
-    /// The protocol.
-    pub protocol: Protocol,
-    /// The port number.
-    pub number: u16,
-}
-
-impl fmt::Display for Port {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.protocol.as_str(), self.number)
-    }
-}
-
-/// A transport protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Protocol {
-    /// TCP.
-    Tcp,
-    /// UDP.
-    Udp,
-}
-
-impl Protocol {
-    /// Returns `tcp` or `udp`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-        }
-    }
-}
-
 /// An Ethernet address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Mac(pub [u8; 6]);
-
-impl Mac {
-    /// Parses six hexadecimal bytes separated by colons.
-    pub fn parse(text: &str) -> Option<Self> {
-        let bytes = text.split(':').map(|byte| u8::from_str_radix(byte, 16).ok());
-        Some(Self(bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()?))
-    }
-}
 
 impl fmt::Display for Mac {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -146,10 +103,8 @@ pub struct Cut {
     pub roaming: Roaming,
     /// The treatment of blocked packets.
     pub action: BlockAction,
-    /// The store's ports. Each gets its own rules, whose counters show the store's traffic.
-    pub ports: BTreeSet<Port>,
-    /// The store's IP protocols without ports, such as 112 for VRRP. Each gets its own rule too.
-    pub ip_protocols: BTreeSet<u8>,
+    /// The store's ports and IP protocols. Each gets its own rules, whose counters show the store's traffic.
+    pub ports: BTreeSet<ServicePort>,
     /// Whether to block all other traffic from the sources too.
     pub all_traffic: bool,
 }
@@ -190,16 +145,18 @@ impl Cut {
         }
 
         for (source, by_port) in blocked {
-            if by_port {
-                for Port { protocol, number } in &self.ports {
-                    let target = if *protocol == Protocol::Tcp { tcp } else { other };
-                    for side in ["dport", "sport"] {
-                        let port = format!("-p {} --{side} {number}", protocol.as_str());
-                        rules.push(format!("{source} {port} -j {target}"));
+            for port in self.ports.iter().filter(|_| by_port) {
+                let (protocol, number, target) = match port {
+                    ServicePort::Tcp(number) => ("tcp", number, tcp),
+                    ServicePort::Udp(number) => ("udp", number, other),
+                    ServicePort::Ip(number) => {
+                        rules.push(format!("{source} -p {number} -j {other}"));
+                        continue;
                     }
+                };
+                for side in ["dport", "sport"] {
+                    rules.push(format!("{source} -p {protocol} --{side} {number} -j {target}"));
                 }
-                let by_protocol = |number| format!("{source} -p {number} -j {other}");
-                rules.extend(self.ip_protocols.iter().map(by_protocol));
             }
             if self.all_traffic {
                 if tcp != other {
@@ -255,7 +212,6 @@ mod tests {
             action: BlockAction::Drop,
             ports: [].into(),
             roaming: Roaming::default(),
-            ip_protocols: [].into(),
             all_traffic: true,
         }
     }

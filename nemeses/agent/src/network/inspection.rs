@@ -135,7 +135,7 @@ impl Request for InspectFirewall {
     type Reply = Firewall;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<Firewall> {
-        let works = |family: Family| family.list("filter", "INPUT").is_ok();
+        let works = |family: Family| family.list("INPUT").is_ok();
         let filters_ipv4 = works(Family::V4) && find_program("iptables-restore").is_some();
         Ok(Firewall { filters_ipv4, filters_ipv6: filters_ipv4 && works(Family::V6) })
     }
@@ -145,21 +145,19 @@ impl Request for InspectFirewall {
 /// does not exist has none.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListRules {
-    /// The table, such as `filter`.
-    pub table: String,
-    /// The chain.
+    /// The chain, in the table `filter`.
     pub chain: String,
     /// Whether to ask ip6tables too.
     pub includes_ipv6: bool,
 }
 
 impl Request for ListRules {
-    type Reply = Vec<String>;
+    type Reply = String;
 
-    fn execute(self, _: &Session, _: Vec<u8>) -> Result<Vec<String>> {
+    fn execute(self, _: &Session, _: Vec<u8>) -> Result<String> {
         let families =
             Family::ALL.into_iter().filter(|&family| family == Family::V4 || self.includes_ipv6);
-        let lists = families.filter_map(|family| family.list(&self.table, &self.chain).ok());
-        Ok(String::from_iter(lists).lines().map(Into::into).collect())
+        let lists = families.filter_map(|family| family.list(&self.chain).ok());
+        Ok(lists.collect())
     }
 }

@@ -57,6 +57,6 @@ impl Primitive for Kill {
 
     /// A kill leaves nothing behind. The controller checks whether the service becomes ready.
     fn prove_undone(_: &Steps) -> Result<Observation> {
-        Ok(Observation { holds: true, summary: "started".into(), figures: json!({}) })
+        Ok(Observation::new(true, "started"))
     }
 }

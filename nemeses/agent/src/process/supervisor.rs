@@ -82,6 +82,6 @@ impl Primitive for Supervisor {
     fn prove_undone(undo: &Self) -> Result<Observation> {
         let holds = !undo.process.is_stopped();
         let summary = if holds { "supervisor resumed" } else { "supervisor still stopped" };
-        Ok(Observation { holds, summary: summary.into(), figures: json!({}) })
+        Ok(Observation::new(holds, summary))
     }
 }

@@ -1,7 +1,5 @@
 //! Looking up the node's users.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use super::tool::Tool;
@@ -29,11 +27,5 @@ impl Owner {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (uid, gid) = text.trim().split_once(':')?;
         Some(Self { uid: uid.parse().ok()?, gid: gid.parse().ok()? })
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.uid, self.gid)
     }
 }

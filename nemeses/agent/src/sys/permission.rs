@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::sys::process::status_field;
+use crate::sys::process::status_mask;
 use crate::sys::ptrace;
 
 /// The number of the capability in `capabilities(7)`.
@@ -15,8 +15,7 @@ pub(crate) fn check() -> Result<(), String> {
     if scope.trim() == "3" {
         return Err("kernel.yama.ptrace_scope is 3; set it to 2 or less and reboot".into());
     }
-    let capabilities = status_field(std::process::id(), "CapEff");
-    let capabilities = capabilities.and_then(|mask| u64::from_str_radix(&mask, 16).ok());
+    let capabilities = status_mask(std::process::id(), "CapEff");
     if capabilities.is_some_and(|mask| mask & (1 << CAP_SYS_PTRACE) == 0) {
         return Err("root lacks CAP_SYS_PTRACE; in a container, add that capability".into());
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::files::{read_json, write_json};
+use super::files::{read_json, save};
 use crate::{AgentError, Process, Result};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -17,8 +17,7 @@ pub(crate) struct PidFile(pub(crate) PathBuf);
 impl PidFile {
     /// Records the current process.
     pub(crate) fn register(&self) -> Result<()> {
-        write_json(&self.0, &Process::of(std::process::id()))
-            .map_err(AgentError::at("write", &self.0))
+        save(&self.0, &Process::of(std::process::id()))
     }
 
     /// Returns the recorded process if it is still alive.

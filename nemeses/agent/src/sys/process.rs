@@ -72,6 +72,17 @@ pub(crate) fn status_field(pid: u32, name: &str) -> Option<String> {
     status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().into()))
 }
 
+/// Returns a field of that file which is a set of bits, such as `CapEff`.
+pub(crate) fn status_mask(pid: u32, name: &str) -> Option<u64> {
+    u64::from_str_radix(&status_field(pid, name)?, 16).ok()
+}
+
+/// Lists the processes in `/proc`, or the threads in `/proc/PID/task`.
+pub(crate) fn ids_in<T: std::str::FromStr>(directory: &str) -> Vec<T> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+}
+
 pub(crate) fn signal_all<'a>(
     processes: impl IntoIterator<Item = &'a Process>,
     signal: Signal,
@@ -99,16 +110,10 @@ impl Process {
         (!matches!(fields[0].as_str(), "Z" | "X")).then_some(Self { pid, start_ticks })
     }
 
-    /// Parses the lines `PID START_TICKS` of the file in which a service's main process registers.
-    pub(crate) fn parse_list(text: &str) -> Vec<Self> {
-        let parse = |line: &str| {
-            let mut words = line.split(' ');
-            Some(Self {
-                pid: words.next()?.parse().ok()?,
-                start_ticks: words.next()?.parse().ok()?,
-            })
-        };
-        text.lines().filter_map(parse).collect()
+    /// Parses the line `PID START_TICKS` with which a service's main process registers.
+    pub(crate) fn parse(line: &str) -> Option<Self> {
+        let mut words = line.split_whitespace();
+        Some(Self { pid: words.next()?.parse().ok()?, start_ticks: words.next()?.parse().ok()? })
     }
 
     /// Returns whether the process is still alive.
@@ -269,8 +274,7 @@ pub(crate) fn user_of(target: &Path) -> Option<u32> {
         links.push(format!("/proc/{pid}/cwd").into());
         links.iter().any(|link| fs::read_link(link).is_ok_and(|open| open.starts_with(target)))
     };
-    let entries = fs::read_dir("/proc").ok()?.flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(uses)
+    ids_in("/proc").into_iter().find(uses)
 }
 
 /// Names a process for the user: `etcd (pid 71, unit etcd.service)`.

@@ -53,12 +53,8 @@ pub(crate) fn step(tid: Tid) -> io::Result<()> {
     request(libc::PTRACE_SINGLESTEP, tid, 0, 0)
 }
 
-pub(crate) fn detach(tid: Tid) -> io::Result<()> {
-    detach_with(tid, 0)
-}
-
 /// Detaches from a stopped thread, delivering `signal` unless it is 0.
-pub(crate) fn detach_with(tid: Tid, signal: i32) -> io::Result<()> {
+pub(crate) fn detach(tid: Tid, signal: i32) -> io::Result<()> {
     request(libc::PTRACE_DETACH, tid, 0, signal as u64)
 }
 

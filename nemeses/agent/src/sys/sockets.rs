@@ -245,7 +245,9 @@ fn parse_socket(body: &[u8]) -> Option<TcpSocket> {
         Some(SocketAddr::new(address, u16::from_be_bytes(field(body, port_at)?)))
     };
     // A socket in TIME-WAIT has none.
-    let info = attribute(body.get(SOCKET_LENGTH..)?, INET_DIAG_INFO).unwrap_or_default();
+    let (_, info) = attributes(body.get(SOCKET_LENGTH..)?)
+        .find(|(kind, _)| *kind == INET_DIAG_INFO)
+        .unwrap_or_default();
     let last_data_recv_ms = field(info, 52).map_or(0, u32::from_ne_bytes);
     let bytes_received = field(info, 128).map_or(0, u64::from_ne_bytes);
     let data_segs_out = field(info, 156).map_or(0, u32::from_ne_bytes);
@@ -259,18 +261,18 @@ fn parse_socket(body: &[u8]) -> Option<TcpSocket> {
     Some(TcpSocket { connection, inode: u32::from_ne_bytes(field(body, 68)?).into() })
 }
 
-fn attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
-    loop {
-        let length = usize::from(u16::from_ne_bytes(field(attributes, 0)?));
-        let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes(field(attributes, 2)?) == wanted {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
+/// Iterates over the type and the payload of netlink attributes.
+pub(crate) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let length = usize::from(u16::from_ne_bytes(field(bytes, 0)?));
+        let attribute = (u16::from_ne_bytes(field(bytes, 2)?), bytes.get(4..length)?);
+        bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some(attribute)
+    })
 }
 
-fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
+/// Reads `N` bytes of a message, unless it is too short.
+pub(crate) fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
     bytes.get(offset..offset + N)?.try_into().ok()
 }
 

@@ -8,7 +8,7 @@
 
 mod interference;
 mod listing;
-mod operation;
+pub(crate) mod operation;
 mod service;
 pub(crate) mod subject;
 mod tracer;

@@ -17,7 +17,8 @@ use crate::sys::rooted;
 const LINE_LIMIT: usize = 1024;
 
 /// Places that hold nothing a store recovers from, unless its data directory lies there.
-const IGNORED: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log"];
+pub(crate) const TRANSIENT: [&str; 7] =
+    ["/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log"];
 
 /// The `libc` crate lacks this number for AArch64.
 const SYS_SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
@@ -243,7 +244,7 @@ impl Decoder {
         match self.data.as_ref().and_then(|data| on_node.strip_prefix(data).ok()) {
             Some(relative) if relative.as_os_str().is_empty() => Some(".".into()),
             Some(relative) => Some(relative.display().to_string()),
-            None if IGNORED.iter().any(|ignored| path.starts_with(ignored)) => None,
+            None if TRANSIENT.iter().any(|ignored| path.starts_with(ignored)) => None,
             None => Some(path.display().to_string())
                 .filter(|text| text.starts_with('/') && !text.starts_with("/memfd:")),
         }

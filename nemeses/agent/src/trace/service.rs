@@ -56,12 +56,10 @@ impl Restarts {
     /// Returns live processes from which all others of the service descend, or none after a pause.
     pub(super) fn poll(&self) -> Vec<Process> {
         let (mut processes, pause_ms) = match self {
-            Self::Gated(directory) => (
-                Process::parse_list(
-                    &fs::read_to_string(directory.join("main")).unwrap_or_default(),
-                ),
-                3,
-            ),
+            Self::Gated(directory) => {
+                let main = fs::read_to_string(directory.join("main")).unwrap_or_default();
+                (Vec::from_iter(Process::parse(&main)), 3)
+            }
             Self::Polled(service) => {
                 (processes_of(std::slice::from_ref(service)).unwrap_or_default(), 50)
             }

@@ -17,7 +17,7 @@ use super::interference::Interference;
 use super::listing::Listing;
 use super::operation::{Decoder, Operation};
 use super::{Action, Call, Hit, Point, Report, Trace, TracedService, Trigger, When, subject};
-use crate::sys::process::status_field;
+use crate::sys::process::{ids_in, status_field};
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
 use crate::{AgentError, Process, Result};
@@ -59,12 +59,10 @@ pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
 }
 
 struct Tracer {
-    action: Action,
+    trace: Trace,
     trigger: Option<Trigger>,
     /// The compiled pattern of a trigger that has one.
     pattern: Option<WildMatch>,
-    nodes: Vec<String>,
-    ignores_scripts: bool,
     report: PathBuf,
     start: Instant,
     state: Mutex<State>,
@@ -115,11 +113,9 @@ impl Tracer {
         let mut state = State::default();
         state.report.tracer = Process::of(std::process::id());
         Self {
-            action: trace.action.clone(),
+            trace: trace.clone(),
             trigger: trigger.cloned(),
             pattern: trigger.map(|trigger| WildMatch::new(&trigger.pattern)),
-            nodes: trace.nodes.clone(),
-            ignores_scripts: trace.ignores_scripts,
             report: report.to_owned(),
             start: Instant::now(),
             state: state.into(),
@@ -131,8 +127,7 @@ impl Tracer {
     }
 
     fn save(&self, state: &State) -> Result<()> {
-        files::write_json(&self.report, &state.report)
-            .map_err(AgentError::at("write", &self.report))
+        files::save(&self.report, &state.report)
     }
 
     /// Traces a service through its restarts, until the trigger has fired and no thread is held.
@@ -141,7 +136,7 @@ impl Tracer {
         self.attach(&service.processes)?;
         ready();
         // Nobody reads the points of these actions, so they are spared the cost of decoding other calls.
-        let wanted = match &self.action {
+        let wanted = match &self.trace.action {
             Action::HoldAll(trigger) => Some(trigger.call),
             Action::DelaySyncs { .. } => Some(Call::Sync),
             _ => None,
@@ -174,10 +169,8 @@ impl Tracer {
         loop {
             let before = seen.len();
             for process in process_tree::with_descendants(roots) {
-                let tasks = fs::read_dir(format!("/proc/{}/task", process.pid));
-                for task in tasks.into_iter().flatten().flatten() {
-                    let tid = task.file_name().to_string_lossy().parse();
-                    if let Some(tid) = tid.ok().filter(|tid| seen.insert(*tid)) {
+                for tid in ids_in(&format!("/proc/{}/task", process.pid)) {
+                    if seen.insert(tid) {
                         self.attach_thread(tid)?;
                     }
                 }
@@ -210,7 +203,7 @@ impl Tracer {
     fn handle(&self, tid: Tid, event: Event, decoder: &Decoder) -> Result<()> {
         let stop = (event == Event::Syscall).then(|| ptrace::syscall_stop(tid).ok()).flatten();
         let mut operation = None;
-        let disturbed = self.action.disturbed_io();
+        let disturbed = self.trace.action.disturbed_io();
         if let Some(SyscallStop::Entry { number, arguments }) = stop {
             if disturbed.is_empty() {
                 operation = decoder.decode(tid, number, arguments);
@@ -233,13 +226,13 @@ impl Tracer {
             return Ok(());
         }
         let signal = if let Event::Signal(signal) = event { signal } else { 0 };
-        if state.report.hit.is_some() && !matches!(self.action, Action::HoldAll(_)) {
-            let _ = match self.action {
+        if state.report.hit.is_some() && !matches!(self.trace.action, Action::HoldAll(_)) {
+            let _ = match self.trace.action {
                 // A process that was forked just before the trigger fired.
                 Action::Kill { .. } => {
                     kill(Pid::from_raw(tid), Signal::SIGKILL).map_err(Into::into)
                 }
-                _ => ptrace::detach_with(tid, signal),
+                _ => ptrace::detach(tid, signal),
             };
             return Ok(());
         }
@@ -247,7 +240,7 @@ impl Tracer {
             state.threads.extend(Process::of(tid.cast_unsigned()).map(|thread| (tid, thread)));
         }
         let hit = match (operation, stop) {
-            (Some(_), _) if self.ignores_scripts && state.is_in_script(tid) => None,
+            (Some(_), _) if self.trace.ignores_scripts && state.is_in_script(tid) => None,
             (Some(operation), Some(entry)) => self.observe(&mut state, tid, entry, operation),
             (None, Some(SyscallStop::Exit { result })) => {
                 state.pending.remove(&tid).filter(|_| result >= 0)
@@ -274,7 +267,7 @@ impl Tracer {
         state.report.affected += 1;
         // The undo needs the count to restart the service, so it is written first.
         self.save(&state)?;
-        if let Action::DelaySyncs { delay_ms } = self.action {
+        if let Action::DelaySyncs { delay_ms } = self.trace.action {
             // Only this thread can resume the other, and it wakes up only for events of its children.
             // So the timer is a child process.
             let timer = Command::new("sleep").arg((delay_ms as f64 / 1e3).to_string()).spawn();
@@ -300,8 +293,8 @@ impl Tracer {
         let Operation { call, text, absolute, renamed_from } = operation;
         let is_log = call == Call::Log;
         let subject = match is_log {
-            true => subject::of_log_line(&text, &self.nodes)?,
-            false => subject::of_path(&text, &self.nodes),
+            true => subject::of_log_line(&text, &self.trace.nodes)?,
+            false => subject::of_path(&text, &self.trace.nodes),
         };
         let point = Point { call, subject };
         state.listing.add(point.clone(), self.start.elapsed());
@@ -311,7 +304,7 @@ impl Tracer {
         if call != trigger.call || !forms.iter().any(|form| pattern.matches(form)) {
             return None;
         }
-        state.interference = match &self.action {
+        state.interference = match &self.trace.action {
             Action::Kill { tear: Some(_), .. } | Action::Fail { .. } if !is_data => return None,
             Action::Kill { tear: Some(seed), .. } => {
                 Some(Interference::tear(tid, entry, &mut Rng::with_seed(*seed))?)
@@ -340,7 +333,7 @@ impl Tracer {
 
     /// Acts on a trigger. The thread `tid` is stopped at its call.
     fn fire(&self, state: &mut State, tid: Tid, hit: Hit) -> Result<()> {
-        let kills = matches!(self.action, Action::Kill { .. });
+        let kills = matches!(self.trace.action, Action::Kill { .. });
         let affected = state.threads.iter().filter(|(other, _)| kills || **other == tid);
         state.report.threads = affected.map(|(_, thread)| *thread).collect();
         let interference = state.interference.take();
@@ -353,13 +346,13 @@ impl Tracer {
         let failed = |error| AgentError::new(format!("act on thread {tid}"), error);
         let interfered =
             interference.map_or(Ok(()), |interference| interference.apply(tid)).map_err(failed);
-        match self.action {
+        match self.trace.action {
             Action::Kill { .. } => {
                 for thread in &state.report.threads {
                     thread.signal_alone(Signal::SIGKILL)?;
                 }
             }
-            Action::Fail { .. } => ptrace::detach(tid).map_err(failed)?,
+            Action::Fail { .. } => ptrace::detach(tid, 0).map_err(failed)?,
             // Otherwise the stop would be reported again and again.
             _ => ptrace::consume(tid).map_err(failed)?,
         }

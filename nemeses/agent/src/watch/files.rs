@@ -1,12 +1,12 @@
 //! Finding log files and reading parts of them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom};
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::files::ReadFile;
 use crate::session::Session;
 use crate::sys::files::glob;
 use crate::{Bytes, Request, Result};
@@ -84,10 +84,9 @@ impl FileQuery {
         let chunks = self.reads.iter().map(|read| {
             let FileRead { path, offset, unless } = read.as_ref()?;
             stamps.get(path).filter(|stamp| Some(**stamp) != *unless)?;
-            let mut file = File::open(path).ok()?;
-            let mut bytes = Vec::new();
-            file.seek(SeekFrom::Start(*offset)).ok()?;
-            file.take(READ_BYTES_MIN.max(left / 2)).read_to_end(&mut bytes).ok()?;
+            let length = READ_BYTES_MIN.max(left / 2);
+            let bytes =
+                ReadFile { path: path.into(), offset: Some(*offset), length }.read().ok()?;
             left = left.saturating_sub(bytes.len() as u64);
             Some(Bytes(bytes))
         });

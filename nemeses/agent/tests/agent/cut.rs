@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::node::{Namespace, Node, until};
-use deposed_agent::{BlockAction, Cut, Port, Protocol, Roaming, Spec, SshExemption};
+use deposed_agent::{BlockAction, Cut, Roaming, ServicePort, Spec, SshExemption};
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -22,7 +22,6 @@ fn cut() -> Cut {
         action: BlockAction::Drop,
         ports: [].into(),
         roaming: Roaming::default(),
-        ip_protocols: [].into(),
         all_traffic: true,
     }
 }
@@ -44,18 +43,17 @@ fn iptables_lists_the_expected_rules() {
     let before = place.sh(RULES);
     assert!(before.contains("-A INPUT -j ACCEPT"), "these tests need iptables: {before}");
     let mut node = Node::inside(&place.enter());
-    let port = |protocol| Some(Port { protocol, number: 2380 });
     for (action, only_port, rules) in [
         (BlockAction::Drop, None, &["-j DROP"][..]),
         (BlockAction::Reject, None, &["-p tcp -j RESET", "-j UNREACHABLE"]),
         (
             BlockAction::Reject,
-            port(Protocol::Tcp),
+            Some(ServicePort::Tcp(2380)),
             &["-p tcp -m tcp --dport 2380 -j RESET", "-p tcp -m tcp --sport 2380 -j RESET"],
         ),
         (
             BlockAction::Reject,
-            port(Protocol::Udp),
+            Some(ServicePort::Udp(2380)),
             &[
                 "-p udp -m udp --dport 2380 -j UNREACHABLE",
                 "-p udp -m udp --sport 2380 -j UNREACHABLE",

@@ -118,7 +118,6 @@ fn bad(shape: Shape) -> Spec {
         roaming: Roaming::default(),
         exemptions: [].into(),
         ports: [].into(),
-        ip_protocols: [].into(),
         all_traffic: true,
         effect: LinkEffect::Shape { shape, seed: 11 },
         is_standing: false,

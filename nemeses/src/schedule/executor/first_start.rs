@@ -6,13 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use deposed_core::Service;
 use deposed_core::scenario::{Place, Role, Roles, Scenario};
 use deposed_core::{
-    ClusterView, Effect, EventSender, Evidence, FaultError, FaultSpec, Node, Stop, System,
-    SystemError,
+    ClusterView, Effect, EventSender, Evidence, FaultError, FaultSpec, Node, Service,
+    ServiceAction, Steps, Stop, System, SystemError,
 };
-use deposed_core::{ServiceAction, Steps};
 use deposed_history::FaultAction;
 use futures_util::future::join;
 use rand::seq::IndexedRandom;

@@ -40,8 +40,6 @@ pub(super) struct Progress {
     pub(super) disabled: Vec<String>,
     /// The nodes that it keeps entirely out of the cluster, if that is all that it does.
     pub(super) absent: Vec<String>,
-    /// The nodes whose store runs on damaged data while the fault is active.
-    damaged: Vec<String>,
     /// The time from which the fault was in effect.
     pub(super) active_since: Option<Instant>,
     /// The latest conclusion about the fault's effect, with the evidence for it.
@@ -73,7 +71,6 @@ pub(super) struct Handle {
     pub(super) is_in_series: bool,
     /// Whether any node will do as its target, so that it should have one that no other fault has.
     draws_nodes: bool,
-    family: FaultFamily,
     pub(super) footprint: Footprint,
     /// The primaries of all groups when its nodes were chosen, if it needed to know them.
     pub(super) primaries: Vec<Primary>,
@@ -99,7 +96,6 @@ impl Handle {
             draws_nodes: matches!(fault.spec.target, None | Some(Target::One | Target::Minority)),
             primaries: Vec::new(),
             is_operation: fault.kind.instantaneous,
-            family: fault.kind.family(),
             footprint: fault.footprint(),
             progress: progress.subscribe(),
             orders,
@@ -166,13 +162,15 @@ impl Handle {
     /// Returns the nodes that have been started on the fault's damage, until it is healed.
     pub(super) fn damaged(&self) -> Vec<String> {
         let progress = self.progress.borrow();
-        if progress.stage == Stage::Active { progress.damaged.clone() } else { Vec::new() }
+        let is_damaged = progress.stage == Stage::Active && self.footprint.effect.damages_data();
+        if is_damaged { progress.nodes.clone() } else { Vec::new() }
     }
 
     /// Returns whether this is a pause of a process that must run for `clock` to be healed.
     pub(super) fn holds_up(&self, clock: &Self) -> bool {
         let wrong = clock.progress.borrow().clone();
-        (self.family, clock.family) == (FaultFamily::Pause, FaultFamily::Clock)
+        (self.footprint.family(), clock.footprint.family())
+            == (FaultFamily::Pause, FaultFamily::Clock)
             && wrong.stage == Stage::Active
             && self.holding().iter().any(|node| wrong.nodes.contains(node))
     }
@@ -190,7 +188,7 @@ impl Handle {
     /// Heals or skips the injection, and waits until its fault is gone, unless that needs a quorum.
     pub(super) async fn end(&self) {
         self.orders.send_modify(|orders| orders.end = true);
-        if self.family != FaultFamily::Membership {
+        if self.footprint.family() != FaultFamily::Membership {
             self.reached(Stage::Removed).await;
         }
     }
@@ -261,9 +259,6 @@ impl Task<'_> {
         let absent = driver.nodes_where(&choice, Disturbance::is_absence);
         link.progress.send_modify(|state| (state.disabled, state.absent) = (disabled, absent));
         link.progress.send_modify(|state| state.nodes.clone_from(&choice.nodes));
-        if driver.fault.kind.disturbance.damages_data() {
-            link.progress.send_modify(|state| state.damaged.clone_from(&choice.nodes));
-        }
         let (event, name) = driver.announce(&choice).await;
         let mut injection = AnnouncedInjection { driver, link, choice, event, name, is_required };
         let effect = match injection.driver.fault.kind.instantaneous {

@@ -40,14 +40,9 @@ pub(crate) fn injections(
             Step::Lead { .. } => (FaultSpec::new(LEAD_FAULT).on(Role::Successor), "", LEAD_ROUNDS),
             _ => continue,
         };
+        let is_required = step.is_required();
         for spec in std::iter::repeat_n(spec, count) {
-            all.push(PlannedInjection {
-                spec,
-                name,
-                part,
-                position,
-                is_required: step.is_required(),
-            });
+            all.push(PlannedInjection { spec, name, part, position, is_required });
         }
     }
     all.into_iter()
@@ -69,8 +64,10 @@ struct Entry {
 
 /// The two inspections of the nodes that precede a run's first fault.
 #[derive(Clone, Copy)]
-enum Inspection {
+pub(super) enum Inspection {
+    /// Before the system is set up.
     Prepare,
+    /// Of the running system.
     Baseline,
 }
 
@@ -128,26 +125,8 @@ impl Pool {
         })
     }
 
-    /// Checks the nodes before the system is set up.
-    pub(super) async fn prepare(
-        &mut self,
-        cx: &FaultContext,
-        demanded: &[FaultSpec],
-    ) -> Result<()> {
-        self.inspect(Inspection::Prepare, cx, demanded).await
-    }
-
-    /// Inspects the running system before the first injection.
-    pub(super) async fn baseline(
-        &mut self,
-        cx: &FaultContext,
-        demanded: &[FaultSpec],
-    ) -> Result<()> {
-        self.inspect(Inspection::Baseline, cx, demanded).await
-    }
-
     /// Lets the faults inspect the nodes. The run goes without one that cannot work there, unless it is `demanded`.
-    async fn inspect(
+    pub(super) async fn inspect(
         &mut self,
         inspection: Inspection,
         cx: &FaultContext,
@@ -162,9 +141,10 @@ impl Pool {
             for fault in entry.copies.iter_mut().map(Mutex::get_mut) {
                 inspecting.push(async move {
                     let result = match inspection {
-                        Inspection::Prepare => fault.prepare(cx).await,
-                        Inspection::Baseline => fault.baseline(cx).await,
+                        Inspection::Prepare => fault.nemesis.prepare(cx).await,
+                        Inspection::Baseline => fault.nemesis.baseline(cx).await,
                     };
+                    let result = result.map_err(|error| fault.qualify(error));
                     (demanded.contains(spec), fault.need(), result)
                 });
             }

@@ -63,10 +63,7 @@ async fn perform_at_once(
     events: &EventSender,
     stop: &Stop,
 ) -> Result<()> {
-    let build =
-        move |args: &FaultArgs<'_>| adapt(Restart { stops: repair == Repair::Restart }, args);
-    let kind = NemesisKind::new(repair.fault_name(), "bring the store back into service", build);
-    let mut fault = run.unplanned_fault(kind.causing(Processes::Stopped))?;
+    let mut fault = run.unplanned_fault(kind(repair.fault_name(), repair == Repair::Restart))?;
     let choice = &Choice { nodes, parameters: json!({ "by": Repair::BY }) };
     run.locks.try_nest(LOCK, fault.footprint(), &choice.nodes);
     let mut driver = Driver::new(&mut fault, run, LOCK, events.clone(), stop.clone());
@@ -116,6 +113,12 @@ pub(super) async fn traced_nodes(run: &Coordinator) -> Vec<String> {
         }
     }
     traced
+}
+
+/// Returns the kind of fault under which a start of services is recorded. With `stops`, it stops them first.
+pub(in crate::schedule) fn kind(name: &str, stops: bool) -> NemesisKind {
+    let build = move |args: &FaultArgs<'_>| adapt(Restart { stops }, args);
+    NemesisKind::new(name, "bring the store back into service", build).causing(Processes::Stopped)
 }
 
 /// Stops the services if it has to. The driver starts them, as after any fault that stops them.

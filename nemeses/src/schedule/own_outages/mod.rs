@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use deposed_core::{Choice, EventSender, Stop};
+use deposed_core::{Choice, EventSender, Remote, Stop};
 use futures_util::future::{join, join_all};
 use serde_json::json;
 use tokio::sync::{Mutex, watch};
@@ -24,7 +24,6 @@ use super::coordinator::Coordinator;
 use super::driver::Driver;
 use super::fault::Fault;
 use crate::Result;
-use deposed_core::Remote;
 
 /// The least time for which a node stays down, as with systemd's `RestartSec`.
 const RESTART_DELAY: Duration = Duration::from_secs(1);

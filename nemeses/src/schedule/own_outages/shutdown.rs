@@ -2,20 +2,15 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use deposed_agent::Observation;
-use deposed_core::{Effect, Evidence, Service};
+use deposed_core::{Effect, Evidence};
 use deposed_history::FaultAction;
 use deposed_history::disturbance::Processes;
-use serde_json::json;
 use tokio::time::sleep;
 
 use super::{Context, Outage, OwnOutages, POLL_INTERVAL, RESTART_DELAY};
 use crate::Result;
-use crate::evidence::observed;
 use crate::footprint::Footprint;
-use crate::kind::NemesisKind;
-use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::schedule::executor::repair;
 use crate::schedule::fault::Fault;
 
 impl OwnOutages {
@@ -58,19 +53,15 @@ impl OwnOutages {
         let services = self.run.cx.system.services(remote.node());
         let mut down = Vec::new();
         // systemd restarts a unit, or not, as it is configured to.
-        for service @ Service { name, .. } in
-            services.iter().filter(|service| service.unit.is_none())
-        {
+        for service in services.iter().filter(|service| service.unit.is_none()) {
             if service.processes(remote).await?.is_empty() {
-                down.push(name.as_str());
+                down.push(service.name.as_str());
             }
         }
         if down.is_empty() {
             return Ok(None);
         }
-        let build = |args: &crate::FaultArgs<'_>| adapt(Shutdown, args);
-        let kind = NemesisKind::new("shutdown", "the store exits on purpose", build);
-        let fault = self.run.unplanned_fault(kind.causing(Processes::Stopped))?;
+        let fault = self.run.unplanned_fault(repair::kind("shutdown", false))?;
         let summary = format!("{} exited on purpose", down.join(" and "));
         Ok(Some((Fault { is_partial: down.len() < services.len(), ..fault }, summary)))
     }
@@ -87,26 +78,5 @@ impl Outage {
         driver.record(&event, FaultAction::Heal, None).await;
         let evidence = Evidence::new(Effect::Proven, "started again");
         let _ = driver.recover(choice, &event, &name, evidence).await;
-    }
-}
-
-/// The fault that the store has injected itself, so that there is nothing to do.
-struct Shutdown;
-
-#[async_trait]
-impl NodeFault for Shutdown {
-    type State = ();
-    const SCOPE: FaultScope = FaultScope::Node;
-
-    async fn inject(&self, _: &TargetNode, (): &mut ()) -> Result<()> {
-        Ok(())
-    }
-
-    async fn verify(&self, _: &TargetNode, (): &mut ()) -> Result<Observation> {
-        Ok(observed("down", json!({})))
-    }
-
-    async fn heal(&self, _: &TargetNode, (): &mut ()) -> Result<Observation> {
-        Ok(observed("left to the restart", json!({})))
     }
 }

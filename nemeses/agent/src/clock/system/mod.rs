@@ -117,8 +117,7 @@ impl Baseline {
     fn change(&self, machine: &impl Machine, change: &ClockChange) -> Result<()> {
         let now = Setting { base_ns: self.read(machine)?.at_ns, ..Setting::default() };
         let setting = change.applied_to(ClockKind::Wall, now);
-        files::write_json(&self.setting, &setting)
-            .map_err(AgentError::at("write", &self.setting))?;
+        files::save(&self.setting, &setting)?;
         self.set(machine, setting)
     }
 
@@ -233,7 +232,7 @@ impl Primitive for SystemClock {
     fn prove_undone(undo: &Baseline) -> Result<Observation> {
         let Some(machine) = RealMachine::same_boot(&undo.boot_id)? else {
             let summary = "the machine has rebooted and taken the time from its hardware clock";
-            return Ok(Observation { holds: true, summary: summary.into(), figures: json!({}) });
+            return Ok(Observation::new(true, summary));
         };
         let reading = undo.read(&machine)?;
         let paused = undo.daemons.iter().find(|d| d.is_stopped());

@@ -14,6 +14,7 @@ use super::arch::{self, CLOCK_PAGE_AT, OFFSETS_AT};
 use super::error::Error;
 use super::image::{Image, parse_range};
 use super::tracee::{Borrowed, Stopped, as_tracer};
+use crate::clock::time_field::read_word;
 use crate::sys::ptrace::{self, Tid};
 
 /// The minimum page size.
@@ -68,8 +69,7 @@ pub(in crate::clock) fn is_patched(pid: u32, page: &Path) -> bool {
 /// Returns the offset that a patched process got when it last read a clock, in nanoseconds.
 pub(in crate::clock) fn last_offset_ns(pid: u32, clock: libc::clockid_t) -> Option<i64> {
     let address = wrappers(pid)?.0 + OFFSETS_AT + 8 * clock as u64;
-    let bytes = ptrace::read_memory(pid.cast_signed(), address, 8);
-    Some(i64::from_le_bytes(bytes.try_into().ok()?))
+    read_word(pid.cast_signed(), address)
 }
 
 fn image(pid: u32) -> Result<Image, Error> {

@@ -1,7 +1,6 @@
 //! Stopping a process and injecting system calls into one of its threads.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,8 @@ use libc::user_regs_struct as Registers;
 
 use super::arch;
 use super::error::Error;
-use crate::sys::process::status_field;
+use crate::Process;
+use crate::sys::process::{ids_in, status_field, status_mask};
 use crate::sys::ptrace::{self, Tid, Wait};
 
 /// The timeout for a thread to stop, which disk I/O or vfork can delay.
@@ -73,7 +73,8 @@ fn take_back(pid: u32, tid: Tid) -> io::Result<()> {
             Some(Wait::Gone) => return Ok(()),
             Some(stop) => {
                 owes_stop |= stop == Wait::Signal(libc::SIGSTOP);
-                if !has_pending_trap(pid, tid) {
+                let pending = status_mask(tid.cast_unsigned(), "SigPnd").unwrap_or(0);
+                if pending & (1 << (libc::SIGTRAP - 1)) == 0 {
                     break;
                 }
                 // The signal is reported before the thread executes anything.
@@ -82,13 +83,6 @@ fn take_back(pid: u32, tid: Tid) -> io::Result<()> {
         }
     }
     if owes_stop { ptrace::signal(pid, tid, libc::SIGSTOP) } else { Ok(()) }
-}
-
-fn has_pending_trap(pid: u32, tid: Tid) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/task/{tid}/status")).unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigPnd:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (libc::SIGTRAP - 1)) != 0)
 }
 
 /// Stopped threads of a process. They resume on drop.
@@ -104,10 +98,13 @@ impl Stopped {
         let mut ended = BTreeSet::new();
         // Running threads can spawn more, so repeat until no new one appears.
         loop {
-            let new: Vec<Tid> = tids(pid)?
-                .into_iter()
-                .filter(|tid| !stopped.threads.contains(tid) && !ended.contains(tid))
-                .collect();
+            let mut new: Vec<Tid> = ids_in(&format!("/proc/{pid}/task"));
+            if new.is_empty() {
+                return Err(Error::Gone { pid });
+            }
+            new.retain(|tid| !stopped.threads.contains(tid) && !ended.contains(tid));
+            // The main thread comes first.
+            new.sort_by_key(|tid| (*tid != pid as Tid, *tid));
             if new.is_empty() {
                 break;
             }
@@ -139,7 +136,7 @@ impl Stopped {
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(false),
             // Zombie threads also give EPERM.
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
-                return if is_zombie(self.pid, tid) {
+                return if Process::of(tid.cast_unsigned()).is_none() {
                     Ok(false)
                 } else {
                     Err(Error::NotAllowed { pid: self.pid, tracer: tracer(self.pid) })
@@ -170,7 +167,7 @@ impl Drop for Stopped {
     fn drop(&mut self) {
         for tid in &self.threads {
             // One that was killed meanwhile is gone already.
-            let _ = ptrace::detach(*tid);
+            let _ = ptrace::detach(*tid, 0);
         }
     }
 }
@@ -266,21 +263,6 @@ impl Drop for Borrowed {
             let _ = ptrace::signal(self.pid, self.tid, *signal);
         }
     }
-}
-
-/// Lists a process's threads, starting with the main thread.
-fn tids(pid: u32) -> Result<Vec<Tid>, Error> {
-    let gone = |_| Error::Gone { pid };
-    let entries = fs::read_dir(format!("/proc/{pid}/task")).map_err(gone)?;
-    let mut tids: Vec<Tid> =
-        entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
-    tids.sort_by_key(|tid| (*tid != pid as Tid, *tid));
-    Ok(tids)
-}
-
-fn is_zombie(pid: u32, tid: Tid) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/task/{tid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with(['Z', 'X']))
 }
 
 /// Returns the pid of a process's tracer, or 0.

@@ -68,10 +68,7 @@ pub enum RecordChange {
 
 impl Request for ChangeRecord {
     type Reply = ();
-
-    fn time_limit(&self) -> Duration {
-        TIME_LIMIT
-    }
+    const TIME_LIMIT: Duration = TIME_LIMIT;
 
     fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
         let record = Record::of(&self.deployment);

@@ -59,7 +59,7 @@ pub(super) fn locate(service: &Service) -> Location {
     let Ok(line) = fs::read_to_string(service.run_file("main")) else { return Location::default() };
     let cgroup = line.trim_end_matches('\n').splitn(3, ' ').nth(2).filter(|path| !path.is_empty());
     Location {
-        main: Process::parse_list(&line).pop(),
+        main: Process::parse(&line),
         cgroup: cgroup.map(Into::into),
         marker: Some(service.id.run_directory().to_string_lossy().into()),
     }

@@ -81,10 +81,7 @@ pub struct RegisterService {
 
 impl Request for RegisterService {
     type Reply = ();
-
-    fn time_limit(&self) -> std::time::Duration {
-        record::TIME_LIMIT
-    }
+    const TIME_LIMIT: std::time::Duration = record::TIME_LIMIT;
 
     fn execute(self, _: &Session, _: Vec<u8>) -> Result<()> {
         let deployment = &self.id.deployment;

@@ -28,15 +28,11 @@ impl Connections {
     /// Returns whether a packet is to be dropped.
     pub(super) fn is_cut_off(&mut self, packet: &Packet, share: ConnectionShare) -> bool {
         let Some(headers) = packet.headers else { return false };
-        let Some((_, [source_port, destination_port])) = headers.ports else { return false };
+        let Some((address, port, _)) = packet.ends() else { return false };
         if headers.opens_connection {
             return true;
         }
-        let client = if packet.is_outgoing {
-            (headers.destination, destination_port)
-        } else {
-            (headers.source, source_port)
-        };
+        let client = (address, port);
         if !headers.has_data {
             return self.0.get(&client) == Some(&true);
         }

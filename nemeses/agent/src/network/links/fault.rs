@@ -15,7 +15,7 @@ use super::table::Table;
 use crate::deployment::Steps;
 use crate::network::chain::{Chain, Family};
 use crate::{
-    AgentError, Mac, Observation, Port, Primitive, Result, Roaming, SshExemption, StateDir,
+    AgentError, Mac, Observation, Primitive, Result, Roaming, ServicePort, SshExemption, StateDir,
 };
 
 /// The sender of a packet that came through the loopback interface.
@@ -33,10 +33,8 @@ pub struct LinkFault {
     pub roaming: Roaming,
     /// The traffic that always passes.
     pub exemptions: BTreeSet<SshExemption>,
-    /// The store's ports.
-    pub ports: BTreeSet<Port>,
-    /// The store's IP protocols without ports.
-    pub ip_protocols: BTreeSet<u8>,
+    /// The store's ports and IP protocols.
+    pub ports: BTreeSet<ServicePort>,
     /// Whether it acts on all other traffic of the peers too.
     pub all_traffic: bool,
     /// The effect on the packets that it selects.
@@ -100,7 +98,7 @@ impl LinkFault {
     pub(super) fn link_of(&self, packet: &Packet) -> Option<&str> {
         let headers = packet.headers.as_ref()?;
         let is_selected = self.all_traffic || self.is_store_traffic(headers);
-        if !is_selected || !self.effect.concerns(packet) || self.is_exempt(packet, headers) {
+        if !is_selected || !self.effect.concerns(packet) || self.is_exempt(packet) {
             return None;
         }
         let address = if packet.is_outgoing { headers.destination } else { headers.source };
@@ -115,19 +113,13 @@ impl LinkFault {
     }
 
     pub(super) fn is_store_traffic(&self, headers: &Headers) -> bool {
-        let has_port = headers.ports.is_some_and(|(protocol, numbers)| {
-            numbers.iter().any(|&number| self.ports.contains(&Port { protocol, number }))
-        });
-        has_port || self.ip_protocols.contains(&headers.ip_protocol)
+        let has_port = headers.ports.iter().flatten().any(|port| self.ports.contains(port));
+        has_port || self.ports.contains(&ServicePort::Ip(headers.ip_protocol))
     }
 
     /// The rules of another fault may have queued a packet that those of this one let pass.
-    fn is_exempt(&self, packet: &Packet, headers: &Headers) -> bool {
-        let Some((_, [source_port, destination_port])) = headers.ports else { return false };
-        let (peer, peer_port, own_port) = match packet.is_outgoing {
-            true => (headers.destination, destination_port, source_port),
-            false => (headers.source, source_port, destination_port),
-        };
+    fn is_exempt(&self, packet: &Packet) -> bool {
+        let Some((peer, peer_port, own_port)) = packet.ends() else { return false };
         self.exemptions.contains(&SshExemption::ToSshd { from: peer, port: own_port })
             || self.exemptions.contains(&SshExemption::FromSshd { from: peer, port: peer_port })
     }

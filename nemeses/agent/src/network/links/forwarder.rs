@@ -169,7 +169,6 @@ mod tests {
             roaming: Roaming::default(),
             exemptions: [].into(),
             ports: [].into(),
-            ip_protocols: [].into(),
             all_traffic: true,
             effect,
             is_standing: false,

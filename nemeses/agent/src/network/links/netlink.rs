@@ -13,6 +13,8 @@ use nix::sys::socket::{
     socket,
 };
 
+use crate::sys::sockets::{attributes, field};
+
 /// `NLMSG_ERROR`, which carries 0 or a negated errno.
 const ERROR: u16 = 2;
 
@@ -64,22 +66,15 @@ impl AsFd for Netfilter {
 
 /// A message from the kernel.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Answer<'a>(&'a [u8]);
+pub(super) struct Answer<'a>(pub(super) &'a [u8]);
 
 impl<'a> Answer<'a> {
-    #[cfg(test)]
-    pub(super) const fn new(bytes: &'a [u8]) -> Self {
-        Self(bytes)
-    }
-
     /// Returns the result of a request, if this is an acknowledgement.
     pub(super) fn outcome(&self) -> Option<io::Result<()>> {
         if self.kind()? != ERROR {
             return None;
         }
-        let code =
-            self.0.get(NETLINK_HEADER..NETLINK_HEADER + 4).and_then(|bytes| bytes.try_into().ok());
-        Some(match code.map_or(-libc::EPROTO, i32::from_ne_bytes) {
+        Some(match field(self.0, NETLINK_HEADER).map_or(-libc::EPROTO, i32::from_ne_bytes) {
             0 => Ok(()),
             code => Err(io::Error::from_raw_os_error(-code)),
         })
@@ -98,26 +93,11 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// Iterates over the type and payload of encoded attributes.
-fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    std::iter::from_fn(move || {
-        let length = usize::from(u16::from_ne_bytes(bytes.get(..2)?.try_into().ok()?));
-        let kind = u16::from_ne_bytes(bytes.get(2..4)?.try_into().ok()?);
-        let payload = bytes.get(4..length)?;
-        bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some((kind, payload))
-    })
-}
-
 /// Attributes under construction.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Attributes(Vec<u8>);
 
 impl Attributes {
-    pub(super) const fn new() -> Self {
-        Self(Vec::new())
-    }
-
     pub(super) fn bytes(mut self, kind: u16, payload: &[u8]) -> Self {
         self.0.extend((4 + payload.len() as u16).to_ne_bytes());
         self.0.extend(kind.to_ne_bytes());
@@ -151,13 +131,13 @@ mod tests {
 
     #[test]
     fn attributes_round_trip_and_truncation_is_detected() {
-        let message = Attributes::new().bytes(7, b"abc").number(9, 258).message(5, 0, 29_501);
-        let answer = Answer::new(&message);
+        let message = Attributes::default().bytes(7, b"abc").number(9, 258).message(5, 0, 29_501);
+        let answer = Answer(&message);
         let (resource, read) = answer.body().unwrap();
         assert_eq!(resource, 29_501);
         let read: Vec<(u16, Vec<u8>)> = read.map(|(kind, text)| (kind, text.to_vec())).collect();
         assert_eq!(read, [(7, b"abc".to_vec()), (9, vec![0, 0, 1, 2])]);
-        assert!(Answer::new(&message[..message.len() - 1]).body().is_none());
-        assert_eq!(Answer::new(&message).outcome().map(|outcome| outcome.is_ok()), None);
+        assert!(Answer(&message[..message.len() - 1]).body().is_none());
+        assert_eq!(Answer(&message).outcome().map(|outcome| outcome.is_ok()), None);
     }
 }

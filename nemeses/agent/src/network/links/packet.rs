@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use crate::{Mac, Protocol};
+use crate::sys::sockets::field;
+use crate::{Mac, ServicePort};
 
 const ICMP: u8 = 1;
 const TCP: u8 = 6;
@@ -35,7 +36,7 @@ pub(super) struct Headers {
     pub(super) destination: IpAddr,
     pub(super) ip_protocol: u8,
     /// The source and destination ports. A later fragment of a datagram has none.
-    pub(super) ports: Option<(Protocol, [u16; 2])>,
+    pub(super) ports: Option<[ServicePort; 2]>,
     /// Whether a program will get something from it: bytes, or the end of its connection. TCP's
     /// handshake, its bare acknowledgements and ICMP only concern the kernels.
     pub(super) has_data: bool,
@@ -44,6 +45,16 @@ pub(super) struct Headers {
 }
 
 impl Packet {
+    /// Returns the address and the port of the peer, and the port of this node.
+    pub(super) fn ends(&self) -> Option<(IpAddr, u16, u16)> {
+        let headers = self.headers?;
+        let [source_port, destination_port] = headers.ports?.map(ServicePort::number);
+        Some(match self.is_outgoing {
+            true => (headers.destination, destination_port, source_port),
+            false => (headers.source, source_port, destination_port),
+        })
+    }
+
     pub(super) fn has_data(&self) -> bool {
         self.headers.is_some_and(|headers| headers.has_data)
     }
@@ -68,15 +79,15 @@ impl Headers {
         };
         let is_later_fragment = is_ipv4 && u16::from_be_bytes(field(bytes, 6)?) & 0x1fff != 0;
         let protocol = match ip_protocol {
-            TCP if !is_later_fragment => Protocol::Tcp,
-            UDP if !is_later_fragment => Protocol::Udp,
+            TCP if !is_later_fragment => ServicePort::Tcp,
+            UDP if !is_later_fragment => ServicePort::Udp,
             _ => return Some(headers),
         };
         let ip_length = if is_ipv4 { usize::from(bytes[0] & 0x0f) * 4 } else { 40 };
         let transport = bytes.get(ip_length..)?;
         let port = |offset| field(transport, offset).map(u16::from_be_bytes);
-        headers.ports = Some((protocol, [port(0)?, port(2)?]));
-        if protocol == Protocol::Tcp {
+        headers.ports = Some([port(0)?, port(2)?].map(protocol));
+        if ip_protocol == TCP {
             let [data_offset, flags] = field(transport, 12)?;
             let tcp_length = usize::from(data_offset >> 4) * 4;
             headers.has_data = length > (ip_length + tcp_length) as u64 || flags & FIN_OR_RST != 0;
@@ -84,10 +95,6 @@ impl Headers {
         }
         Some(headers)
     }
-}
-
-fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
-    bytes.get(offset..offset + N)?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -100,7 +107,7 @@ pub(super) mod tests {
             source: [10, 0, 0, host].into(),
             destination: [10, 0, 0, 1].into(),
             ip_protocol: UDP,
-            ports: Some((Protocol::Udp, [7000, 7000])),
+            ports: Some([7000, 7000].map(ServicePort::Udp)),
             has_data: true,
             opens_connection: false,
         };
@@ -124,7 +131,7 @@ pub(super) mod tests {
             let headers = Headers::parse(&segment(flags), length).unwrap();
             assert_eq!(headers.has_data, has_data, "{flags:#x}, {length} bytes");
             assert_eq!(headers.opens_connection, flags == syn);
-            assert_eq!(headers.ports, Some((Protocol::Tcp, [7000, 22])));
+            assert_eq!(headers.ports, Some([7000, 22].map(ServicePort::Tcp)));
             assert_eq!(headers.source, IpAddr::from([10, 0, 0, 2]));
         }
     }

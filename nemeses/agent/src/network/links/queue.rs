@@ -103,8 +103,8 @@ impl Queue {
         let netfilter = Netfilter::open()?;
         setsockopt(&netfilter, sockopt::RcvBufForce, &BUFFER)?;
         let mut queue = Self { netfilter, verdicts: Vec::new(), buffer: vec![0; MESSAGE_MAX] };
-        queue.configure(Attributes::new().bytes(COMMAND, &[BIND, 0, 0, 0]))?;
-        let settings = Attributes::new()
+        queue.configure(Attributes::default().bytes(COMMAND, &[BIND, 0, 0, 0]))?;
+        let settings = Attributes::default()
             .bytes(PARAMETERS, &[&HEAD.to_be_bytes()[..], &[COPY_PACKET]].concat())
             .number(LENGTH_MAX, QUEUE_MAX)
             .number(FLAGS, FAIL_OPEN | GSO)
@@ -156,7 +156,7 @@ impl Queue {
     /// Gives a verdict, which may stay in a buffer until [`Queue::flush`].
     pub(super) fn decide(&mut self, id: u32, passes: bool) -> io::Result<()> {
         let header = [u32::from(passes).to_be_bytes(), id.to_be_bytes()].concat();
-        let decision = Attributes::new().bytes(VERDICT_HEADER, &header);
+        let decision = Attributes::default().bytes(VERDICT_HEADER, &header);
         self.verdicts.extend(decision.message(VERDICT, 0, NUMBER));
         if self.verdicts.len() >= VERDICTS_MAX { self.flush() } else { Ok(()) }
     }
@@ -177,12 +177,12 @@ mod tests {
 
     #[test]
     fn parses_packets_with_their_full_length() {
-        let packet = Attributes::new()
+        let packet = Attributes::default()
             .bytes(PACKET_HEADER, &[0, 0, 1, 2, 8, 0, 3])
             .number(WHOLE_LENGTH, 1500)
             .bytes(PAYLOAD, &[0x45, 1, 2, 3, 4]);
         let bytes = packet.message(PACKET, 0, 7301);
-        let packet = parse_packet(Answer::new(&bytes)).unwrap();
+        let packet = parse_packet(Answer(&bytes)).unwrap();
         let expected =
             Packet { id: 258, length: 1500, is_outgoing: false, sender_mac: None, headers: None };
         assert_eq!(packet, expected);
@@ -190,12 +190,12 @@ mod tests {
 
     #[test]
     fn ignores_other_and_truncated_messages() {
-        let verdict = Attributes::new().bytes(VERDICT_HEADER, &[0; 8]);
-        assert_eq!(parse_packet(Answer::new(&verdict.message(VERDICT, 0, 1))), None);
-        let packet = Attributes::new().bytes(PACKET_HEADER, &[0; 7]);
+        let verdict = Attributes::default().bytes(VERDICT_HEADER, &[0; 8]);
+        assert_eq!(parse_packet(Answer(&verdict.message(VERDICT, 0, 1))), None);
+        let packet = Attributes::default().bytes(PACKET_HEADER, &[0; 7]);
         let packet = packet.message(PACKET, 0, 1);
         for length in 0..packet.len() - 1 {
-            assert_eq!(parse_packet(Answer::new(&packet[..length])), None);
+            assert_eq!(parse_packet(Answer(&packet[..length])), None);
         }
     }
 }

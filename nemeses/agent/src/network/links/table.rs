@@ -65,8 +65,7 @@ impl Table {
     pub(super) fn insert(&self, fault: &LinkFault) -> Result<()> {
         let name = &fault.chain;
         files::remove(&self.file(name, "status"))?;
-        let path = self.file(name, "entry");
-        write_json(&path, fault).map_err(AgentError::at("write", &path))?;
+        files::save(&self.file(name, "entry"), fault)?;
         let started = match self.has_forwarder() {
             true => None,
             false => Some(self.state.spawn_agent(&["forward"])?),
