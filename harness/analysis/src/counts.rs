@@ -54,7 +54,7 @@ impl Counts {
     pub(crate) fn new(history: &History, faults: &[Injection]) -> Self {
         let span_ns = history.ops().map(|op| op.time()).max().unwrap_or(0);
         let mut counts = Self { span_ns, ..Self::default() };
-        let periods = FaultPeriods::new(faults);
+        let periods = fault_periods(faults);
         for op in history.calls() {
             let invoke = history.op(op.invocation());
             let outcome = op.outcome();
@@ -63,30 +63,22 @@ impl Counts {
             if let Some(node) = invoke.node() {
                 counts.by_node.entry(node.into()).or_default().add(outcome);
             }
-            counts.ok_under_fault +=
-                u64::from(outcome == Outcome::Ok && periods.contain(invoke.time()));
+            let next = periods.get(periods.partition_point(|period| period.to <= invoke.time()));
+            let is_under_fault = next.is_some_and(|period| period.from <= invoke.time());
+            counts.ok_under_fault += u64::from(outcome == Outcome::Ok && is_under_fault);
         }
         counts
     }
 }
 
-/// The periods in which a proven fault was certainly active, disjoint and in order. An upgrade is
+/// Returns the periods in which a proven fault was certainly active, disjoint and in order. An upgrade is
 /// active for as long as the nodes have different builds.
-struct FaultPeriods(Vec<Interval>);
-
-impl FaultPeriods {
-    fn new(faults: &[Injection]) -> Self {
-        let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
-        let active = proven.map(|fault| Interval {
-            from: fault.applied.unwrap_or(fault.begin).time,
-            to: fault.heal.map_or(u64::MAX, |heal| heal.time),
-        });
-        let mixed = Upgrade::new(faults).into_iter().flat_map(|upgrade| upgrade.mixed);
-        Self(Interval::union(active.chain(mixed)))
-    }
-
-    fn contain(&self, time: u64) -> bool {
-        let next = self.0.get(self.0.partition_point(|period| period.to <= time));
-        next.is_some_and(|period| period.from <= time)
-    }
+fn fault_periods(faults: &[Injection]) -> Vec<Interval> {
+    let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
+    let active = proven.map(|fault| Interval {
+        from: fault.applied.unwrap_or(fault.begin).time,
+        to: fault.heal.map_or(u64::MAX, |heal| heal.time),
+    });
+    let mixed = Upgrade::new(faults).into_iter().flat_map(|upgrade| upgrade.mixed);
+    Interval::union(active.chain(mixed))
 }

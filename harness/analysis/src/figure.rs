@@ -28,23 +28,15 @@ impl Figure {
     /// Returns those that a run has measured, but none that may be worse than it seems.
     pub fn measured(metrics: &Metrics) -> BTreeMap<Self, f64> {
         let seconds = |ns: u64| ns as f64 / 1e9;
-        let values = [
-            metrics
-                .failover_ns
-                .iter()
-                .copied()
-                .max()
-                .map(seconds)
-                .filter(|_| !metrics.counts_lost_writes),
-            metrics.availability.filter(|_| !metrics.counts_lost_writes),
-            metrics
-                .lost_writes
-                .filter(|_| metrics.lost_writes_max.is_none())
-                .map(|count| count as f64),
-            metrics.dual_leader_ns.map(seconds),
-        ];
-        let all = Self::ALL.into_iter().zip(values);
-        all.filter_map(|(figure, value)| Some((figure, value?))).collect()
+        let value = |figure| match figure {
+            Self::Failover | Self::Availability if metrics.counts_lost_writes => None,
+            Self::Failover => metrics.failover_ns.iter().copied().max().map(seconds),
+            Self::Availability => metrics.availability,
+            Self::LostWrites if metrics.lost_writes_max.is_some() => None,
+            Self::LostWrites => metrics.lost_writes.map(|count| count as f64),
+            Self::TwoLeaders => metrics.dual_leader_ns.map(seconds),
+        };
+        Self::ALL.into_iter().filter_map(|figure| Some((figure, value(figure)?))).collect()
     }
 
     /// The name in reports.

@@ -10,7 +10,7 @@ use crate::findings::{Finding, Status};
 use crate::{Assessment, Crash, Healing, Impact, Signature};
 
 /// All occurrences in one run that have the same signature.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingRecord {
     /// The identity.
     pub signature: Signature,
@@ -61,20 +61,7 @@ impl FindingRecord {
     /// Creates the record of one occurrence, of whose circumstances nothing is known.
     pub fn new(signature: Signature, severity: Severity) -> Self {
         let impact = Impact::of_kind(&signature.anomaly.as_str().into());
-        let faults = Vec::new();
-        Self {
-            signature,
-            severity,
-            waiver: None,
-            impact,
-            count: 1,
-            faults,
-            repairs: BTreeSet::new(),
-            follows: None,
-            workload: None,
-            first_ms: None,
-            observed_ms: None,
-        }
+        Self { signature, severity, impact, count: 1, ..Self::default() }
     }
 
     /// Returns whether the finding makes its run `invalid`.
@@ -109,27 +96,22 @@ impl Assessment<'_> {
         let hit = causes.iter().rev().find_map(|fault| fault.hits().pop());
         let dated = if finding.is_loss() { finding.times.last() } else { finding.times.first() };
         let plan = self.run.plan;
+        let (severity, waiver) = match finding.status {
+            Status::Violation => (Severity::Violation, None),
+            Status::Waived(setting) => (Severity::Waived, Some(setting.into())),
+            Status::Permitted => (Severity::Permitted, None),
+        };
+        let repairs = self.repairs_before(finding);
         let record = FindingRecord {
             signature: Signature {
                 crash_point: hit.map(|(_, hit)| hit.trigger().to_string()),
                 ..Signature::new(&plan.system.name, finding.kind.as_str())
             },
-            severity: match finding.status {
-                Status::Violation => Severity::Violation,
-                Status::Waived(_) => Severity::Waived,
-                Status::Permitted => Severity::Permitted,
-            },
-            waiver: match finding.status {
-                Status::Waived(setting) => Some(setting.into()),
-                Status::Violation | Status::Permitted => None,
-            },
+            severity,
+            waiver,
             impact: self.impact(finding),
             count: finding.count,
-            repairs: self
-                .repairs_before(finding)
-                .iter()
-                .map(|repair| repair.fault.clone())
-                .collect(),
+            repairs: repairs.iter().map(|repair| repair.fault.clone()).collect(),
             follows: self.healing_before(finding),
             workload: finding.workload.map(Into::into),
             first_ms: dated.map(|time| time / 1_000_000),

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
-use deposed_core::scenario::{ExperimentRecord, Repair};
+use deposed_core::scenario::Repair;
 use deposed_core::{FaultFamily, Waivers};
 use deposed_history::{History, Injection, Position};
 
-use crate::excuses::{Excuses, Symptom};
+use crate::excuses::{Excuses, Symptom, last_attempt_ns};
 use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -253,20 +253,11 @@ impl<'a> Finding<'a> {
             // The reads of a checkpoint compare only a few keys.
             AnomalyKind::ReplicaDivergence => Some(0),
             AnomalyKind::DigestMismatch | AnomalyKind::StuckReplica => {
-                self.observed().map(|time| last_convergence(history, time))
+                self.observed().map(|time| last_attempt_ns(history, time, |own| own.has_converged))
             }
             _ => None,
         };
     }
-}
-
-/// Returns the end of the last checkpoint before a time at which the replicas agreed, or else 0.
-fn last_convergence(history: &History, before_ns: u64) -> u64 {
-    let checkpoints = ExperimentRecord::all(history).into_iter().flat_map(|own| own.checkpoints);
-    let attempts = checkpoints.flat_map(|checkpoint| checkpoint.attempts);
-    let converged =
-        attempts.filter(|attempt| attempt.has_converged && attempt.ended_ns < before_ns);
-    converged.map(|attempt| attempt.ended_ns).max().unwrap_or(0)
 }
 
 /// Returns the time that the witness of an anomaly covers.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::Impact;
 
 /// A reason why a run did not test enough.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     /// The missing evidence, as one line with no full stop: `n2 never received an operation`.
     pub reason: String,
@@ -61,17 +61,7 @@ pub enum GapCause {
 impl Gap {
     /// Creates a gap. A reason of several lines is shortened to one.
     pub fn new(reason: impl AsRef<str>) -> Self {
-        let reason = one_line(reason.as_ref());
-        Self {
-            reason,
-            advice: None,
-            guarantee: None,
-            cause: GapCause::Store,
-            impact: Impact::Safety,
-            error: None,
-            at_ms: None,
-            duty: None,
-        }
+        Self { reason: one_line(reason.as_ref()), ..Self::default() }
     }
 
     /// Ends the reason with an error of the store or its client.

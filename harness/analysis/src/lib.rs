@@ -8,8 +8,6 @@
 //! The crate reads no file, clock or network, so the same run always gets the same assessment.
 
 mod assessment;
-mod caveats;
-mod checker_result;
 mod checks;
 mod circumstances;
 mod column;
@@ -50,8 +48,6 @@ mod upgrade;
 pub mod validation;
 
 pub use assessment::{Assessment, FailedInjections, GuaranteeResult, GuaranteeStatus};
-pub use caveats::Caveat;
-pub use checker_result::Check;
 pub use checks::checkers;
 pub use circumstances::Healing;
 pub use counts::{Counts, Tally};
@@ -73,7 +69,7 @@ pub use recovery::{Doubt, Failure, Recovery, RecoveryResult, RecoveryState, Stal
 pub use recurrence::Recurrence;
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};
-pub use run::Run;
+pub use run::{Check, Run};
 pub use service::{is_progress, is_served, is_write};
 pub use signature::Signature;
 pub use statistics::{percentile, round};

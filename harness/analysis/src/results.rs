@@ -10,8 +10,8 @@ use deposed_history::InjectionCounts;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
+use crate::Check;
 use crate::assessment::GuaranteeResult;
-use crate::checker_result::Check;
 use crate::counts::Counts;
 use crate::crashes::Crashes;
 use crate::finding_record::FindingRecord;

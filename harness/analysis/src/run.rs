@@ -1,9 +1,10 @@
 //! The inputs of an assessment: the plan, the runner's record, the history and the checkers' results.
 
+use deposed_checkers::Analysis;
 use deposed_core::plan::Plan;
 use deposed_history::History;
+use serde::{Deserialize, Serialize};
 
-use crate::checker_result::Check;
 use crate::crashes::Crashes;
 use crate::record::RunRecord;
 
@@ -20,4 +21,13 @@ pub struct Run<'a> {
     pub crashes: &'a Crashes,
     /// The result of each checker.
     pub checks: &'a [Check],
+}
+
+/// One checker's result and running time.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Check {
+    /// The result.
+    pub analysis: Analysis,
+    /// The running time in milliseconds.
+    pub elapsed_ms: u64,
 }

@@ -10,7 +10,7 @@ use deposed_core::{Answer, Function};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, ListRef, Outcome, Position, ValueRef, injections, stalls};
 
-use crate::checker_result::Check;
+use crate::Check;
 use crate::interval::{Interval, SECOND};
 use crate::statistics::percentile;
 

@@ -146,34 +146,22 @@ impl Timeline {
             lost: lost.filter_map(|&position| history.call_at(position)).map(write).collect(),
             fenced: fenced_writes(history).map(write).collect(),
         };
+        let is_sharded = groups.len() != 1;
         let mut by_group = BTreeMap::new();
         let changes = failovers(history);
         for (index, change) in changes.iter().cloned().enumerate() {
             let next = changes[index + 1..].iter().find(|next| next.to.group == change.to.group);
-            let through_successor = writes_through_successor(&change, faults, &writes, &groups);
-            if groups.len() == 1 {
-                timeline.add_failover(
-                    change,
-                    next,
-                    faults,
-                    &service.write_gaps,
-                    |_| true,
-                    through_successor,
-                );
-                continue;
-            }
             let group = by_group.entry(change.to.group.clone()).or_insert_with_key(|group| {
-                GroupWrites::new(
-                    history,
-                    group.as_deref(),
-                    &polls,
-                    &writes,
-                    &lost_writes(run.checks),
-                    service.end,
-                )
+                let lost = is_sharded.then(|| lost_writes(run.checks))?;
+                GroupWrites::new(history, group.as_deref(), &polls, &writes, &lost, service.end)
             });
-            let gaps = group.as_ref().map_or(&[][..], |group| &group.gaps);
-            let is_outage = |gap| group.as_ref().is_some_and(|group| group.is_outage(gap));
+            let gaps = match &*group {
+                Some(group) => &group.gaps[..],
+                None if is_sharded => &[],
+                None => &service.write_gaps,
+            };
+            let is_outage = |gap| group.as_ref().is_none_or(|group| group.is_outage(gap));
+            let through_successor = writes_through_successor(&change, faults, &writes, &groups);
             timeline.add_failover(change, next, faults, gaps, is_outage, through_successor);
         }
         timeline.attribute_losses(history, faults);

@@ -1,14 +1,12 @@
 //! Access to the nodes under test: the inventory, SSH, claims, power control and `deposed doctor`.
 
 pub(crate) mod claim;
-mod connect;
 pub mod doctor;
 mod hosts;
 pub mod inventory;
 mod machine;
 pub mod ssh;
 
-pub use connect::connect_node;
 pub(crate) use hosts::Hosts;
 pub use machine::machine_control;
 pub(crate) use machine::{is_dark, power_cycle};

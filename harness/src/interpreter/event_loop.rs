@@ -89,15 +89,6 @@ impl Slot {
         }
         false
     }
-
-    /// Gives the thread a new worker, and so a new client. The old one closes its own.
-    fn replace_client(&mut self, worker: Worker) {
-        (self.worker, self.has_client) = (worker, false);
-        for service in self.service.iter_mut().filter(|service| !matches!(service, Service::Never))
-        {
-            *service = Service::Served;
-        }
-    }
 }
 
 /// An operation that was invoked and has not completed.
@@ -251,10 +242,10 @@ impl Interpreter {
         let outcome = WorkloadSummary {
             ended: self.failure.unwrap_or(ended),
             executor: self.tasks.executor_end(),
-            record_error: self.recorder.finish().err().map(|error| error.to_string()),
+            record_error: self.recorder.finish().err().map(|error| error.reason),
             interrupts: self.interrupt.level() as u8,
             events: self.recorder.events(),
-            totals: self.stats.totals(),
+            totals: self.stats.counts,
             time: self.clock.now(),
         };
         (self.sink)(RunEvent::Ended(outcome.clone()));
@@ -584,16 +575,27 @@ impl Interpreter {
             return;
         }
         self.focus = focus;
-        for (thread, slot) in self.slots.iter_mut().enumerate() {
+        for thread in 0..self.slots.len() {
+            let slot = &self.slots[thread];
             // Closing a client that holds a lock might release it.
             let may_close = slot.has_client && slot.in_flight.is_none() && !slot.has_asked_for_lock;
             if may_close && !slot.seat.is_among(&self.focus) {
-                slot.replace_client(Worker::start(&self.context, thread, slot.node.clone()));
-                // A new client is a new process, as after an indeterminate result.
                 self.threads.begin(thread);
-                self.threads.end(thread, OpType::Info);
+                self.replace_client(thread);
             }
         }
+    }
+
+    /// Gives a busy thread a new worker, and so a new client, and frees it. The old worker closes its own client.
+    fn replace_client(&mut self, thread: Thread) {
+        let slot = &mut self.slots[thread];
+        slot.worker = Worker::start(&self.context, thread, slot.node.clone());
+        slot.has_client = false;
+        for service in slot.service.iter_mut().filter(|own| !matches!(own, Service::Never)) {
+            *service = Service::Served;
+        }
+        // A new client is a new process, as after an indeterminate result.
+        self.threads.end(thread, OpType::Info);
     }
 
     /// Abandons the operations for which `limit` names one that they have exceeded, and replaces their workers.
@@ -630,15 +632,12 @@ impl Interpreter {
         // The worker discards its client after an indeterminate result.
         slot.has_client &= kind != OpType::Info;
         // Only a recorded result is ever acknowledged, so this operation cannot take effect.
-        let (kind, error) = match kind {
-            OpType::Info
-                if flight.op.then_ack
-                    && !error.as_str().is_some_and(|why| why.starts_with(GARBLED)) =>
-            {
-                let reason = error.as_str().unwrap_or_default();
-                (OpType::Fail, format!("{}{reason}", deposed_history::UNACKNOWLEDGED).into())
-            }
-            _ => (kind, error),
+        let reason = error.as_str().unwrap_or_default();
+        let is_void = kind == OpType::Info && flight.op.then_ack && !reason.starts_with(GARBLED);
+        let (kind, error) = if is_void {
+            (OpType::Fail, format!("{}{reason}", deposed_history::UNACKNOWLEDGED).into())
+        } else {
+            (kind, error)
         };
         let mut op = Op {
             index: 0,
@@ -654,8 +653,9 @@ impl Interpreter {
         };
         let answer = Answer::of_completion(&op);
         let is_write = writes(&op.f, &op.value);
-        slot.has_asked_for_lock |= Function::named(&op.f) == Some(Function::Acquire);
-        if Function::named(&op.f) == Some(Function::Read) && answer != Answer::Unserved {
+        let function = Function::named(&op.f);
+        slot.has_asked_for_lock |= function == Some(Function::Acquire);
+        if function == Some(Function::Read) && answer != Answer::Unserved {
             self.tasks.activity.read_served();
         }
         let ended = Instant::now();
@@ -678,15 +678,11 @@ impl Interpreter {
         }
         // The store is not to blame for a client that clings to a dead connection or an old leader.
         // But closing a client that holds a lock might release it.
-        let holds_lock = matches!(
-            Function::named(&op.f),
-            Some(Function::Renew | Function::Release | Function::FencedWrite)
-        );
+        let holds_lock =
+            matches!(function, Some(Function::Renew | Function::Release | Function::FencedWrite));
         let is_stuck = slot.is_stuck(&op, is_write, STUCK_NS.max(self.start_time)) && !holds_lock;
         if is_stuck || flight.op.then_crash {
-            slot.replace_client(Worker::start(&self.context, thread, slot.node.clone()));
-            // A new client is a new process, as after an indeterminate result.
-            self.threads.end(thread, OpType::Info);
+            self.replace_client(thread);
         } else {
             self.threads.end(thread, kind);
         }
@@ -778,8 +774,7 @@ impl Interpreter {
 
     /// Flushes the recorder, and only then dispatches operations and acknowledges the tasks' events.
     fn commit(&mut self) -> Result<(), NotRecorded> {
-        let written =
-            self.recorder.flush().map_err(|error| NotRecorded { reason: error.to_string() });
+        let written = self.recorder.flush();
         for event in self.unacknowledged.drain(..) {
             event.answer(written.clone());
         }

@@ -59,7 +59,7 @@ use worker::{CLOSE_LIMIT, WorkerContext};
 
 pub use clock::{Clock, Stamp};
 pub use event::{EventSink, Phase, RunEvent};
-pub use recorder::{RecordError, Recorder};
+pub use recorder::Recorder;
 pub use stats::Progress;
 pub use tasks::{ExecutorEnd, ExecutorResult, Task};
 

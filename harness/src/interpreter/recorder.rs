@@ -1,10 +1,11 @@
 //! Writes the history file during the run.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
+use deposed_core::NotRecorded;
 use deposed_history::{Header, Op, jsonl};
 
 use super::Clock;
@@ -13,18 +14,6 @@ use crate::run_dir::{HISTORY, advice};
 
 /// Buffer size at which the recorder flushes by itself.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
-
-/// An I/O error that stopped recording. Earlier events are kept.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{action} {}: {reason}", .path.display())]
-pub struct RecordError {
-    /// The failed action, such as `write`.
-    pub action: &'static str,
-    /// The file.
-    pub path: PathBuf,
-    /// The operating system's error, with advice.
-    pub reason: String,
-}
 
 /// The writer of a run's history file.
 ///
@@ -41,7 +30,7 @@ pub struct Recorder {
     bytes_written: u64,
     /// Number of events in the file, and the time of the last one in nanoseconds.
     written: (u64, u64),
-    failed: Option<RecordError>,
+    failed: Option<NotRecorded>,
     redactor: Redactor,
     subscriber: Option<mpsc::Sender<Op>>,
 }
@@ -51,13 +40,9 @@ impl Recorder {
     ///
     /// # Errors
     /// If the file exists or cannot be written.
-    pub fn create(dir: &Path, header: Header) -> Result<Self, RecordError> {
+    pub fn create(dir: &Path, header: Header) -> Result<Self, String> {
         let path = dir.join(HISTORY);
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .open(&path)
-            .map_err(|error| failure("create", &path, &error))?;
+        let file = File::create_new(&path).map_err(|error| failure("create", &path, &error))?;
         let clock = Clock::start();
         let mut recorder = Self {
             file,
@@ -74,7 +59,7 @@ impl Recorder {
         };
         let header = Header { start_wall_ns: Some(clock.start_wall_ns()), ..header };
         jsonl::write_header(&mut recorder.buffer, &header);
-        recorder.flush()?;
+        recorder.flush().map_err(|error| error.reason)?;
         Ok(recorder)
     }
 
@@ -125,36 +110,31 @@ impl Recorder {
     ///
     /// # Errors
     /// If this or an earlier write failed.
-    pub fn flush(&mut self) -> Result<(), RecordError> {
+    pub fn flush(&mut self) -> Result<(), NotRecorded> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
         if self.buffer.is_empty() {
             return Ok(());
         }
-        let written = self.file.write_all(&self.buffer);
-        match written {
-            Ok(()) => {
-                self.bytes_written += self.buffer.len() as u64;
-                self.written = (self.next_index, self.last_time);
-                self.buffer.clear();
-                Ok(())
-            }
-            Err(error) => Err(self.fail("write", &error)),
-        }
+        self.file.write_all(&self.buffer).map_err(|error| self.fail("write", &error))?;
+        self.bytes_written += self.buffer.len() as u64;
+        self.written = (self.next_index, self.last_time);
+        self.buffer.clear();
+        Ok(())
     }
 
     /// Flushes and syncs the file.
     ///
     /// # Errors
     /// If this or an earlier write failed.
-    pub fn finish(&mut self) -> Result<(), RecordError> {
+    pub fn finish(&mut self) -> Result<(), NotRecorded> {
         self.flush()?;
         self.file.sync_all().map_err(|error| self.fail("sync", &error))
     }
 
-    fn fail(&mut self, action: &'static str, error: &io::Error) -> RecordError {
-        let mut error = failure(action, &self.path, error);
+    fn fail(&mut self, action: &'static str, error: &io::Error) -> NotRecorded {
+        let mut error = NotRecorded { reason: failure(action, &self.path, error) };
         let (events, last) = self.written;
         error.reason += &format!(
             "; recording stopped after {events} events, {:.1} s into the run: these are kept, and \
@@ -170,9 +150,9 @@ impl Recorder {
     }
 }
 
-fn failure(action: &'static str, path: &Path, error: &io::Error) -> RecordError {
-    let hint = advice(error);
-    RecordError { action, path: path.to_owned(), reason: format!("{error}{hint}") }
+/// Describes an I/O error, with advice.
+fn failure(action: &str, path: &Path, error: &io::Error) -> String {
+    format!("{action} {}: {error}{}", path.display(), advice(error))
 }
 
 #[cfg(test)]
@@ -189,7 +169,7 @@ mod tests {
         let mut op = Op::new(OpType::Info, Process::Nemesis, "kill", Value::Nil);
         recorder.append(&mut op);
         recorder.flush().unwrap();
-        recorder.file = OpenOptions::new().write(true).open("/dev/full").unwrap();
+        recorder.file = File::options().write(true).open("/dev/full").unwrap();
         recorder.append(&mut op);
         assert_eq!(recorder.events(), 2);
         assert!(recorder.flush().is_err());

@@ -20,9 +20,9 @@ pub struct Progress {
 }
 
 /// The accumulator behind [`Progress`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Stats {
-    counts: Tally,
+    pub(super) counts: Tally,
     served: u64,
     last_error: Value,
     /// The time of the previous sample.
@@ -33,13 +33,7 @@ pub(super) struct Stats {
 
 impl Stats {
     pub(super) fn new(now: u64) -> Self {
-        Self {
-            counts: Tally::default(),
-            served: 0,
-            last_error: Value::Nil,
-            sampled_at: now,
-            sampled_total: 0,
-        }
+        Self { sampled_at: now, ..Self::default() }
     }
 
     /// Counts a completion.
@@ -69,9 +63,5 @@ impl Stats {
         };
         (self.sampled_at, self.sampled_total) = (now, self.counts.total());
         progress
-    }
-
-    pub(super) const fn totals(&self) -> Tally {
-        self.counts
     }
 }

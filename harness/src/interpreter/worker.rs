@@ -51,6 +51,7 @@ impl Gate {
 }
 
 /// State shared by all workers.
+#[derive(Clone)]
 pub(super) struct WorkerContext {
     pub(super) runtime: Handle,
     pub(super) clients: Arc<dyn ClientFactory>,
@@ -75,9 +76,7 @@ impl Worker {
             thread,
             node,
             gate: Arc::clone(&gate),
-            clients: Arc::clone(&context.clients),
-            clock: context.clock,
-            inbox: context.inbox.clone(),
+            context: context.clone(),
             client: None,
             failed_at: None,
             unacknowledged: None,
@@ -114,9 +113,7 @@ struct WorkerTask {
     thread: Thread,
     node: Node,
     gate: Arc<Gate>,
-    clients: Arc<dyn ClientFactory>,
-    clock: Clock,
-    inbox: mpsc::Sender<Message>,
+    context: WorkerContext,
     client: Option<Box<dyn Client>>,
     failed_at: Option<Instant>,
     /// The value that the client's last operation holds; see [`Invocation::then_ack`].
@@ -127,7 +124,7 @@ impl WorkerTask {
     async fn work(mut self, mut requests: requests::Receiver<Request>) {
         while let Some(request) = requests.recv().await {
             let Some(reply) = self.perform(&request).await else { return };
-            let at = self.clock.stamp();
+            let at = self.context.clock.stamp();
             let succeeded = self.client.as_ref().filter(|_| matches!(reply, Reply::Done(Ok(_))));
             let server = succeeded.and_then(|client| client.server()).map(Server::to_value).into();
             let broken = match &reply {
@@ -144,7 +141,7 @@ impl WorkerTask {
             };
             let completion =
                 Completion { thread: self.thread, ticket: request.ticket, at, reply, server };
-            if self.inbox.send(Message::Completed(completion)).is_err() {
+            if self.context.inbox.send(Message::Completed(completion)).is_err() {
                 break; // The run is over.
             }
             if let Some(client) = broken {
@@ -169,9 +166,8 @@ impl WorkerTask {
         // This starts the operation's time limit, which must not run out before the gate is passed.
         if is_new {
             // If the run is over, sending the completion notices it.
-            let _ = self
-                .inbox
-                .send(Message::ClientStarted { thread: self.thread, ticket: request.ticket });
+            let started = Message::ClientStarted { thread: self.thread, ticket: request.ticket };
+            let _ = self.context.inbox.send(started);
         }
         let held = self.unacknowledged.take();
         let result = catch_async_panic(async {
@@ -200,7 +196,8 @@ impl WorkerTask {
                 sleep_until(failed_at + CONNECT_SPACING).await;
             }
             self.failed_at = Some(Instant::now());
-            let client = catch_async_panic(self.clients.connect(&self.node, request.process)).await;
+            let client =
+                catch_async_panic(self.context.clients.connect(&self.node, request.process)).await;
             self.client = Some(client.map_err(ClientError::Definite)??);
             self.failed_at = None;
         }

@@ -8,14 +8,14 @@ use anyhow::anyhow;
 use deposed_agent::host::{DescribeHost, FindPackages, HostFacts};
 use deposed_core::plan::{Environment, Host};
 use deposed_core::{
-    Build, Client, ClientError, ClientFactory, Cluster, Node, Package, Remote, System, SystemError,
-    Thread,
+    Build, Client, ClientError, ClientFactory, Cluster, Node, Package, Remote, Service, System,
+    SystemError, Thread,
 };
 use futures_util::future::join_all;
 
 use crate::Failure;
-use crate::cluster::connect_node;
 use crate::cluster::inventory::{HostKeyPolicy, NodeSpec};
+use crate::cluster::ssh::SshRemote;
 use crate::event::Events;
 
 /// Connects to all nodes concurrently, and warns about host keys that were not strictly checked.
@@ -23,7 +23,7 @@ use crate::event::Events;
 /// # Errors
 /// If any node cannot be reached or refuses the login, with a line for each such node.
 pub async fn connect(nodes: &[NodeSpec], events: &Events) -> Result<Cluster, Failure> {
-    let remotes = all(join_all(nodes.iter().map(connect_node)).await)?;
+    let remotes = all(join_all(nodes.iter().map(SshRemote::connect)).await)?;
     for (spec, remote) in nodes.iter().zip(&remotes) {
         let policy = match spec.ssh.host_keys {
             HostKeyPolicy::Strict => continue,
@@ -71,6 +71,19 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
+    /// Checks that the system can be set up on every node, and passes its warnings on.
+    pub(super) async fn preflight(&self, events: &Events) -> Result<(), Failure> {
+        let Self { cluster, system } = self;
+        let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
+        all(checks.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
+        Ok(())
+    }
+
+    /// The services of all nodes.
+    pub(super) fn services(&self) -> impl Iterator<Item = Service> {
+        self.cluster.nodes().flat_map(|node| self.system.services(node))
+    }
+
     /// Installs missing packages, starts the system with empty data and waits until it is ready.
     pub(super) async fn setup(&self, events: &Events) -> Result<(), Failure> {
         self.install(events).await?;

@@ -20,15 +20,17 @@ use crate::run_dir::RunDir;
 const ARCHIVE_BYTES_MAX: u64 = 32 << 20;
 const CORE_DUMP_BYTES_MAX: u64 = 256 << 20;
 
-/// The numbers of files that were kept.
+/// The numbers of files that were kept, and what was not.
 #[derive(Default)]
 pub(super) struct Kept {
     pub(super) archives: u64,
     pub(super) core_dumps: u64,
+    /// A message for each thing that was not kept.
+    pub(super) problems: Vec<String>,
 }
 
 /// Saves each node's core dumps, its data directories and the answer of the state query below
-/// `evidence/<node>/`. Also returns a message for each thing that was not kept.
+/// `evidence/<node>/`.
 ///
 /// The data of an attached store is not deposed's to copy, and neither data nor memory can be redacted.
 pub(super) async fn keep(
@@ -36,7 +38,7 @@ pub(super) async fn keep(
     deployment: &Deployment,
     dir: &RunDir,
     deaths: &[Death],
-) -> (Kept, Vec<String>) {
+) -> Kept {
     let Deployment { cluster, system } = deployment;
     if system.info().attached {
         return Default::default();
@@ -53,19 +55,18 @@ pub(super) async fn keep(
     let has_secret_option = test.plan.system.set.values().any(|value| value.contains(REDACTED));
     if has_secret_option || !test.plan.secrets.is_empty() || !system.info().secrets.is_empty() {
         let message = "the data directories and core dumps were not kept: they may contain secrets";
-        return (Kept::default(), vec![message.into()]);
+        return Kept { problems: vec![message.into()], ..Kept::default() };
     }
     let results =
         on_each(cluster, |remote| keep_files(remote, system.services(remote.node()), dir, deaths))
             .await;
     let mut all = Kept::default();
-    let mut all_problems = Vec::new();
-    for (kept, problems) in results.into_values() {
+    for kept in results.into_values() {
         all.archives += kept.archives;
         all.core_dumps += kept.core_dumps;
-        all_problems.extend(problems);
+        all.problems.extend(kept.problems);
     }
-    (all, all_problems)
+    all
 }
 
 async fn keep_files(
@@ -73,10 +74,9 @@ async fn keep_files(
     services: Vec<Service>,
     dir: &RunDir,
     deaths: &[Death],
-) -> (Kept, Vec<String>) {
+) -> Kept {
     let node = &*remote.node().name;
     let mut kept = Kept::default();
-    let mut problems = Vec::new();
     let mut archived = BTreeSet::new();
     for service in
         services.iter().filter(|service| service.unit.is_none() && service.data.is_some())
@@ -89,19 +89,19 @@ async fn keep_files(
         match keep_core_dumps(remote, service, dir, has_crashed).await {
             Ok(count) => kept.core_dumps += count,
             Err(error) => {
-                problems.push(format!("a core dump of {name} on {node} was not kept: {error}"))
+                kept.problems.push(format!("a core dump of {name} on {node} was not kept: {error}"))
             }
         }
         if archived.insert(&service.data) {
             match archive(remote, service, dir).await {
                 Ok(()) => kept.archives += 1,
-                Err(error) => {
-                    problems.push(format!("the data of {name} on {node} was not kept: {error}"))
-                }
+                Err(error) => kept
+                    .problems
+                    .push(format!("the data of {name} on {node} was not kept: {error}")),
             }
         }
     }
-    (kept, problems)
+    kept
 }
 
 async fn keep_core_dumps(
@@ -119,12 +119,8 @@ async fn keep_core_dumps(
     }
     for (number, file) in (1..).zip(&dumps.files) {
         let file = file.as_ref().with_context(|| too_large(CORE_DUMP_BYTES_MAX))?;
-        save(
-            remote,
-            dir,
-            &format!("{}-core-{number}.gz", service.name),
-            &remote.download(file).await?,
-        )?;
+        let name = format!("{}-core-{number}.gz", service.name);
+        save(remote, dir, &name, &remote.download(file).await?)?;
     }
     Ok(dumps.files.len() as u64)
 }

@@ -1,6 +1,6 @@
 //! Recording the fault that the executor injects into the system's first start.
 
-use deposed_core::{EventSender, FaultError, NotRecorded};
+use deposed_core::{EventSender, FaultError};
 use deposed_history::Op;
 use deposed_nemeses::{Executor, FirstStart};
 use tokio::sync::mpsc;
@@ -24,6 +24,6 @@ pub(super) async fn start_recorded(
         let Stamp { time, wall } = recorder.clock().stamp();
         let op = event.op.clone();
         recorder.append(&mut Op { time, wall: Some(wall), ..op });
-        event.answer(recorder.flush().map_err(|error| NotRecorded { reason: error.to_string() }));
+        event.answer(recorder.flush());
     }
 }

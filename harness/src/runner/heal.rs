@@ -18,7 +18,8 @@ use super::deployment::all;
 use crate::Failure;
 use crate::cluster::claim::{self, CONFIRMATION_LASTS, Claim, Unclaimed};
 use crate::cluster::inventory::NodeSpec;
-use crate::cluster::{connect_node, is_dark, machine_control, power_cycle};
+use crate::cluster::ssh::SshRemote;
+use crate::cluster::{is_dark, machine_control, power_cycle};
 use crate::event::Events;
 
 /// The time between two looks at a cluster that is claimed.
@@ -103,10 +104,7 @@ pub(crate) async fn preview_heal(claimant: &Claimant, nodes: &[NodeSpec]) -> Hea
             return match host.dark_since {
                 Some(_) => Ok(Healing {
                     is_powered_on: true,
-                    may_be_power_cycled: spec
-                        .power
-                        .as_ref()
-                        .is_some_and(|power| power.cycle_if_hung),
+                    may_be_power_cycled: host.is_cycled_if_hung(),
                     ..Healing::default()
                 }),
                 None => Err(Failure::infrastructure(anyhow!(host.problem.unwrap_or_default()))),
@@ -163,7 +161,7 @@ impl<'a> Host<'a> {
         let read = async {
             let remote = match self.remote.take() {
                 Some(remote) => remote,
-                None => Arc::new(connect_node(self.spec).await?),
+                None => Arc::new(SshRemote::connect(self.spec).await?),
             };
             Ok::<_, RemoteError>((remote.ask(ReadClaim).await?.against(claimant), remote))
         };
@@ -208,19 +206,22 @@ impl<'a> Host<'a> {
         (!self.rivals.is_empty()).then(|| format!("{node} is {}", claim::describe(&self.rivals)))
     }
 
+    fn is_cycled_if_hung(&self) -> bool {
+        self.spec.power.as_ref().is_some_and(|power| power.cycle_if_hung)
+    }
+
     /// Tries once to boot a machine that does not answer.
     async fn power_on(&mut self, may_cycle: bool, events: &Events) {
         let Some(control) = self.dark_since.take().and_then(|_| machine_control(self.spec)) else {
             return;
         };
         self.is_powered_on = true;
-        let booted =
-            if may_cycle && self.spec.power.as_ref().is_some_and(|power| power.cycle_if_hung) {
-                events.warn(format!("power-cycling {}", self.spec.node.name));
-                power_cycle(self.spec).await
-            } else {
-                control.release().await
-            };
+        let booted = if may_cycle && self.is_cycled_if_hung() {
+            events.warn(format!("power-cycling {}", self.spec.node.name));
+            power_cycle(self.spec).await
+        } else {
+            control.release().await
+        };
         self.problem = booted.err().map(|error| error.to_string()).or(self.problem.take());
     }
 }

@@ -25,10 +25,9 @@ use super::clients::{StartedClients, ThreadClients};
 use super::deployment::{Deployment, all, connect, on_each};
 use super::follower::{FollowedNodes, Follower, Observed};
 use super::machines::Machines;
-use super::monitor::Monitor;
 use super::result::RunResult;
 use super::shutdown::{self, CheckedRun};
-use super::{audit_logs, evidence, first_start};
+use super::{audit_logs, evidence, first_start, monitor};
 use crate::Failure;
 use crate::analysis::online;
 use crate::cluster::claim::{Claim, claimant};
@@ -311,8 +310,7 @@ impl Runner<'_> {
         all(heal_all(cluster).await.into_values())?;
         let exposure = self.test.exposure_warning(self.nodes);
         exposure.into_iter().for_each(|warning| self.events.warn(warning));
-        let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
-        all(checks.into_values())?.concat().into_iter().for_each(|line| self.events.warn(line));
+        self.deployment.preflight(self.events).await?;
         let own_clocks = self.nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
         let context = FaultContext {
             cluster: cluster.clone(),
@@ -473,7 +471,10 @@ impl Runner<'_> {
         let silences = self.follower.silences.take().expect("a run has one workload");
         let deployment = self.deployment.clone();
         let limits = plan.limits;
-        let monitor = Monitor { deployment, limits, silences, own_outages: executor.own_outages() };
+        let own_outages = executor.own_outages();
+        let monitor: Task<()> = Box::new(move |events, stop| {
+            Box::pin(monitor::run(deployment, limits, silences, own_outages, events, stop))
+        });
         // Two checkpoints and the final reads may each fail, and be made again after each kind of repair.
         let checkpoint_time = (limits.recovery_time() * 2 + limits.convergence_time() + ready_time)
             * 12
@@ -482,7 +483,7 @@ impl Runner<'_> {
             generators,
             control: executor.load_control(),
             parts: self.parts(),
-            monitor: Some(Box::new(|events, stop| Box::pin(monitor.run(events, stop)))),
+            monitor: Some(monitor),
             clients,
             nodes,
             concurrency,
@@ -517,15 +518,10 @@ impl Runner<'_> {
                 .extend(unfinished.iter().map(|why| self.test.redactor.text(why)));
         }
         for (node, error) in unready.try_recv().unwrap_or_default() {
-            match error {
-                SystemError::NotReady { .. } => drop(
-                    self.record
-                        .not_recovered
-                        .insert(node, self.test.redactor.text(&error.to_string())),
-                ),
-                error => {
-                    self.missing(format!("the recovery of {node} could not be checked: {error}"))
-                }
+            if matches!(error, SystemError::NotReady { .. }) {
+                self.record.not_recovered.insert(node, self.test.redactor.text(&error.to_string()));
+            } else {
+                self.missing(format!("the recovery of {node} could not be checked: {error}"));
             }
         }
         self.record.unfinished.iter().for_each(|reason| self.events.warn(reason.clone()));
@@ -539,7 +535,7 @@ impl Runner<'_> {
         unready: oneshot::Sender<BTreeMap<String, SystemError>>,
     ) -> Task<ExecutorResult> {
         let deployment = self.deployment.clone();
-        let logs = self.follower.nodes();
+        let logs = self.follower.nodes.clone();
         Box::new(|events, stop| {
             Box::pin(async move {
                 let load = executor.load_control();
@@ -683,9 +679,9 @@ impl Runner<'_> {
     async fn keep_evidence(&self) {
         let done = self.events.step("evidence");
         let keeping = evidence::keep(self.test, &self.deployment, self.dir, &self.record.deaths);
-        let (kept, problems) =
+        let kept =
             self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
-        problems.into_iter().for_each(|problem| self.events.warn(problem));
+        kept.problems.into_iter().for_each(|problem| self.events.warn(problem));
         done(&format!(
             "kept in evidence/: {} and {}",
             counted(kept.archives, "data archive"),
@@ -696,11 +692,7 @@ impl Runner<'_> {
     /// Saves the stacks of a store that has stopped serving, until the next interrupt, and writes the
     /// reports again so that they name the files.
     async fn keep_stacks(&mut self, result: &mut RunResult) {
-        let Deployment { cluster, system } = &self.deployment;
-        let is_declared = cluster
-            .nodes()
-            .flat_map(|node| system.services(node))
-            .any(|service| service.stacks.is_some());
+        let is_declared = self.deployment.services().any(|service| service.stacks.is_some());
         if !is_declared || !self.dir.results().is_ok_and(|results| evidence::is_hung(&results)) {
             return;
         }

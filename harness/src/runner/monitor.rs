@@ -16,26 +16,23 @@ use super::deployment::Deployment;
 use super::leaders::record_primaries;
 use super::replicas;
 
-/// A task that injects nothing of its own accord, and lasts until after the final phase.
-pub(super) struct Monitor {
-    pub(super) deployment: Deployment,
-    pub(super) limits: Limits,
-    /// The length of each time in which a node was unreachable, as soon as that is over.
-    pub(super) silences: UnboundedReceiver<Duration>,
-    pub(super) own_outages: Arc<OwnOutages>,
-}
-
-impl Monitor {
-    pub(super) async fn run(self, events: EventSender, stop: Stop) {
-        let Self { deployment, limits, silences, own_outages } = self;
-        let primaries = record_primaries(&deployment, &events);
-        let stalls = record_silences(silences, &events);
-        let outages = own_outages.serve(events.clone(), stop.clone());
-        let positions = replicas::sample(&deployment, limits.convergence_time(), &events, stop);
-        tokio::select! {
-            _ = join3(primaries, stalls, pending::<()>()) => {}
-            _ = join(outages, positions) => {}
-        }
+/// Injects nothing of its own accord, and lasts until after the final phase. `silences` gives the length of each
+/// time in which a node was unreachable, as soon as that is over.
+pub(super) async fn run(
+    deployment: Deployment,
+    limits: Limits,
+    silences: UnboundedReceiver<Duration>,
+    own_outages: Arc<OwnOutages>,
+    events: EventSender,
+    stop: Stop,
+) {
+    let primaries = record_primaries(&deployment, &events);
+    let stalls = record_silences(silences, &events);
+    let outages = own_outages.serve(events.clone(), stop.clone());
+    let positions = replicas::sample(&deployment, limits.convergence_time(), &events, stop);
+    tokio::select! {
+        _ = join3(primaries, stalls, pending::<()>()) => {}
+        _ = join(outages, positions) => {}
     }
 }
 

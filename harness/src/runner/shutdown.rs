@@ -79,12 +79,11 @@ pub(super) async fn shut_down(
 
 /// Returns the run's ending if the stop has added a crash to it.
 async fn stop_and_record(
-    Deployment { cluster, system }: &Deployment,
+    deployment @ Deployment { cluster, system }: &Deployment,
     follower: &mut Follower,
     CheckedRun { test, dir }: &CheckedRun,
 ) -> Result<Option<Ending>, Failure> {
-    if cluster.nodes().flat_map(|node| system.services(node)).all(|service| service.stop.is_none())
-    {
+    if deployment.services().all(|service| service.stop.is_none()) {
         return Ok(None);
     }
     let before = dir.record()?;

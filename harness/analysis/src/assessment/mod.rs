@@ -141,6 +141,15 @@ impl<'a> Assessment<'a> {
             .map(|row| row.guarantee)
     }
 
+    /// Returns whether the data of some replica was not compared with another's, so that it may differ unnoticed.
+    /// That does not prevent `valid`, because it happens to healthy stores too.
+    pub fn has_uncompared_replicas(&self) -> bool {
+        self.guarantees.iter().any(|row| {
+            row.guarantee == Guarantee::Convergence
+                && matches!(row.status, GuaranteeStatus::NotTested { required: false, .. })
+        })
+    }
+
     /// Returns the harm that a finding did in this run.
     pub fn impact(&self, finding: &Finding<'_>) -> Impact {
         Impact::in_run(finding.kind, &self.run, &self.recovery, &self.outages)

@@ -63,16 +63,13 @@ impl Checker for Convergence<'_> {
             } else if let Some([one, other]) = disagreement(replicas()) {
                 let a = node(history, one.last());
                 let b = node(history, other.last());
-                undecided.get_or_insert(Undecided {
-                    key: label(key),
-                    window: (one.last().min(other.last()), one.last().max(other.last())),
-                    reason: format!(
-                        "the reads through {a} and {b} still disagreed at the end; if a replica only \
-                         needs longer to catch up, raise --recovery-time"
-                    ),
-                    known: None,
-                    lacks_reads: false,
-                });
+                let window = (one.last().min(other.last()), one.last().max(other.last()));
+                let reason = format!(
+                    "the reads through {a} and {b} still disagreed at the end; if a replica only \
+                     needs longer to catch up, raise --recovery-time"
+                );
+                undecided
+                    .get_or_insert(Undecided { key: label(key), ..Undecided::new(window, reason) });
             }
         }
         let summary = match compared {

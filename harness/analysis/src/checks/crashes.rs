@@ -41,12 +41,6 @@ fn anomaly(crash: &Crash) -> Anomaly {
         }
         _ => "It logged nothing.".into(),
     };
-    Anomaly {
-        kind: kind.clone(),
-        key: message.clone().or(status.map(|status| status.to_string())),
-        summary: crash.summary(),
-        sentences: vec![evidence],
-        witness: Vec::new(),
-        edges: Vec::new(),
-    }
+    let key = message.clone().or(status.map(|status| status.to_string()));
+    Anomaly { key, ..Anomaly::new(kind.clone(), crash.summary(), vec![evidence], Vec::new()) }
 }

@@ -33,17 +33,12 @@ impl Checker for GarbledValues {
         let anomaly = |(call, value): (&Call, &str)| {
             let op = history.op(call.invocation());
             let did = format!("tried to {} through {}", op.f(), op.node().unwrap_or("a node"));
-            Anomaly {
-                kind: AnomalyKind::GarbledValue,
-                key: None,
-                summary: format!("the store returned a value that nobody wrote: {value}"),
-                sentences: vec![
-                    introduction(history, 1, call.invocation(), &did),
-                    "Its client could not parse the value in the store's reply.".into(),
-                ],
-                witness: vec![call.invocation()],
-                edges: Vec::new(),
-            }
+            let summary = format!("the store returned a value that nobody wrote: {value}");
+            let sentences = vec![
+                introduction(history, 1, call.invocation(), &did),
+                "Its client could not parse the value in the store's reply.".into(),
+            ];
+            Anomaly::new(AnomalyKind::GarbledValue, summary, sentences, vec![call.invocation()])
         };
         let anomalies = Self::reports(history).take(LISTED_MAX).map(anomaly).collect();
         let summary = "clients could not parse some values";
@@ -65,21 +60,19 @@ impl Differences {
             for node in &damage.nodes {
                 let Some(difference) = DigestDifference::of(&damage, node) else { continue };
                 let DigestDifference { position, digest, peer, peer_digest } = difference;
-                anomalies.push(Anomaly {
-                    kind: AnomalyKind::DigestMismatch,
-                    key: None,
-                    summary: format!("{peer} and {node} had different data at position {position}"),
-                    sentences: vec![
-                        format!("{node} ran on the damage that {} had done.", damage.fault),
-                        format!(
-                            "Before that was healed, and with the clients paused, it kept reporting \
-                             digest {digest}, and {peer} digest {peer_digest}."
-                        ),
-                        "Replicas that have applied the same changes must hold the same data.".into(),
-                    ],
-                    witness: Vec::from_iter(damage.heal.map(|heal| heal.position)),
-                    edges: Vec::new(),
-                });
+                let summary =
+                    format!("{peer} and {node} had different data at position {position}");
+                let sentences = vec![
+                    format!("{node} ran on the damage that {} had done.", damage.fault),
+                    format!(
+                        "Before that was healed, and with the clients paused, it kept reporting \
+                         digest {digest}, and {peer} digest {peer_digest}."
+                    ),
+                    "Replicas that have applied the same changes must hold the same data.".into(),
+                ];
+                let witness = Vec::from_iter(damage.heal.map(|heal| heal.position));
+                let kind = AnomalyKind::DigestMismatch;
+                anomalies.push(Anomaly::new(kind, summary, sentences, witness));
             }
         }
         anomalies
@@ -121,17 +114,15 @@ impl Checker for Repairs {
                     (damage.begin.position, history.last_position()),
                     format!("{summary}, but {} may have kept it from that", other.fault),
                 )),
-                None => anomalies.push(Anomaly {
-                    kind: AnomalyKind::DamageNotRepaired,
-                    key: None,
+                None => anomalies.push(Anomaly::new(
+                    AnomalyKind::DamageNotRepaired,
                     summary,
-                    sentences: vec![
+                    vec![
                         "It exited or was not ready, and no fault disturbed its peers.".into(),
                         "The system declares that it repairs damage.".into(),
                     ],
-                    witness: Vec::new(),
-                    edges: Vec::new(),
-                }),
+                    Vec::new(),
+                )),
             }
         }
         let summary = format!("{} refusals of damaged data", anomalies.len() + undecided.len());

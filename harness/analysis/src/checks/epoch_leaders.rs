@@ -54,18 +54,13 @@ fn explain(first: &str, second: &Leader, epoch: u64, polls: [Position; 2]) -> An
     let second = &second.node;
     let mut witness = Vec::from(polls);
     witness.dedup();
-    Anomaly {
-        kind: AnomalyKind::DualLeader,
-        key: None,
-        summary: format!("{first} and {second} both reported leading in epoch {epoch}{group}"),
-        sentences: vec![
-            format!("A poll found {first} to lead in epoch {epoch}{group}."),
-            format!("The same poll or a later one found {second} to lead in that epoch."),
-            "The description declares that an epoch has one leader.".into(),
-        ],
-        witness,
-        edges: Vec::new(),
-    }
+    let summary = format!("{first} and {second} both reported leading in epoch {epoch}{group}");
+    let sentences = vec![
+        format!("A poll found {first} to lead in epoch {epoch}{group}."),
+        format!("The same poll or a later one found {second} to lead in that epoch."),
+        "The description declares that an epoch has one leader.".into(),
+    ];
+    Anomaly::new(AnomalyKind::DualLeader, summary, sentences, witness)
 }
 
 /// Verifies against the raw history that two polls name different leaders of one epoch.

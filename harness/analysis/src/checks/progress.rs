@@ -5,6 +5,7 @@ use std::time::Duration;
 use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee};
 use deposed_history::History;
 
+use crate::Stall;
 use crate::recovery::Recovery;
 
 /// The checker for `no-progress`, `no-catch-up` and `never-quiet`.
@@ -23,20 +24,13 @@ impl Checker for Violations {
         let mut anomalies = Vec::new();
         for (subject, stall) in violations() {
             let times = violations().filter(|(other, _)| *other == subject).count();
-            let mut sentences = stall.sentences.clone();
+            let Stall { summary, mut sentences, witness, .. } = stall.clone();
             sentences.push(format!(
                 "No fault began or ended meanwhile, the machines were not starved, and the store is \
                  allowed {} s. This happened {times} times in the run.",
                 self.bound.as_secs()
             ));
-            anomalies.push(Anomaly {
-                kind: subject.stall_kind(),
-                key: None,
-                summary: stall.summary.clone(),
-                sentences,
-                witness: stall.witness.clone(),
-                edges: Vec::new(),
-            });
+            anomalies.push(Anomaly::new(subject.stall_kind(), summary, sentences, witness));
         }
         let summary = "the store repeatedly made no progress";
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, vec![]);

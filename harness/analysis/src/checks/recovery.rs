@@ -57,12 +57,6 @@ fn anomaly(history: &History, result: &RecoveryResult, duty: &Duty, failure: &Fa
                 .into()
         }
     });
-    Anomaly {
-        kind,
-        key: key.cloned(),
-        summary: format!("for {seconds} s with no fault active, {result}: {}", failure.error),
-        sentences,
-        witness: failure.witness.clone(),
-        edges: Vec::new(),
-    }
+    let summary = format!("for {seconds} s with no fault active, {result}: {}", failure.error);
+    Anomaly { key: key.cloned(), ..Anomaly::new(kind, summary, sentences, failure.witness.clone()) }
 }

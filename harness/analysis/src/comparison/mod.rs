@@ -99,25 +99,16 @@ impl Comparison {
         let mut played = Vec::new();
         let mut shortfalls = Vec::new();
         for &Observation { trial, design, experiment, run } in observations {
-            let shortfall = |is_left_out, reason: &str| Shortfall {
-                trial,
-                design,
-                is_left_out,
-                reason: reason.into(),
-            };
-            let run = match run {
-                Ok(run) => run,
-                Err(reason) => {
-                    shortfalls.push(shortfall(true, reason));
-                    continue;
+            let (is_left_out, reason) = match run {
+                Err(reason) => (true, Some(reason)),
+                Ok(run) => {
+                    let is_whole = has_played(&layout.experiments[experiment], run);
+                    played.push(Played { is_whole, trial, design, experiment, run });
+                    (!is_whole, run.gap.as_deref().or((!is_whole).then_some(&*run.reason)))
                 }
             };
-            let is_whole = has_played(&layout.experiments[experiment], run);
-            played.push(Played { is_whole, trial, design, experiment, run });
-            if is_whole {
-                shortfalls.extend(run.gap.as_deref().map(|gap| shortfall(false, gap)));
-            } else {
-                shortfalls.push(shortfall(true, run.gap.as_ref().unwrap_or(&run.reason)));
+            if let Some(reason) = reason {
+                shortfalls.push(Shortfall { trial, design, is_left_out, reason: reason.into() });
             }
         }
         let experiments = 0..layout.experiments.len();

@@ -34,7 +34,7 @@ pub struct Row {
 }
 
 /// The values of one measure in the runs of one design.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// The position of the design.
     pub design: usize,
@@ -99,16 +99,8 @@ impl Sample {
         let runs = &runs[..runs.len().min(RUNS_MAX)];
         let mut values = Vec::from_iter(runs.iter().filter_map(|run| measure.of(run)));
         values.sort_by(f64::total_cmp);
-        let mut sample = Self {
-            design,
-            unmeasured: runs.len() - values.len(),
-            values,
-            out_of: None,
-            held: 0,
-            is_waived: false,
-            anomalies: BTreeSet::new(),
-            contrast: None,
-        };
+        let unmeasured = runs.len() - values.len();
+        let mut sample = Self { design, values, unmeasured, ..Self::default() };
         if measure == Measure::LostWrites {
             let measured = runs.iter().filter(|run| measure.of(run).is_some());
             let mut totals = Vec::from_iter(measured.filter_map(|run| run.acknowledged_writes));

@@ -27,7 +27,7 @@ use deposed_history::{Build, History, Injection, Outcome, Server};
 use regex::RegexSet;
 use serde::{Deserialize, Serialize};
 
-use crate::excuses::{END, Excuses, Symptom, active, failed_on};
+use crate::excuses::{END, Excuses, Symptom, failed_on, time};
 use crate::{Gap, GapCause, LogLine, LogReader, RunRecord, Signature};
 use scan::{CrashReport, Patterns, Scan};
 
@@ -268,7 +268,7 @@ impl Judge<'_> {
     }
 
     fn never_ready(&mut self, node: &str, injection: &Injection) {
-        let started_ns = injection.heal.map_or(active(injection).from_ns, |heal| heal.time as i64);
+        let started_ns = injection.heal.unwrap_or(injection.begin).time as i64;
         let crash = self.describe(node, "", Span { from_ns: started_ns, ..END }, true);
         let event = format!("the store never became ready on {node} {}", self.occasion(injection));
         let time_ns = crash.time_ns.or(Some(started_ns));
@@ -295,7 +295,7 @@ impl Judge<'_> {
 
     /// Only the store's declared procedure makes a fault explain a failed start beyond its healing.
     fn awaited_operator(&self, node: &str, injection: &Injection) -> bool {
-        let after_ns = active(injection).to_ns.saturating_add(1);
+        let after_ns = time(injection.healed).saturating_add(1);
         let after = Span { from_ns: after_ns, to_ns: after_ns };
         let mut causes = self.excuses.causes(Symptom::FailedStart, Some(node), after);
         causes.any(|cause| cause.id == injection.id)

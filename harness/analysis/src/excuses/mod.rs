@@ -14,9 +14,9 @@ use deposed_core::scenario::ExperimentRecord;
 use deposed_history::{Effect, History, Injection, injections};
 
 use crate::record::RunRecord;
-pub(crate) use operator::may_need_operator;
+pub(crate) use operator::{last_attempt_ns, may_need_operator};
 use rules::{ExcusedSpan, Rules};
-pub(crate) use rules::{active, failed_on, time};
+pub(crate) use rules::{failed_on, time};
 pub use symptom::Symptom;
 
 /// The end of every run: the time at which to ask what a fault still explains.

@@ -5,7 +5,7 @@
 
 use deposed_core::ProcedureOccasion;
 use deposed_core::plan::Plan;
-use deposed_core::scenario::ExperimentRecord;
+use deposed_core::scenario::{Attempt, ExperimentRecord};
 use deposed_history::{History, Injection};
 
 /// Returns whether one of the declared occasions has come between the last checkpoint at which the store served and
@@ -16,7 +16,7 @@ pub(crate) fn may_need_operator(
     faults: &[Injection],
     at_ns: u64,
 ) -> bool {
-    let since_ns = last_served_ns(history, at_ns);
+    let since_ns = last_attempt_ns(history, at_ns, Attempt::has_left_store_serving);
     let recent = || faults.iter().filter(|fault| (since_ns..at_ns).contains(&fault.begin.time));
     let mut replicas = Vec::from_iter(plan.cluster.nodes.iter().map(|node| node.name.to_string()));
     replicas.retain(|node| !plan.cluster.helpers.contains(node));
@@ -25,10 +25,14 @@ pub(crate) fn may_need_operator(
     occasions.iter().any(|occasion| occasion.has_come(recent(), &replicas))
 }
 
-pub(super) fn last_served_ns(history: &History, before_ns: u64) -> u64 {
+/// Returns the end of the last attempt at a checkpoint before a time that `counts`, or else 0.
+pub(crate) fn last_attempt_ns(
+    history: &History,
+    before_ns: u64,
+    counts: fn(&Attempt) -> bool,
+) -> u64 {
     let checkpoints = ExperimentRecord::all(history).into_iter().flat_map(|own| own.checkpoints);
     let attempts = checkpoints.flat_map(|checkpoint| checkpoint.attempts);
-    let served =
-        attempts.filter(|attempt| attempt.ended_ns < before_ns && attempt.has_left_store_serving());
-    served.map(|attempt| attempt.ended_ns).max().unwrap_or(0)
+    let ends = attempts.filter(counts).map(|attempt| attempt.ended_ns);
+    ends.filter(|&ended_ns| ended_ns < before_ns).max().unwrap_or(0)
 }

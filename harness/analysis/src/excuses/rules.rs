@@ -35,14 +35,13 @@
 //! is in [`deposed_history::leaderless`].
 
 use deposed_core::plan::Plan;
-use deposed_core::scenario::{ExperimentRecord, Place, Repair};
+use deposed_core::scenario::{Attempt, ExperimentRecord, Place, Repair};
 use deposed_core::{DamageOutcome, FaultFamily, Span, excessive_clock_offset};
 use deposed_history::disturbance::{Disk, Processes};
 use deposed_history::{Disturbance, Effect, History, Injection, Moment, Outcome};
 
-use super::operator::{last_served_ns, may_need_operator};
+use super::operator::{last_attempt_ns, may_need_operator};
 use super::symptom::Symptom;
-use crate::interval::Interval;
 use crate::record::RunRecord;
 
 /// The time that a store may take to notice a fault.
@@ -156,6 +155,7 @@ impl Rules<'_> {
 
     fn on_all_nodes(&self, fault: &Injection) -> Until {
         use FaultFamily::{Clock, Crash, Operation, Packets, Partition, Pause, PowerLoss, Suspend};
+        use Symptom::{FailedJoin, FailedStart};
         let healing = time(fault.heal);
         let healed = time(fault.healed);
         let recovered = healed.saturating_add(self.recovery_ns());
@@ -164,15 +164,10 @@ impl Rules<'_> {
         let disturbs_peers =
             fault.has(Disturbance::restarts_store) || !matches!(family, Clock | Operation);
         if disturbs_peers {
-            until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
-            if let Some(operator_ns) = self
-                .operator_after(fault)
-                .or_else(|| self.still_awaits_operator(fault).then_some(THE_END))
-            {
-                until.extend([
-                    (Symptom::FailedStart, operator_ns),
-                    (Symptom::FailedJoin, operator_ns),
-                ]);
+            until.extend([(FailedStart, healing), (FailedJoin, healed)]);
+            let awaited = || self.still_awaits_operator(fault).then_some(THE_END);
+            if let Some(operator_ns) = self.operator_after(fault).or_else(awaited) {
+                until.extend([(FailedStart, operator_ns), (FailedJoin, operator_ns)]);
             }
         }
         if !matches!(family, Partition | Crash | Pause | Suspend | PowerLoss | Packets) {
@@ -214,12 +209,13 @@ impl Rules<'_> {
 
     /// Returns whether the run was cut off before the declared procedure began, which was due when a fault was healed.
     fn still_awaits_operator(&self, fault: &Injection) -> bool {
+        let served_ns = || last_attempt_ns(self.history, u64::MAX, Attempt::has_left_store_serving);
         let has_come =
             |other: &Injection| other.begin.time >= fault.begin.time && Repair::is_procedure(other);
         (self.record.ending.is_cut_off() || self.record.has_lost_claim)
             && self.plan.system.recover_after.is_some()
             && !self.faults.iter().any(has_come)
-            && fault.begin.time >= last_served_ns(self.history, u64::MAX)
+            && fault.begin.time >= served_ns()
             && may_need_operator(self.plan, self.history, self.faults, time(fault.healed) as u64)
     }
 
@@ -267,11 +263,6 @@ impl Rules<'_> {
 fn is_damage_left(fault: &Injection, node: &str) -> bool {
     fault.disturbance_on(node).damages_data()
         && !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)
-}
-
-/// Returns the time from the beginning of a fault until its nodes were ready again.
-pub(crate) fn active(fault: &Injection) -> Span {
-    Interval::of_fault(fault).into()
 }
 
 /// Returns whether the store did not become ready on `node` after a fault, with no other one active.

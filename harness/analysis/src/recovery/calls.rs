@@ -5,7 +5,7 @@ use deposed_core::plan::Plan;
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, stalls};
 
-use crate::{Excuses, Interval, RunRecord, is_served};
+use crate::{Excuses, Interval, RunRecord};
 
 /// A run that reached its final phase.
 pub(super) struct Calls<'a> {
@@ -48,9 +48,5 @@ impl<'a> Calls<'a> {
 
     pub(super) fn error(&self, call: &Call) -> &'a str {
         self.history.op(call.last_event()).error().as_str().unwrap_or("no reply")
-    }
-
-    pub(super) fn is_served(&self, call: &Call) -> bool {
-        is_served(self.history, call)
     }
 }

@@ -7,7 +7,7 @@ use deposed_analysis::comparison::{ComparedDesign, Difference, Measure, Reliance
 use super::ComparisonReport;
 use super::wording::{self, circumstance, middle, spread};
 use crate::summary::assumptions;
-use crate::text::{counted, list};
+use crate::text::{counted, list, titles};
 
 impl ComparisonReport {
     /// States the result, without a full stop.
@@ -85,13 +85,12 @@ impl ComparisonReport {
         let rows = self.comparison.rows.iter().filter(|row| row.samples.iter().any(has_broken));
         let row = rows.min_by_key(|row| row.measure)?;
         let broken = row.samples.iter().filter(|sample| has_broken(sample));
-        let names =
-            Vec::from_iter(broken.clone().map(|sample| self.design(sample.design).name.clone()));
+        let names = broken.clone().map(|sample| &self.design(sample.design).name);
         Some(format!(
             "\"{}\" breaks{} with {} {}",
             wording::title(row.measure),
             wording::anomalies(broken),
-            list(&names),
+            list(names),
             self.setting(row.experiment)
         ))
     }
@@ -235,18 +234,12 @@ impl ComparisonReport {
         if faults.is_empty() {
             return vec![format!("{name} is not tested: no run has a result for its guarantees.")];
         }
-        let sentence = |((reliance, guarantee, workload), faults): (
-            (&Reliance, deposed_checkers::Guarantee, &String),
-            Vec<String>,
-        )| {
-            format!(
-                "{name} is {} for \"{}\" in {workload} under {}.",
-                wording::reliance(reliance),
-                guarantee.title(),
-                list(&faults)
-            )
-        };
-        faults.into_iter().map(sentence).collect()
+        let sentences = faults.into_iter().map(|((reliance, guarantee, workload), faults)| {
+            let reliance = wording::reliance(reliance);
+            let title = guarantee.title();
+            format!("{name} is {reliance} for \"{title}\" in {workload} under {}.", list(faults))
+        });
+        sentences.collect()
     }
 
     /// States the timers on which the times of failovers rest, once if all designs have the same.
@@ -270,23 +263,18 @@ impl ComparisonReport {
         let comparison = &self.comparison;
         let mut sentences =
             Vec::from_iter(self.interrupted.iter().map(|by| format!("It was stopped by {by}.")));
-        let untested =
-            Vec::from_iter(comparison.untested_designs().iter().map(|design| design.name.clone()));
+        let untested = comparison.untested_designs();
         if !untested.is_empty() {
-            sentences.push(format!("No run gave figures for {}.", list(&untested)));
+            let names = list(untested.iter().map(|design| &design.name));
+            sentences.push(format!("No run gave figures for {names}."));
         }
         if let Some(level) = &comparison.layout.level {
             sentences
                 .push(format!("All designs are held to {level}, although not all promise it."));
         }
-        let untested = comparison.layout.untested.iter();
-        let untested =
-            Vec::from_iter(untested.map(|guarantee| format!("\"{}\"", guarantee.title())));
+        let untested = titles(comparison.layout.untested.iter().copied());
         if !untested.is_empty() {
-            sentences.push(format!(
-                "No workload tested {}; --workload selects others.",
-                list(&untested)
-            ));
+            sentences.push(format!("No workload tested {untested}; --workload selects others."));
         }
         let mut open = Vec::new();
         for experiment in 0..comparison.layout.experiments.len() {

@@ -58,16 +58,8 @@ fn protections(report: &ComparisonReport) -> Block {
     let comparison = &report.comparison;
     let mut previous = "";
     let mut rows = Vec::new();
-    for ProtectionResult {
-        protection,
-        experiment,
-        guarantee,
-        reliance,
-        broken_with,
-        broken_without,
-    } in &comparison.reliances
-    {
-        let experiment = &comparison.layout.experiments[*experiment];
+    for result @ ProtectionResult { protection, reliance, .. } in &comparison.reliances {
+        let experiment = &comparison.layout.experiments[result.experiment];
         let style = match reliance {
             Reliance::LoadBearing => Style::Colored(Verdict::Valid),
             Reliance::Insufficient => Style::Colored(Verdict::Invalid),
@@ -81,11 +73,11 @@ fn protections(report: &ComparisonReport) -> Block {
         rows.push([
             Text::new(Style::Strong, if previous == protection { "" } else { protection }),
             Text::new(style, wording::reliance(reliance)),
-            guarantee.title().into(),
+            result.guarantee.title().into(),
             experiment.workload.as_str().into(),
             experiment.fault_names().into(),
-            broken_with.to_string().into(),
-            broken_without.to_string().into(),
+            result.broken_with.to_string().into(),
+            result.broken_without.to_string().into(),
         ]);
         previous = protection;
     }

@@ -143,18 +143,16 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
         }
         facts.push(("Under which fault", circumstances(report, finding).into()));
         facts.extend(crash_point(report, finding).map(|point| ("Crash point", point.into())));
-        facts.push((
-            "How reliably",
-            shrink.map_or_else(
-                || {
-                    Text::from("This is one run. ")
-                        .and(Style::Code, format!("deposed shrink {}", plan.id))
-                        .plain(" finds which faults it needs, if any, and how often it recurs.")
-                },
-                |shrink| sentence(&shrink.summary).into(),
-            ),
-        ));
-        facts.push(("Vendor's position", vendor_position(report, finding)));
+        let reliability = match shrink {
+            Some(shrink) => sentence(&shrink.summary).into(),
+            None => Text::from("This is one run. ")
+                .and(Style::Code, format!("deposed shrink {}", plan.id))
+                .plain(" finds which faults it needs, if any, and how often it recurs."),
+        };
+        facts.push(("How reliably", reliability));
+        let unknown = "Unknown: the system description cites no documentation for this anomaly.";
+        let position = vendor_position(report, finding).unwrap_or(unknown.into());
+        facts.push(("Vendor's position", position));
         facts
             .extend(protection(report, finding).map(|protection| ("What prevents it", protection)));
     }
@@ -201,11 +199,9 @@ fn guarantees(report: &Report<'_>) -> Vec<Block> {
     }
     let mut blocks = vec![guarantee_table(report, &judged)];
     for (label, results) in [("Waived", &waived), ("Not tested", &untested)] {
-        let titles = Vec::from_iter(
-            results.iter().map(|result| format!("\"{}\"", result.guarantee.title())),
-        );
+        let titles = text::titles(results.iter().map(|result| result.guarantee));
         if !titles.is_empty() {
-            blocks.push(Block::Note(format!("{label}: {}.", text::list(&titles))));
+            blocks.push(Block::Note(format!("{label}: {titles}.")));
         }
     }
     let folded = guarantee_table(report, &[waived, untested].concat());
@@ -341,15 +337,11 @@ fn crash_point(report: &Report<'_>, finding: &Finding<'_>) -> Option<String> {
 }
 
 /// Cites the system description's summary of the documentation. It is not a quotation.
-fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Text {
-    let Some(statement) = report.statement(finding) else {
-        return "Unknown: the system description cites no documentation for this anomaly.".into();
-    };
-    Text::from(format!(
-        "The documentation, paraphrased: {} ",
-        text::with_full_stop(&statement.quote)
-    ))
-    .and(Style::Source, &statement.source)
+pub(super) fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {
+    let statement = report.statement(finding)?;
+    let quote = text::with_full_stop(&statement.quote);
+    let text = Text::from(format!("The documentation, paraphrased: {quote} "));
+    Some(text.and(Style::Source, &statement.source))
 }
 
 fn protection(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {
@@ -433,16 +425,10 @@ fn failovers(report: &Report<'_>) -> Vec<Block> {
     }
     let others = timeline.lost.len() - all.iter().map(|(_, f)| f.lost.len()).sum::<usize>();
     if others > 0 && timeline.polled {
-        blocks.push(Block::Paragraph(Text::from(
-            counted(
-                others as u64,
-                if report.metrics.lost_writes_max.is_some() {
-                    "missing write"
-                } else {
-                    "lost write"
-                },
-            ) + " cannot be attributed to a failover.",
-        )));
+        let noun =
+            if report.metrics.lost_writes_max.is_some() { "missing write" } else { "lost write" };
+        let text = counted(others as u64, noun) + " cannot be attributed to a failover.";
+        blocks.push(Block::Paragraph(text.into()));
     }
     blocks
 }
@@ -470,16 +456,10 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
         };
         let lost = match failover.lost.first().zip(failover.lost.last()) {
             Some((first, last)) => {
-                let bound = match report.metrics.lost_writes_max {
-                    Some(_) => "up to ",
-                    None if report.metrics.counts_lost_writes => "at least ",
-                    None => "",
-                };
-                Text::new(
-                    Style::Colored(Verdict::Invalid),
-                    format!("{bound}{}", count(failover.lost.len() as u64)),
-                )
-                .plain(format!(" over {}", duration(last - first)))
+                let writes =
+                    report.bound_of_losses().to_owned() + &count(failover.lost.len() as u64);
+                Text::new(Style::Colored(Verdict::Invalid), writes)
+                    .plain(format!(" over {}", duration(last - first)))
             }
             None if report.metrics.lost_writes.is_some() && !report.metrics.counts_lost_writes => {
                 "0".into()

@@ -7,7 +7,7 @@ use deposed_core::scenario::{Load, Repair};
 use deposed_history::{Effect, Injection, Process, leadership};
 
 use super::anomalies::crash_details;
-use super::first_page::circumstances;
+use super::first_page::{circumstances, vendor_position};
 use super::model::{Block, Document, Style, Text};
 use crate::summary::headline::phrase;
 use crate::summary::journal::{JournalSource, journal_lines};
@@ -95,7 +95,7 @@ fn environment(report: &Report<'_>) -> Vec<Block> {
     }
     let nodes = plan.cluster.nodes.iter().map(|node| format!("{} ({})", node.name, node.addr));
     let place = if plan.cluster.is_embedded() { ", in containers on one machine" } else { "" };
-    facts.push(("Nodes", (text::list(&Vec::from_iter(nodes)) + place).into()));
+    facts.push(("Nodes", (text::list(nodes) + place).into()));
     if let Some(host) = plan.environment.iter().flat_map(|all| all.nodes.values()).next() {
         facts.push(("System", format!("{}, {}", host.os, host.kernel).into()));
         // With another build, the packaged store is installed but does not run.
@@ -156,7 +156,7 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
         counted(plan.load.concurrency as u64, "client"),
         text::duration(plan.limits.op_timeout.as_nanos() as u64),
         counted(issue.workloads.len() as u64, "workload"),
-        text::list(&Vec::from_iter(workloads)),
+        text::list(workloads),
     );
     let mut blocks = vec![Block::Paragraph(start.into())];
     if !timed.is_empty() {
@@ -216,22 +216,16 @@ fn action(report: &Report<'_>, injection: &Injection, issue: &Issue) -> String {
 }
 
 fn load_change(name: &str) -> String {
-    let known = [
-        (Load::Normal, "send requests at the normal rate"),
-        (Load::Full, "send requests as fast as they can"),
-        (Load::Idle, "send nothing"),
-        (Load::Reads, "only read"),
-    ];
     let what = match name.parse() {
+        Ok(Load::Normal) => "send requests at the normal rate",
+        Ok(Load::Full) => "send requests as fast as they can",
+        Ok(Load::Idle) => "send nothing",
+        Ok(Load::Reads) => "only read",
         Ok(Load::Writes(count)) => {
-            format!("make {}, and then stop", counted(count as u64, "write"))
+            &format!("make {}, and then stop", counted(count as u64, "write"))
         }
-        Ok(Load::Burst(_)) => "only write, through some nodes, as fast as they can".into(),
-        load => match known.iter().find(|(known, _)| load.as_ref().is_ok_and(|load| load == known))
-        {
-            Some((_, what)) => (*what).into(),
-            None => format!("switch to the load \"{name}\""),
-        },
+        Ok(Load::Burst(_)) => "only write, through some nodes, as fast as they can",
+        _ => &format!("switch to the load \"{name}\""),
     };
     format!("The clients {what}.")
 }
@@ -240,11 +234,7 @@ fn expected(report: &Report<'_>, finding: &Finding<'_>) -> Vec<Block> {
     let titles =
         finding.guarantees.iter().map(|&guarantee| sentence(&report.guarantee_title(guarantee)));
     let mut blocks = vec![Block::Paragraph(Vec::from_iter(titles).join(" ").into())];
-    if let Some(statement) = report.statement(finding) {
-        let quote = text::with_full_stop(&statement.quote);
-        let text = Text::from(format!("The documentation, paraphrased: {quote} "));
-        blocks.push(Block::Paragraph(text.and(Style::Source, &statement.source)));
-    }
+    blocks.extend(vendor_position(report, finding).map(Block::Paragraph));
     if matches!(finding.status, Status::Waived(_)) {
         let caveat = "The store is not known to promise this with these settings.";
         blocks.push(Block::Paragraph(caveat.into()));
@@ -262,13 +252,12 @@ fn actual(report: &Report<'_>, finding: &Finding<'_>) -> Vec<Block> {
     if let Some(witness) = Witness::new(history, example) {
         let rows = witness.members.iter().map(|member| {
             let time = Interval::of_event(history, member.op.invocation());
-            let node = history.op(member.op.invocation()).node();
             [
                 member.name.clone(),
                 time.map_or(String::new(), |time| text::timestamp(time.from)),
                 time.filter(|time| time.length() > 0)
                     .map_or(String::new(), |time| text::timestamp(time.to)),
-                member.actor.clone() + &node.map_or(String::new(), |node| format!(" on {node}")),
+                member.actor.clone() + &member.place,
                 member.description.clone(),
             ]
         });

@@ -59,22 +59,15 @@ pub(crate) fn draw(report: &Report<'_>, episode: &Episode<'_>) -> Option<Canvas>
         let x = area.center().0;
         let is_hit = hit.contains(&node);
         canvas.rect(if is_hit { "fault" } else { "lease" }, area, node);
-        canvas.label(
-            "bold",
-            (x, middle - 8.0),
-            Anchor::Middle,
-            &shorten("bold", node, width - 4.0),
-        );
+        let mut write = |class: &str, y, label: &str| {
+            canvas.label(class, (x, y), Anchor::Middle, &shorten(class, label, width - 4.0));
+        };
+        write("bold", middle - 8.0, node);
         let mut remarks = Vec::from_iter(role(episode, node).map(String::from));
         if is_hit && cut_at.is_none() {
             remarks.push(fault::participle(&[injection]).unwrap_or(&injection.fault).into());
         }
-        canvas.label(
-            "",
-            (x, middle + 9.0),
-            Anchor::Middle,
-            &shorten("", &remarks.join(", "), width - 4.0),
-        );
+        write("", middle + 9.0, &remarks.join(", "));
         if let Some(&count) = requests.get(node) {
             canvas.line("axis", (x, NODE_BOTTOM), (x, CLIENTS - 9.0));
             let label = shorten("", &text::counted(count, "request"), width);

@@ -54,14 +54,11 @@ fn quantities(samples: &[&MachineSample]) -> Vec<Quantity> {
     let least = |value: Value| samples.iter().copied().filter_map(value).min();
     let mib = |bytes: u64| format!("{} MiB", crate::text::count(bytes >> 20));
     let mut quantities = Vec::new();
+    let mut add = |heading, value: Value, full| quantities.push(Quantity { heading, value, full });
 
     let value: Value = |sample| sample.cpu_percent.map(u64::from);
     if let Some(full) = most(value) {
-        quantities.push(Quantity {
-            heading: format!("CPU: up to {full} % of a core"),
-            value,
-            full,
-        });
+        add(format!("CPU: up to {full} % of a core"), value, full);
     }
     let value: Value = |sample| Some(sample.store_memory_bytes);
     if let Some(full) = most(value) {
@@ -69,15 +66,11 @@ fn quantities(samples: &[&MachineSample]) -> Vec<Quantity> {
             .map(|free| format!(", with at least {} free", mib(free)));
         let heading =
             format!("Memory of the store: up to {}{}", mib(full), free.unwrap_or_default());
-        quantities.push(Quantity { heading, value, full });
+        add(heading, value, full);
     }
     let value: Value = |sample| sample.free_disk_bytes;
     if let Some((low, full)) = least(value).zip(most(value)) {
-        quantities.push(Quantity {
-            heading: format!("Free disk space: {} to {}", mib(low), mib(full)),
-            value,
-            full,
-        });
+        add(format!("Free disk space: {} to {}", mib(low), mib(full)), value, full);
     }
     let pressures: [(&str, Value); 3] = [
         ("CPU", |sample| sample.cpu_pressure_percent.map(u64::from)),
@@ -89,17 +82,15 @@ fn quantities(samples: &[&MachineSample]) -> Vec<Quantity> {
     };
     let peaks = Vec::from_iter(pressures.into_iter().filter_map(peak));
     if !peaks.is_empty() {
-        quantities.push(Quantity {
-            heading: format!("Pressure: tasks waited for up to {}", crate::text::list(&peaks)),
-            value: |sample| {
-                sample
-                    .cpu_pressure_percent
-                    .max(sample.memory_pressure_percent)
-                    .max(sample.io_pressure_percent)
-                    .map(u64::from)
-            },
-            full: 100,
-        });
+        let highest: Value = |sample| {
+            sample
+                .cpu_pressure_percent
+                .max(sample.memory_pressure_percent)
+                .max(sample.io_pressure_percent)
+                .map(u64::from)
+        };
+        let heading = format!("Pressure: tasks waited for up to {}", crate::text::list(&peaks));
+        add(heading, highest, 100);
     }
     quantities
 }

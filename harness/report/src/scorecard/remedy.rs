@@ -26,8 +26,7 @@ impl RemedyResult {
         let mut sentences =
             vec![format!("With {name} it recurred in {recurrences}, and without it in {rate}.")];
         if !other_anomalies.is_empty() {
-            let others = list(&Vec::from_iter(other_anomalies.iter().cloned()));
-            sentences.push(format!("The runs with it showed {others}."));
+            sentences.push(format!("The runs with it showed {}.", list(other_anomalies)));
         }
         let prices = Vec::from_iter(price.iter().filter_map(price_sentence));
         if prices.is_empty() {

@@ -8,7 +8,7 @@ use deposed_core::FaultFamily;
 use super::{Failovers, Scorecard};
 use crate::summary::assumptions;
 use crate::summary::guarantees::UNFENCED_LOCK;
-use crate::text::{count, counted, duration, list, sentence};
+use crate::text::{count, counted, duration, list, sentence, titles};
 
 /// The faults under which a leader or a lock's holder can be replaced without knowing it.
 pub(crate) const DEPOSING: [FaultFamily; 4] =
@@ -121,11 +121,10 @@ impl Scorecard {
         let declared = &self.declared;
         let rows = self.judgement.guarantees.rows.iter().map(|row| row.guarantee);
         let rows = rows.filter(|&guarantee| self.has_row(guarantee));
-        let waived = rows.clone().filter(|&guarantee| declared.waives(guarantee));
-        let waived = Vec::from_iter(waived.map(|guarantee| format!("\"{}\"", guarantee.title())));
+        let waived = titles(rows.clone().filter(|&guarantee| declared.waives(guarantee)));
         let mut sentences = assumptions::exceptions(declared);
         if !waived.is_empty() {
-            sentences.insert(0, format!("Waived: {}.", list(&waived)));
+            sentences.insert(0, format!("Waived: {waived}."));
         } else if sentences.is_empty() {
             sentences.push("No guarantee is waived.".into());
         }

@@ -6,7 +6,7 @@ use deposed_core::scenario::{Role, Scenario, Step, Victim};
 use deposed_core::{FaultFamily, FaultSpec, Target};
 
 use super::ScorecardFinding;
-use crate::text::{counted, fault, list};
+use crate::text::{counted, fault, list, settings};
 
 /// The most faults that a title names one by one.
 const FAULTS_MAX: usize = 3;
@@ -37,8 +37,7 @@ impl ScorecardFinding {
         }
         families.sort_unstable();
         families.dedup();
-        let families =
-            list(&Vec::from_iter(families.iter().map(|family| family.title().to_owned())));
+        let families = list(families.iter().map(|family| family.title()));
         let mut title = format!("{} {}", self.signature.system, failure(&self.signature));
         title += &match clauses.len() {
             0 => " without faults".into(),
@@ -51,8 +50,7 @@ impl ScorecardFinding {
         };
         title += &format!(", on {}", counted(self.nodes as u64, "node"));
         if self.reduced && !self.settings.is_empty() {
-            let set = self.settings.iter().map(|(name, value)| format!("{name}={value}"));
-            title += &format!(" with {}", list(&Vec::from_iter(set)));
+            title += &format!(" with {}", settings(&self.settings));
         }
         if let Some(healing) =
             seen.follows.as_ref().filter(|healing| family(&healing.fault).is_some())

@@ -7,7 +7,7 @@ use deposed_checkers::Verdict;
 
 use super::title::failure;
 use super::{CrashPointTable, Depth, EntryResult, Scorecard, ScorecardFinding};
-use crate::text::{count, counted, list};
+use crate::text::{count, counted, list, titles};
 
 const DOUBTS_SHOWN: usize = 3;
 /// The reason why an entry has no challenge, if no trial gives one.
@@ -40,10 +40,9 @@ impl Scorecard {
         let mut clauses = Vec::new();
         for family in &self.judgement.guarantees.families {
             let entries = self.judgement.unfilled.iter().filter(|entry| entry.family == *family);
-            let titles =
-                Vec::from_iter(entries.map(|entry| format!("\"{}\"", entry.guarantee.title())));
+            let titles = titles(entries.map(|entry| entry.guarantee));
             if !titles.is_empty() {
-                clauses.push((&**family, format!("no challenge of {}", list(&titles))));
+                clauses.push((&**family, format!("no challenge of {titles}")));
             }
         }
         clauses
@@ -215,8 +214,7 @@ impl CrashPointTable {
 impl ScorecardFinding {
     /// Lists the workload and the faults: `set workload on 3 nodes; kill:victim after rename log.#`.
     pub(crate) fn conditions(&self) -> String {
-        let faults = Vec::from_iter(self.faults.iter().map(ToString::to_string));
-        let faults = if faults.is_empty() { "no fault".into() } else { list(&faults) };
+        let faults = if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
         let rounds = match self.rounds {
             0 | 1 => String::new(),
             rounds => format!(", up to {rounds} times in a row"),

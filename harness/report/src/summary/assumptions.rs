@@ -9,7 +9,7 @@ use deposed_core::plan::Timer;
 
 use super::Report;
 use super::headline::phrase;
-use crate::text::{duration, list};
+use crate::text::{duration, list, titles};
 
 pub(crate) const CLIENT_RETRIES: &str = "The driver's own retries and failover were on, so the result is about the \
     store and the driver together.";
@@ -27,7 +27,7 @@ impl Report<'_> {
         }
         let sentence = |guarantees: &Vec<Guarantee>| {
             let start = self.probe_start(guarantees[0]).unwrap_or_default();
-            format!("Not judged{start}: {}.", titles(guarantees))
+            format!("Not judged{start}: {}.", titles(guarantees.clone()))
         };
         by_start.values().map(sentence).collect()
     }
@@ -132,20 +132,12 @@ pub(crate) fn clocks(declared: &Guarantees, tested: &[Guarantee]) -> Option<Stri
     if sentences.is_empty() || resting.is_empty() {
         return None;
     }
-    Some(format!(
-        "{} Beyond that, these are not judged: {}.",
-        sentences.join(" "),
-        titles(&resting)
-    ))
+    Some(format!("{} Beyond that, these are not judged: {}.", sentences.join(" "), titles(resting)))
 }
 
 /// Lists what was `seen` under one waiver.
 pub(crate) fn not_judged(waiver: Status<'_>, seen: &[String]) -> String {
     format!("Seen, and not judged because {}: {}.", waiver.waiver().unwrap_or_default(), list(seen))
-}
-
-fn titles(guarantees: &[Guarantee]) -> String {
-    list(&Vec::from_iter(guarantees.iter().map(|guarantee| format!("\"{}\"", guarantee.title()))))
 }
 
 /// Names the timers that differ from the vendor's defaults, if any do: `ttl at 20 s instead of the vendor's 30 s`.

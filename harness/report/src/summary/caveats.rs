@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Caveat, FailedInjections};
+use deposed_analysis::FailedInjections;
 use deposed_checkers::Verdict;
 use deposed_core::scenario::Repair;
 use deposed_history::Injection;
@@ -32,23 +32,20 @@ impl Report<'_> {
         sentences.extend(self.repair_sentences());
         let killed: Vec<_> = self.faults.iter().flat_map(Injection::needed_sigkill).collect();
         if !killed.is_empty() {
-            let nodes =
-                Vec::from_iter(BTreeSet::from_iter(&killed).into_iter().map(ToString::to_string));
             sentences.push(format!(
                 "{} on {} took too long and ended in SIGKILL. If the store needs more than \
                  SIGTERM to stop, give its service a `stop` command that ends it.",
                 counted(killed.len() as u64, "graceful stop"),
-                text::list(&nodes)
+                text::list(BTreeSet::from_iter(&killed))
             ));
         }
         let isolated = self.writes_while_isolated();
         if !isolated.is_empty() {
-            let nodes = Vec::from_iter(isolated.keys().map(ToString::to_string));
             sentences.push(format!(
                 "Clients of {} went on committing while their node was cut off from all others ({}). \
                  Either a node commits alone, or clients or the store took a path that the partition \
                  did not cut.",
-                text::list(&nodes),
+                text::list(isolated.keys()),
                 counted(isolated.values().sum(), "write")
             ));
         }
@@ -93,13 +90,14 @@ impl Report<'_> {
         if self.verdict() != Verdict::Valid {
             return Vec::new();
         }
-        let sentence = |caveat| match caveat {
-            Caveat::Stall(stall) => format!("Not counted as a violation: {}.", stall.describe()),
-            Caveat::UncomparedReplicas => "The data of the replicas was not all compared, so one \
-                that lacks writes or holds other data may have gone unnoticed."
-                .into(),
-        };
-        self.caveats().into_iter().map(sentence).collect()
+        let uncompared = "The data of the replicas was not all compared, so one \
+                          that lacks writes or holds other data may have gone unnoticed.";
+        let mut sentences =
+            Vec::from_iter(self.has_uncompared_replicas().then(|| uncompared.into()));
+        for stall in self.recovery.excused_stalls() {
+            sentences.push(format!("Not counted as a violation: {}.", stall.describe()));
+        }
+        sentences
     }
 
     /// Says that a valid run left much out. Other verdicts promise nothing that this would qualify.

@@ -38,7 +38,7 @@ impl Report<'_> {
         let has_locks = self.run.plan.workload.guarantees.contains(&Guarantee::MutualExclusion);
         let extent = |kinds: &[AnomalyKind]| {
             let first = |kind| self.findings.iter().find(|finding| finding.kind == kind);
-            text::list(&Vec::from_iter(kinds.iter().filter_map(first).map(phrase)))
+            text::list(kinds.iter().filter_map(first).map(phrase))
         };
         match status {
             GuaranteeStatus::Held { challenges, .. } if challenges.is_empty() => {
@@ -47,9 +47,9 @@ impl Report<'_> {
             GuaranteeStatus::Held { challenges, missed } => {
                 let total = challenges.values().map(Vec::len).sum::<usize>() as u64;
                 let faults = challenges.iter().map(|(fault, ids)| format!("{} {fault}", ids.len()));
-                let faults = text::list(&Vec::from_iter(faults));
+                let faults = text::list(faults);
                 let basis = format!("{}: {faults}", counted(total, "challenge"));
-                match text::list(&Vec::from_iter(missed.keys().cloned())) {
+                match text::list(missed.keys()) {
                     none if none.is_empty() => basis,
                     others => format!("{basis}; none by {others}"),
                 }

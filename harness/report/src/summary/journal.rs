@@ -111,13 +111,10 @@ impl Report<'_> {
         let witness = example.and_then(|example| Witness::new(history, example));
         let mut events = Vec::new();
         for member in witness.iter().flat_map(|witness| &witness.members) {
-            let invoke = history.op(member.op.invocation());
             let time = Interval::of_event(history, member.op.invocation());
             let Some(time) = time else { continue };
-            let node = invoke.node().map_or(String::new(), |node| format!(" on {node}"));
             let name = &member.name;
-            let who = &member.actor;
-            let what = format!("{}, {who}{node}", member.description);
+            let what = format!("{}, {}{}", member.description, member.actor, member.place);
             if time.from == time.to {
                 events.push((time.from, format!("{name}: {what}")));
                 continue;

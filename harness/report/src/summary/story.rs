@@ -260,16 +260,19 @@ impl Report<'_> {
         StoryLine { time: change.time, text: text + ".", quote }
     }
 
+    /// Returns the words before the number of writes that a failover has lost, if that is not exact.
+    pub(crate) fn bound_of_losses(&self) -> &'static str {
+        match self.metrics.lost_writes_max {
+            Some(_) => "up to ",
+            None if self.metrics.counts_lost_writes => "at least ",
+            None => "",
+        }
+    }
+
     fn lost_writes(&self, failover: &FailoverCost) -> Option<StoryLine> {
         let first = *failover.lost.first()?;
         let last = *failover.lost.last()?;
-        let bound = if self.metrics.lost_writes_max.is_some() {
-            "up to "
-        } else if self.metrics.counts_lost_writes {
-            "at least "
-        } else {
-            ""
-        };
+        let bound = self.bound_of_losses();
         let writes = counted(failover.lost.len() as u64, "write");
         let old = &failover.change.from.node;
         let is_by_old = |write: &deposed_analysis::Write| write.node == *old;

@@ -27,6 +27,8 @@ pub(crate) struct Member {
     pub(crate) name: String,
     /// The process, node or resource in whose row it is drawn.
     pub(crate) actor: String,
+    /// The node that it went through, as ` on n1`. Empty if it names none.
+    pub(crate) place: String,
     pub(crate) description: String,
     /// Whether this operation returned the impossible result.
     pub(crate) offending: bool,
@@ -71,10 +73,12 @@ impl<'a> Witness<'a> {
                 let process = operation::process_name(history.op(at).process());
                 (process, operation::describe(history, &op, anomaly.key.is_none()))
             });
+            let node = history.op(op.invocation()).node();
             Member {
                 op,
                 name: anomaly.name_of(at).unwrap_or(format!("op {}", history.op(at).index())),
                 actor,
+                place: node.map_or(String::new(), |node| format!(" on {node}")),
                 description,
                 offending: offending.contains(&at),
             }
@@ -109,17 +113,11 @@ impl<'a> Witness<'a> {
 
     /// Explains how to read the diagram.
     pub(crate) fn caption(&self) -> &'static str {
-        match self
-            .members
-            .iter()
-            .any(|member| self.history.op(member.op.invocation()).process() == Process::Log)
-        {
-            true => {
-                "A log entry begins at the time that it records, by its node's clock. Distances are not to scale."
-            }
-            false => {
-                "Each bar runs from request to reply. Order is exact; distances are not to scale."
-            }
+        let mut events = self.members.iter().map(|member| self.history.op(member.op.invocation()));
+        if events.any(|event| event.process() == Process::Log) {
+            "A log entry begins at the time that it records, by its node's clock. Distances are not to scale."
+        } else {
+            "Each bar runs from request to reply. Order is exact; distances are not to scale."
         }
     }
 
@@ -128,10 +126,9 @@ impl<'a> Witness<'a> {
     pub(crate) fn lateness(&self) -> Option<String> {
         let (late, early, ns) = self.real_time_conflict()?;
         let [late, early] = [late, early].map(|member| {
-            let invoke = self.history.op(member.op.invocation());
-            let node = invoke.node().map_or(String::new(), |node| format!(" on {node}"));
-            let process = operation::process_name(invoke.process());
-            format!("{} ({}, {process}{node})", member.name, member.description)
+            let Member { op, name, description, place, .. } = member;
+            let process = operation::process_name(self.history.op(op.invocation()).process());
+            format!("{name} ({description}, {process}{place})")
         });
         Some(format!("{late} began {} after {early} completed", text::duration(ns)))
     }

@@ -71,7 +71,7 @@ pub(crate) fn circumstance(injections: &[&Injection], active: bool) -> String {
 pub(crate) fn repairs(repairs: &[&Injection]) -> String {
     let restarts = repairs.iter().filter(|repair| !Repair::is_procedure(repair));
     let nodes = BTreeSet::from_iter(restarts.flat_map(|repair| repair.nodes.clone()));
-    repairs_by_name(repairs.iter().map(|repair| &repair.fault), &list(&Vec::from_iter(nodes)))
+    repairs_by_name(repairs.iter().map(|repair| &repair.fault), &list(nodes))
 }
 
 /// Like [`repairs`], from their names and the words for what was restarted.
@@ -102,9 +102,7 @@ pub(crate) fn healing(healing: &Healing) -> String {
 
 /// Lists the names of the faults of some injections: `kill and pause`.
 pub(crate) fn kinds(injections: &[&Injection]) -> String {
-    list(&Vec::from_iter(BTreeSet::from_iter(
-        injections.iter().map(|injection| injection.fault.clone()),
-    )))
+    list(BTreeSet::from_iter(injections.iter().map(|injection| &injection.fault)))
 }
 
 fn under_faults(injections: &[&Injection], active: bool) -> String {

@@ -6,7 +6,7 @@ pub(crate) mod operation;
 use chrono::{DateTime, Utc};
 use deposed_analysis::Impact;
 use deposed_analysis::round;
-use deposed_checkers::Verdict;
+use deposed_checkers::{Guarantee, Verdict};
 
 /// Formats a verdict for a terminal, on which a violation must stand out.
 pub(crate) const fn verdict(verdict: Verdict) -> &'static str {
@@ -137,16 +137,22 @@ pub(crate) fn paragraph(label: &str, text: &str) -> String {
 }
 
 /// Joins items as `a`, `a and b` or `a, b and c`.
-pub(crate) fn list(items: &[String]) -> String {
-    match items {
+pub(crate) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    let items = Vec::from_iter(items.into_iter().map(|item| item.to_string()));
+    match &items[..] {
         [init @ .., last] if !init.is_empty() => format!("{} and {last}", init.join(", ")),
         _ => items.concat(),
     }
 }
 
+/// Lists the titles of guarantees, each in quotes.
+pub(crate) fn titles(guarantees: impl IntoIterator<Item = Guarantee>) -> String {
+    list(guarantees.into_iter().map(|guarantee| format!("\"{}\"", guarantee.title())))
+}
+
 /// Formats options as `a=1 and b=2`.
 pub(crate) fn settings(options: &std::collections::BTreeMap<String, String>) -> String {
-    list(&Vec::from_iter(options.iter().map(|(name, value)| format!("{name}={value}"))))
+    list(options.iter().map(|(name, value)| format!("{name}={value}")))
 }
 
 /// Adds a full stop and capitalizes the first word, unless that is a name such as `n1`.

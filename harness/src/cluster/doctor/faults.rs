@@ -17,30 +17,19 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis
         return Vec::new();
     }
     let shared = SharedState::default();
+    let obstacle = async |spec: FaultSpec| nemeses.prepare(&spec, cx, &shared).await.err();
     let mut faults = Vec::new();
     // These two need a real store, and of a node only what `stop` does.
     let left_out = [UPGRADE_FAULT, MEMBERSHIP_FAULT];
     for kind in nemeses.kinds().iter().filter(|kind| !left_out.contains(&&*kind.name)) {
-        faults.push((
-            &*kind.name,
-            nemeses.prepare(&FaultSpec::new(&kind.name), cx, &shared).await.is_ok(),
-        ));
+        faults.push((&*kind.name, obstacle(FaultSpec::new(&kind.name)).await.is_none()));
     }
     let mut diagnoses = Vec::new();
     for node in cx.cluster.nodes() {
         let mut by_reason = BTreeMap::<Option<String>, Vec<&str>>::new();
         for &(name, works_everywhere) in &faults {
-            let error = match works_everywhere {
-                true => None,
-                false => nemeses
-                    .prepare(
-                        &FaultSpec::new(name).on(Target::Nodes(vec![node.name.to_string()])),
-                        cx,
-                        &shared,
-                    )
-                    .await
-                    .err(),
-            };
+            let on_node = FaultSpec::new(name).on(Target::Nodes(vec![node.name.to_string()]));
+            let error = if works_everywhere { None } else { obstacle(on_node).await };
             by_reason.entry(error.map(|error| error.to_string())).or_default().push(name);
         }
         diagnoses.extend(by_reason.into_iter().map(|(reason, names)| {

@@ -65,15 +65,11 @@ async fn address(remote: &dyn Remote) -> Result<Diagnosis, RemoteError> {
 }
 
 async fn cgroups(remote: &dyn Remote) -> Result<Diagnosis, RemoteError> {
-    let node = remote.node();
+    let found = |message| Diagnosis::ok(remote.node(), "cgroups", message);
     Ok(match remote.ask(DescribeHost).await?.cgroups {
-        Some(mount) => Diagnosis::ok(node, "cgroups", mount.display().to_string()),
-        None => Diagnosis::ok(
-            node,
-            "cgroups",
-            "none are writable, so faults may miss daemonized processes",
-        )
-        .warn("mount cgroup2 at /sys/fs/cgroup"),
+        Some(mount) => found(mount.display().to_string()),
+        None => found("none are writable, so faults may miss daemonized processes".into())
+            .warn("mount cgroup2 at /sys/fs/cgroup"),
     })
 }
 
@@ -110,15 +106,11 @@ async fn use_by_runs(
     let stores = remote.ask(ListLeftovers).await?;
     let stores = Vec::from_iter(stores.iter().map(|store| store.deployment.system())).join(", ");
     let advice = "run `deposed heal` on this cluster";
+    let found = |message| Diagnosis::ok(node, LEFTOVERS, message);
     let leftovers = match (&*faults, &*stores) {
-        ("", "") => Diagnosis::ok(node, LEFTOVERS, "none"),
-        ("", _) => Diagnosis::ok(
-            node,
-            LEFTOVERS,
-            format!("a run that was killed or kept has left {stores}"),
-        )
-        .warn(advice),
-        _ => Diagnosis::ok(node, LEFTOVERS, format!("active faults: {faults}")).fail(advice),
+        ("", "") => found("none".to_owned()),
+        ("", _) => found(format!("a run that was killed or kept has left {stores}")).warn(advice),
+        _ => found(format!("active faults: {faults}")).fail(advice),
     };
     Ok(vec![claim, leftovers])
 }

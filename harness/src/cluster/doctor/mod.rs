@@ -20,8 +20,8 @@ use tokio::time::timeout;
 pub use diagnosis::{Diagnosis, Severity, render};
 
 use super::claim::{self, Claim};
-use super::connect_node;
 use super::inventory::{ClockOwner, NodeSpec};
+use super::ssh::SshRemote;
 
 /// Examines all nodes and returns the diagnoses, ordered by node. Faults and client ports are
 /// checked for `system`.
@@ -32,7 +32,7 @@ pub async fn examine(
 ) -> Vec<Diagnosis> {
     let mut diagnoses = Vec::new();
     let mut remotes = Vec::<Arc<dyn Remote>>::new();
-    for (spec, remote) in nodes.iter().zip(join_all(nodes.iter().map(connect_node)).await) {
+    for (spec, remote) in nodes.iter().zip(join_all(nodes.iter().map(SshRemote::connect)).await) {
         let diagnosis = |message| Diagnosis::ok(&spec.node, "reach", message);
         match remote {
             Ok(remote) => {

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use deposed_nemeses::{AGENT_ARCH, AGENT_PATH, AGENT_PROGRAM};
 
+use super::error::ConnectError;
 use crate::cluster::inventory::Secret;
 
 /// The limit on banners and other login output before the shell starts.
@@ -39,43 +40,27 @@ fn prompt(token: &str) -> String {
     format!("sudo-{token}:")
 }
 
-/// The reason why the agent did not start.
-#[derive(Debug)]
-pub(super) enum BootstrapError {
-    /// The login got no shell, and printed this.
-    NoShell(String),
-    /// The node cannot run the agent. This is the cause and its remedy.
-    NoAgent(String),
-    /// The connection failed.
-    Io(io::Error),
-}
-
-impl From<io::Error> for BootstrapError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
-}
-
 /// Takes a stream that runs [`Launch::command`] to the point where the agent is at its other end.
 pub(super) fn start_agent(
     stream: &mut (impl Read + Write),
     token: &str,
     launch: &Launch,
-) -> Result<(), BootstrapError> {
+    user: &str,
+) -> Result<(), ConnectError> {
     // The agent rewrites code and registers of the store's processes, which untried code must not do.
     if AGENT_ARCH != "x86_64" {
-        return Err(BootstrapError::NoAgent(format!(
+        return Err(ConnectError::Permanent(format!(
             "this build is for {AGENT_ARCH}, where the agent has never been tested; use a controller and nodes with \
              x86-64. `deposed check` needs no agent"
         )));
     }
-    await_shell(stream, token, launch)?;
+    await_shell(stream, token, launch, user)?;
     stream.write_all(script(token).as_bytes())?;
     loop {
         let (said, _) =
             read_until(stream, &[&format!("{token}\n")]).map_err(|(said, error)| match error {
-                Some(error) => BootstrapError::Io(error),
-                None => BootstrapError::NoAgent(format!("the agent cannot be installed: {said}")),
+                Some(error) => ConnectError::from(error),
+                None => ConnectError::Permanent(format!("the agent cannot be installed: {said}")),
             })?;
         let refusal = match Vec::from_iter(said.lines().last().unwrap_or_default().split(' '))[..] {
             ["ready"] => return Ok(()),
@@ -92,7 +77,7 @@ pub(super) fn start_agent(
             _ => "the node cannot execute the agent; mount /var/lib/deposed-agent without noexec"
                 .into(),
         };
-        return Err(BootstrapError::NoAgent(refusal));
+        return Err(ConnectError::Permanent(refusal));
     }
 }
 
@@ -123,7 +108,9 @@ fn await_shell(
     stream: &mut (impl Read + Write),
     token: &str,
     launch: &Launch,
-) -> Result<(), BootstrapError> {
+    user: &str,
+) -> Result<(), ConnectError> {
+    let refusal = |message: &str| ConnectError::Permanent(no_shell(user, launch, message));
     let mut password = match launch {
         Launch::SudoPassword(password) => Some(password),
         Launch::Plain | Launch::Sudo => None,
@@ -132,20 +119,35 @@ fn await_shell(
         match read_until(stream, &[&format!("{token}\n"), &prompt(token)]) {
             Ok((_, 0)) => return Ok(()),
             Ok(_) => {
-                let wrong = || BootstrapError::NoShell("sudo: the password is wrong".into());
-                stream.write_all(
-                    format!("{}\n", password.take().ok_or_else(wrong)?.expose()).as_bytes(),
-                )?;
+                let password =
+                    password.take().ok_or_else(|| refusal("sudo: the password is wrong"))?;
+                stream.write_all(format!("{}\n", password.expose()).as_bytes())?;
             }
             Err((_, Some(error))) if error.kind() == ErrorKind::TimedOut => {
                 return Err(error.into());
             }
-            Err((said, _)) if said.is_empty() => {
-                return Err(BootstrapError::NoShell("the node closed it".into()));
-            }
-            Err((said, _)) => return Err(BootstrapError::NoShell(said)),
+            Err((said, _)) if said.is_empty() => return Err(refusal("the node closed it")),
+            Err((said, _)) => return Err(refusal(&said)),
         }
     }
+}
+
+fn no_shell(user: &str, launch: &Launch, message: &str) -> String {
+    if matches!(launch, Launch::Plain) {
+        return format!("{user} logged in, but /bin/sh did not start: {message}");
+    }
+    let fix = if message.contains("password is required") {
+        "set `sudo_password`, or use NOPASSWD in sudoers"
+    } else if message.contains("password is wrong") {
+        "check `sudo_password`"
+    } else if message.contains("not found") {
+        "install sudo, or log in as root"
+    } else if message.contains("must have a tty") {
+        "switch off `requiretty` in sudoers"
+    } else {
+        "check that sudoers lets it run /bin/sh as root, or log in as root"
+    };
+    format!("{user} logged in, but got no root shell: {message}; {fix}")
 }
 
 /// Reads up to the first of some endings, and not a byte further. Returns the text before it, and which

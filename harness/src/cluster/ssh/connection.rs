@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rand::RngExt;
 use ssh2::{Channel, ExtendedData, Session};
 
-use super::bootstrap::{BootstrapError, Launch, start_agent};
+use super::bootstrap::{Launch, start_agent};
 use super::error::ConnectError;
 use super::host_key::Fingerprint;
 use super::transport::{Transport, set_deadline};
@@ -60,13 +60,7 @@ pub(super) fn open(
     let launch = launch(spec);
     let token = format!("{:032x}", rand::rng().random::<u128>());
     stream.channel.exec(&launch.command(&token))?;
-    start_agent(&mut stream, &token, &launch).map_err(|error| match error {
-        BootstrapError::NoShell(message) => {
-            ConnectError::Permanent(no_shell(spec, &launch, &message))
-        }
-        BootstrapError::NoAgent(reason) => ConnectError::Permanent(reason),
-        BootstrapError::Io(error) => error.into(),
-    })?;
+    start_agent(&mut stream, &token, &launch, &spec.ssh.user)?;
     let (near, far) = UnixStream::pair()?;
     stream.transport.relay_in_background(&stream.session, stream.channel, far)?;
     Ok((near, fingerprint))
@@ -78,23 +72,4 @@ fn launch(spec: &NodeSpec) -> Launch {
     }
     let password = spec.sudo_password.as_ref().or(spec.ssh.password.as_ref());
     password.map_or(Launch::Sudo, |password| Launch::SudoPassword(password.clone()))
-}
-
-fn no_shell(spec: &NodeSpec, launch: &Launch, message: &str) -> String {
-    let user = &spec.ssh.user;
-    if matches!(launch, Launch::Plain) {
-        return format!("{user} logged in, but /bin/sh did not start: {message}");
-    }
-    let fix = if message.contains("password is required") {
-        "set `sudo_password`, or use NOPASSWD in sudoers"
-    } else if message.contains("password is wrong") {
-        "check `sudo_password`"
-    } else if message.contains("not found") {
-        "install sudo, or log in as root"
-    } else if message.contains("must have a tty") {
-        "switch off `requiretty` in sudoers"
-    } else {
-        "check that sudoers lets it run /bin/sh as root, or log in as root"
-    };
-    format!("{user} logged in, but got no root shell: {message}; {fix}")
 }

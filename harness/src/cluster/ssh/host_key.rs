@@ -61,37 +61,35 @@ pub(super) fn prefer_known(session: &Session, spec: &SshHost) -> Result<(), Conn
 }
 
 /// Checks the key of a session after its handshake.
-pub(super) fn check(session: &Session, spec: &SshHost) -> Result<Fingerprint, ConnectError> {
+pub(super) fn check(session: &Session, spec: &SshHost) -> Result<Fingerprint, String> {
     let shown = session
         .host_key()
         .and_then(|(blob, _)| Some((key_algorithm(blob)?, STANDARD.encode(blob))))
         .zip(session.host_key_hash(HashType::Sha256));
-    let Some(((algorithm, key), hash)) = shown else {
-        return Err(ConnectError::Permanent("the server showed no host key".to_owned()));
-    };
+    let ((algorithm, key), hash) = shown.ok_or("the server showed no host key")?;
     let fingerprint = Fingerprint { algorithm, sha256: STANDARD_NO_PAD.encode(hash) };
     if spec.host_keys == HostKeyPolicy::Off {
         return Ok(fingerprint);
     }
     let _guard = APPENDING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let known = known(spec).map_err(ConnectError::Permanent)?;
+    let known = known(spec)?;
     if let Some(line) = known.iter().find(|line| line.revoked && line.key == key) {
-        return Err(ConnectError::Permanent(format!(
+        return Err(format!(
             "its host key {fingerprint} IS REVOKED by {}; do not log in with it",
             line.at
-        )));
+        ));
     }
     let valid: Vec<&KnownHost> = known.iter().filter(|line| !line.revoked).collect();
     if valid.iter().any(|line| line.key == key) {
         return Ok(fingerprint);
     }
     match (valid.first(), spec.host_keys) {
-        (Some(line), _) => Err(ConnectError::Permanent(changed(spec, &fingerprint, line))),
+        (Some(line), _) => Err(changed(spec, &fingerprint, line)),
         (None, HostKeyPolicy::AcceptNew) => {
             append(spec, &fingerprint.algorithm, &key)?;
             Ok(fingerprint)
         }
-        (None, _) => Err(ConnectError::Permanent(unknown(spec, &fingerprint))),
+        (None, _) => Err(unknown(spec, &fingerprint)),
     }
 }
 
@@ -197,11 +195,10 @@ fn key_algorithm(blob: &[u8]) -> Option<String> {
     String::from_utf8(blob.get(4..4 + length)?.to_vec()).ok()
 }
 
-fn append(spec: &SshHost, algorithm: &str, key: &str) -> Result<(), ConnectError> {
+fn append(spec: &SshHost, algorithm: &str, key: &str) -> Result<(), String> {
     use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
     let Some(file) = spec.known_hosts.first() else {
-        let reason = "accept-new needs a known-hosts file to write to: set `known_hosts`";
-        return Err(ConnectError::Permanent(reason.to_owned()));
+        return Err("accept-new needs a known-hosts file to write to: set `known_hosts`".into());
     };
     let write = |file: &PathBuf| -> std::io::Result<()> {
         if let Some(dir) = file.parent() {
@@ -218,12 +215,8 @@ fn append(spec: &SshHost, algorithm: &str, key: &str) -> Result<(), ConnectError
             .open(file)?
             .write_all(line.as_bytes())
     };
-    write(file).map_err(|error| {
-        ConnectError::Permanent(format!(
-            "cannot write the new host key to {}: {error}",
-            file.display()
-        ))
-    })
+    write(file)
+        .map_err(|error| format!("cannot write the new host key to {}: {error}", file.display()))
 }
 
 #[cfg(test)]

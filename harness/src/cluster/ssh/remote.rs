@@ -14,6 +14,7 @@ use super::connection;
 use super::error::ConnectError;
 use super::host_key::Fingerprint;
 use crate::cluster::inventory::NodeSpec;
+use crate::cluster::machine_control;
 
 /// The time limit from the first packet to a running shell, including bastions.
 const CONNECT_TIME: Duration = Duration::from_secs(20);
@@ -27,12 +28,15 @@ pub struct SshRemote {
 }
 
 impl SshRemote {
-    /// Connects, logs in, and starts the agent, which is uploaded first if the node lacks it.
+    /// Connects, logs in, and starts the agent, which is uploaded first if the node lacks it. Attaches the
+    /// control of its machine, if the inventory provides one.
     ///
     /// # Errors
     /// [`RemoteError::Connect`], with a suggested fix.
     pub async fn connect(spec: &NodeSpec) -> Result<Self, RemoteError> {
-        Self::new(spec, None).connected().await
+        let remote = Self::new(spec, machine_control(spec));
+        (&remote as &dyn Remote).ask(DescribeHost).await?;
+        Ok(remote)
     }
 
     /// Refers to a node without connecting to it. The first request does that.
@@ -42,11 +46,6 @@ impl SshRemote {
     ) -> Self {
         let login = Arc::new(Login { spec: spec.clone(), fingerprint: Mutex::default() });
         Self { agent: AgentRemote::new(spec.node.clone(), login.clone(), machine_control), login }
-    }
-
-    pub(in crate::cluster) async fn connected(self) -> Result<Self, RemoteError> {
-        (&self as &dyn Remote).ask(DescribeHost).await?;
-        Ok(self)
     }
 
     /// Returns the host key of the latest connection.

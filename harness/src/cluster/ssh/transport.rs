@@ -78,7 +78,7 @@ impl Transport {
                 ))
             }
         })?;
-        let fingerprint = host_key::check(&session, host)?;
+        let fingerprint = host_key::check(&session, host).map_err(ConnectError::Permanent)?;
         set_deadline(&session, deadline)?;
         login(&session, host)?;
         set_deadline(&session, deadline)?;

@@ -28,7 +28,7 @@ use deposed_history::{Op, OpType, Value};
 
 use self::experience::Experience;
 use self::locks::{Grants, LockInspection};
-use self::read_back::ReadBackInspection;
+use self::read_back::{ReadBackInspection, WAITS_OF_READ_BACK};
 use self::reads::ReadInspection;
 use self::writes::WriteInspection;
 use super::RunSpec;
@@ -262,7 +262,7 @@ impl Inspector {
                 reads.is_done() && writes.is_done(*writes_from, now, pending) && locks.is_done()
             }
             Inspection::Agreement(reads) => {
-                reads.is_done() || reads.has_diverged(self.convergence_ns)
+                reads.is_done() || reads.divergence(self.convergence_ns).is_some()
             }
             Inspection::ReadBack(read_back) => read_back.is_done(),
         };
@@ -290,7 +290,7 @@ impl Inspector {
                 idle_ns >= self.recovery_ns && !locks.needs_more_time(self.recovery_ns, now)
             }
             Some(Inspection::ReadBack(read_back)) => {
-                idle_ns >= self.convergence_ns.saturating_mul(read_back.waits())
+                idle_ns >= self.convergence_ns.saturating_mul(read_back.waits)
             }
             Some(Inspection::Agreement(_)) | None => true,
         }
@@ -308,6 +308,9 @@ impl Inspector {
             order.nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|node| **node == *seat.node))
         };
         let threads = (0..self.seats.len()).filter(|&thread| is_up(&self.seats[thread])).collect();
+        let reading = |generator, waits| {
+            Inspection::ReadBack(ReadBackInspection::new(generator, threads, waits))
+        };
         match kind {
             InspectionKind::Service { lock_grace } => Inspection::Service {
                 reads: ReadInspection::of_old_keys(&self.experience, &working),
@@ -319,12 +322,8 @@ impl Inspector {
             InspectionKind::Agreement => {
                 Inspection::Agreement(ReadInspection::comparing(&self.experience, &working))
             }
-            InspectionKind::FinalOperations => Inspection::ReadBack(
-                ReadBackInspection::of_final_operations(self.final_phase.take(), threads),
-            ),
-            InspectionKind::ReadBack => {
-                Inspection::ReadBack(ReadBackInspection::new((self.read_back)(), threads))
-            }
+            InspectionKind::FinalOperations => reading(self.final_phase.take(), 1),
+            InspectionKind::ReadBack => reading(Some((self.read_back)()), WAITS_OF_READ_BACK),
         }
     }
 

@@ -20,15 +20,17 @@ const NAMED_KEYS_MAX: usize = 2;
 
 /// The convergence times without a new answer after which a read-back is cut off. The bundled workloads give up by
 /// themselves after one, to which their last reads add.
-const WAITS_OF_READ_BACK: u64 = 3;
+pub(super) const WAITS_OF_READ_BACK: u64 = 3;
 
 /// A generator on the threads of the nodes that are up.
+#[derive(Default)]
 pub(super) struct ReadBackInspection {
     /// `None` once it is exhausted.
     generator: Option<Box<dyn Generator>>,
     threads: Vec<Thread>,
     in_flight: usize,
-    waits: u64,
+    /// The number of convergence times for which it goes on without a new answer.
+    pub(super) waits: u64,
     /// The hash of each answer so far, together with its node.
     answers: BTreeSet<u64>,
     by_workload: BTreeMap<WorkloadName, Reads>,
@@ -51,28 +53,13 @@ struct Request {
 }
 
 impl ReadBackInspection {
-    pub(super) fn new(generator: Box<dyn Generator>, threads: Vec<Thread>) -> Self {
-        Self { waits: WAITS_OF_READ_BACK, ..Self::of_final_operations(Some(generator), threads) }
-    }
-
-    pub(super) fn of_final_operations(
+    pub(super) fn new(
         generator: Option<Box<dyn Generator>>,
         threads: Vec<Thread>,
+        waits: u64,
     ) -> Self {
         let generator = generator.filter(|_| !threads.is_empty());
-        Self {
-            generator,
-            threads,
-            in_flight: 0,
-            waits: 1,
-            answers: BTreeSet::new(),
-            by_workload: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the number of convergence times for which it goes on without a new answer.
-    pub(super) const fn waits(&self) -> u64 {
-        self.waits
+        Self { generator, threads, waits, ..Self::default() }
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -148,12 +135,10 @@ impl ReadBackInspection {
     pub(super) fn shortfalls(&self, experience: &Experience, recovery_ns: u64) -> Vec<Shortfall> {
         let mut shortfalls = Vec::new();
         for (workload, reads) in &self.by_workload {
-            if let Some(unread) =
-                reads.shortfall(None, experience.writers.get(workload), recovery_ns)
-            {
+            let written = experience.writers.get(workload);
+            if let Some(unread) = reads.shortfall(None, written, recovery_ns) {
                 shortfalls.push(unread);
             } else if experience.do_all_nodes_serve(Access::Read, workload) {
-                let written = experience.writers.get(workload);
                 let nodes = reads.failures_by_node.keys();
                 shortfalls.extend(
                     nodes.filter_map(|node| reads.shortfall(Some(node), written, recovery_ns)),

@@ -194,10 +194,6 @@ impl ReadInspection {
         refusals.map(|(node, _)| Duty::Read { node: Some(node.to_string()) }).collect()
     }
 
-    pub(super) fn has_diverged(&self, convergence_ns: u64) -> bool {
-        self.divergence(convergence_ns).is_some()
-    }
-
     /// Returns the shortfall of nodes that gave the same different answers for the convergence time.
     pub(super) fn divergence(&self, convergence_ns: u64) -> Option<Shortfall> {
         let rounds = self.reads.iter().filter_map(|read| Some(&read.disagreement.as_ref()?.1));

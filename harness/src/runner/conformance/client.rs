@@ -86,13 +86,8 @@ pub(super) async fn try_client(
     let system = &subject.deployment.system;
     let op_timeout = subject.op_timeout;
     events.working("trying the client");
-    let started = match StartedClients::start(
-        Arc::clone(&subject.clients),
-        nodes,
-        (0..nodes.len()).collect(),
-    )
-    .await
-    {
+    let threads = (0..nodes.len()).collect();
+    let started = match StartedClients::start(Arc::clone(&subject.clients), nodes, threads).await {
         Ok(started) => started,
         Err(error) => {
             list.add("client", Err(error));

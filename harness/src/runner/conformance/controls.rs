@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::faults::{Absence, under_fault};
-use super::{Outcome, RETRY_PAUSE, Subject, election_limit, insist};
+use super::{Outcome, RETRY_PAUSE, Subject, insist};
 use crate::event::Events;
 use crate::runner::deployment::{Deployment, all, on_each};
 
@@ -60,7 +60,7 @@ impl Controls<'_> {
         &self,
         mut before: Vec<(u64, String)>,
     ) -> Result<Vec<(u64, String)>, String> {
-        let deadline = Instant::now() + self.limit();
+        let deadline = Instant::now() + self.subject.election_limit();
         let mut confirmations = 0;
         while confirmations < STABLE_READS {
             sleep(RETRY_PAUSE).await;
@@ -87,25 +87,24 @@ impl Controls<'_> {
     ) -> Result<String, String> {
         let before = self.settled_digests(first).await?;
         self.subject.write(marker).await?;
-        let deadline = Instant::now() + self.limit();
         let is_known =
             |(_, digest): &(u64, String)| before.iter().any(|(_, known)| known == digest);
-        while self.digests().await.iter().all(is_known) {
-            if Instant::now() >= deadline {
+        let look = async || {
+            if self.digests().await.iter().all(is_known) {
                 return Err(format!(
                     "a write has not changed the digest `{}`, so it would hide replicas that differ: make it \
                      cover the data that the client writes",
                     before[0].1
                 ));
             }
-            sleep(RETRY_PAUSE).await;
-        }
-        Ok("a write changes the digest".into())
+            Ok("a write changes the digest".into())
+        };
+        insist(self.subject.election_limit(), look).await
     }
 
     /// Returns the position and the digest of each replica that gives them.
     async fn digests(&self) -> Vec<(u64, String)> {
-        let Deployment { cluster, system } = self.deployment();
+        let Deployment { cluster, system } = &self.subject.deployment;
         let Some(source) = system.state_source() else { return Vec::new() };
         let states = on_each(cluster, |remote| source.state(remote, StateDetail::Digest)).await;
         states
@@ -117,7 +116,7 @@ impl Controls<'_> {
 
     /// With a node down, its client must fail or name another server.
     async fn client(&self) -> Outcome {
-        let system = &self.deployment().system;
+        let system = &self.subject.deployment.system;
         let marker = self.subject.marker().filter(|_| self.may_inject)?;
         let absence = self.subject.absence(1)?;
         // Without a failover, a driver that routes goes on at once.
@@ -150,7 +149,7 @@ impl Controls<'_> {
 
     /// With the leader paused, the status query must name a successor.
     async fn primaries(&self) -> Outcome {
-        let Deployment { cluster, system } = self.deployment();
+        let Deployment { cluster, system } = &self.subject.deployment;
         let info = system.info();
         let replicas = self.subject.replicas().len();
         // A store that fences has to wait for a power switch, which only a run operates.
@@ -169,8 +168,9 @@ impl Controls<'_> {
             return Some(Err("no node reports a primary".into()));
         };
         let name = &leader.node.name;
-        let limit =
-            info.failover_time.map_or(UNKNOWN_FAILOVER_LIMIT, |time| self.limit().max(time * 3));
+        let limit = info
+            .failover_time
+            .map_or(UNKNOWN_FAILOVER_LIMIT, |time| self.subject.election_limit().max(time * 3));
         let others =
             Vec::from_iter(cluster.remotes().iter().filter(|remote| *remote.node() != leader.node));
         let is_successor =
@@ -204,7 +204,7 @@ impl Controls<'_> {
 
     /// With every `data` emptied, the data must be gone.
     async fn data(&self) -> Outcome {
-        if self.deployment().system.info().attached {
+        if self.subject.deployment.system.info().attached {
             return None;
         }
         let Some(marker) = self.subject.marker() else {
@@ -215,7 +215,7 @@ impl Controls<'_> {
     }
 
     async fn emptying_loses(&self, marker: &Marker) -> Result<String, String> {
-        let Deployment { cluster, system } = self.deployment();
+        let Deployment { cluster, system } = &self.subject.deployment;
         let node = self.subject.write(marker).await?;
         let emptied = on_each(cluster, |remote| self.stop_and_empty(remote)).await;
         all(emptied.into_values()).map_err(|error| error.to_string())?;
@@ -243,7 +243,7 @@ impl Controls<'_> {
     }
 
     async fn stop_and_empty(&self, remote: &dyn Remote) -> Result<(), deposed_core::SystemError> {
-        let services = self.deployment().system.services(remote.node());
+        let services = self.subject.deployment.system.services(remote.node());
         // A kill could lose the last write, wherever the store keeps it.
         self.subject.stop(remote).await?;
         for service in services.iter().filter(|service| service.data.is_some()) {
@@ -264,21 +264,13 @@ impl Controls<'_> {
             .await_health(absence)
             .await
             .map_err(|error| format!("before {fault}, {error}"))?;
-        let observed = under_fault(fault, self.deployment(), observation).await;
+        let observed = under_fault(fault, &self.subject.deployment, observation).await;
         let (seen, _) = observed.map_err(|error| format!("{fault}: {error}"))?;
         self.subject
             .bring_back(absence, 1)
             .await
             .map_err(|error| format!("after {fault}, {error}"))?;
         Ok(seen)
-    }
-
-    const fn deployment(&self) -> &Deployment {
-        &self.subject.deployment
-    }
-
-    fn limit(&self) -> Duration {
-        election_limit(&*self.deployment().system)
     }
 }
 

@@ -8,7 +8,7 @@ use deposed_history::Value;
 use deposed_workloads::client::Marker;
 
 use super::client::ReplacedClient;
-use super::{Subject, election_limit, insist, leaders_first};
+use super::{Subject, insist, leaders_first};
 
 impl Subject {
     /// Returns a new marker, unless the client's operations allow none.
@@ -40,7 +40,7 @@ impl Subject {
             }
             Err(format!("cannot write: {}", errors.join("; ")))
         };
-        insist(election_limit(&*self.deployment.system), round).await
+        insist(self.election_limit(), round).await
     }
 
     /// Removes from `missing` the markers that a client can read. Stops at the first read that fails.

@@ -20,8 +20,8 @@ use std::time::Duration;
 use anyhow::anyhow;
 use deposed_checkers::Guarantees;
 use deposed_core::{
-    ClientFactory, Cluster, CustomFault, Instrument, Node, Primaries, Primary, Remote, StateDetail,
-    StateSource, System, SystemError,
+    ClientFactory, CustomFault, Instrument, Node, Primary, Remote, StateDetail, StateSource,
+    SystemError,
 };
 use deposed_nemeses::{heal_all, perform_action, release_nodes};
 pub use steps::{ConformanceScope, ConformanceStep};
@@ -81,11 +81,6 @@ pub struct ConformanceCheck {
 }
 
 impl ConformanceCheck {
-    fn new(step: String, result: Result<String, String>, test: &Test) -> Self {
-        let (Ok(detail) | Err(detail)) = &result;
-        Self { step, passed: result.is_ok(), detail: test.redactor.text(detail) }
-    }
-
     /// Returns the instrument whose control this is, if it is one.
     pub fn instrument(&self) -> Option<Instrument> {
         let control = CONTROLS.iter().find(|(step, _)| step.to_string() == self.step);
@@ -144,11 +139,27 @@ impl Subject {
         cluster.nodes().filter(|node| system.is_replica(node)).cloned().collect()
     }
 
-    /// Waits for an election, and returns the primaries. A store without leaders has none.
-    async fn leaders(&self) -> Vec<Primary> {
+    /// Asks for the primaries until there is one, and returns the last answer. A store without leaders has none.
+    async fn await_election(&self) -> Result<Vec<Primary>, String> {
         let Deployment { cluster, system } = &self.deployment;
-        let Some(discovery) = system.primaries() else { return Vec::new() };
-        await_election(discovery, cluster, election_limit(&**system)).await.unwrap_or_default()
+        let Some(discovery) = system.primaries() else { return Ok(Vec::new()) };
+        let deadline = Instant::now() + self.election_limit();
+        loop {
+            let answer = discovery.primaries(cluster).await;
+            if answer.as_ref().is_ok_and(|found| !found.is_empty()) || Instant::now() >= deadline {
+                return answer.map_err(|error| error.to_string());
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn leaders(&self) -> Vec<Primary> {
+        self.await_election().await.unwrap_or_default()
+    }
+
+    fn election_limit(&self) -> Duration {
+        let failover_time = self.deployment.system.info().failover_time;
+        ELECTION_LIMIT.max(failover_time.unwrap_or_default() * 2)
     }
 
     /// Stops the services of a node gracefully.
@@ -191,7 +202,7 @@ pub async fn check_conformance(
     with_claim(test, nodes, events, async |claim| {
         let subject = Subject::new(test, claim);
         let deployment = subject.deployment.clone();
-        preflight(&deployment, events).await?;
+        deployment.preflight(events).await?;
         let mut list = Checklist::new(test, scope, show);
         let trial = try_steps(test, &subject, &mut list, events);
         if interrupt.unless(InterruptLevel::Stop, trial).await.is_none() {
@@ -226,15 +237,6 @@ async fn with_claim<T>(
     result.map_err(|error| Failure::infrastructure(anyhow!(test.redactor.text(&error.to_string()))))
 }
 
-async fn preflight(
-    Deployment { cluster, system }: &Deployment,
-    events: &Events,
-) -> Result<(), Failure> {
-    let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
-    all(checks.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
-    Ok(())
-}
-
 async fn tear_down(
     Deployment { cluster, system }: &Deployment,
     events: &Events,
@@ -264,7 +266,7 @@ async fn try_steps(test: &Test, subject: &Subject, list: &mut Checklist<'_>, eve
         try_queries_and_client(subject, 0, list, events).await;
     }
     let has_client = !list.has_failed();
-    try_declarations(&subject.deployment, list, events).await;
+    try_declarations(subject, list, events).await;
     // Nothing that a fault shows would matter before the client works.
     if has_client {
         try_faults(test, &controls, list).await;
@@ -317,26 +319,16 @@ async fn insist<T, E>(
     }
 }
 
-fn election_limit(system: &dyn System) -> Duration {
-    system.info().failover_time.map_or(ELECTION_LIMIT, |time| ELECTION_LIMIT.max(time * 2))
-}
-
 /// Asks every replica for its state until it answers, and returns the positions.
-async fn try_state(
-    source: &dyn StateSource,
-    Deployment { cluster, system }: &Deployment,
-) -> Result<String, String> {
-    let deadline = Instant::now() + election_limit(&**system);
+async fn try_state(source: &dyn StateSource, subject: &Subject) -> Result<String, String> {
+    let cluster = &subject.deployment.cluster;
+    let deadline = Instant::now() + subject.election_limit();
     let mut positions = Vec::new();
     for remote in cluster.remotes().iter().filter(|remote| source.covers(&***remote)) {
         for detail in [StateDetail::Position, StateDetail::Digest] {
-            let position = loop {
-                match source.try_state(&**remote, detail).await {
-                    Ok((position, _)) => break position,
-                    Err(error) if Instant::now() >= deadline => return Err(error),
-                    Err(_) => sleep(RETRY_PAUSE).await,
-                }
-            };
+            let left = deadline.saturating_duration_since(Instant::now());
+            let (position, _) =
+                insist(left, async || source.try_state(&**remote, detail).await).await?;
             if detail == StateDetail::Position {
                 positions.push(format!("{} is at {position}", remote.node().name));
             }
@@ -346,16 +338,13 @@ async fn try_state(
 }
 
 /// Performs an administrative operation on one node, and waits for the store to be ready again.
-async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Result<String, String> {
-    let Deployment { cluster, system } = deployment;
+async fn try_operation(operation: &CustomFault, subject: &Subject) -> Result<String, String> {
+    let deployment @ Deployment { cluster, system } = &subject.deployment;
     let mut targets = Vec::from_iter(cluster.remotes());
     targets.retain(|remote| operation.scripts.contains_key(&*remote.node().name));
-    if let (Some(deposed_core::Target::Primaries), Some(discovery)) =
-        (&operation.target, system.primaries())
-    {
+    if operation.target == Some(deposed_core::Target::Primaries) && system.primaries().is_some() {
         // An earlier operation may have moved the leadership.
-        let found = await_election(discovery, cluster, election_limit(&**system)).await;
-        let found = found.map_err(|error| error.to_string())?;
+        let found = subject.await_election().await?;
         targets.retain(|remote| found.iter().any(|primary| primary.node == *remote.node()));
     }
     let target = targets.first().ok_or("no node that it applies to is a primary")?;
@@ -364,22 +353,6 @@ async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Resu
     match deployment.await_recovery().await.into_values().next() {
         Some(error) => Err(format!("afterwards, {error}")),
         None => Ok(format!("on {}: {evidence}", target.node().name)),
-    }
-}
-
-/// Asks for the primaries until there is one, and returns the last answer.
-async fn await_election(
-    discovery: &dyn Primaries,
-    cluster: &Cluster,
-    limit: Duration,
-) -> Result<Vec<Primary>, SystemError> {
-    let deadline = Instant::now() + limit;
-    loop {
-        let answer = discovery.primaries(cluster).await;
-        if answer.as_ref().is_ok_and(|found| !found.is_empty()) || Instant::now() >= deadline {
-            return answer;
-        }
-        sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -405,18 +378,17 @@ async fn try_queries_and_client(
         list.add("version", version.map_err(|error| error.to_string()));
     }
     let mut leaders = Vec::new();
-    if let Some(discovery) = system.primaries() {
-        let limit = election_limit(&**system);
+    if system.primaries().is_some() {
+        let limit = subject.election_limit();
         events.working("waiting for a primary");
-        let found = await_election(discovery, cluster, limit).await;
+        let found = subject.await_election().await;
         leaders = found.clone().unwrap_or_default();
         let names = Vec::from_iter(leaders.iter().map(|primary| &*primary.node.name)).join(" ");
         let result = match found {
-            Err(error) => Err(error.to_string()),
             Ok(_) if names.is_empty() => {
                 Err(format!("no node reported a primary within {limit:?}: check [primaries]"))
             }
-            Ok(_) => Ok(names),
+            found => found.map(|_| names),
         };
         list.add("primaries", result);
     }
@@ -431,13 +403,13 @@ fn leaders_first(mut nodes: Vec<Node>, leaders: &[Primary]) -> Vec<Node> {
 }
 
 /// Tries `[state]` and the administrative operations.
-async fn try_declarations(deployment: &Deployment, list: &mut Checklist<'_>, events: &Events) {
-    let system = &deployment.system;
+async fn try_declarations(subject: &Subject, list: &mut Checklist<'_>, events: &Events) {
+    let system = &subject.deployment.system;
     if let Some(source) = system.state_source()
         && list.wants(ConformanceStep::State)
     {
         events.working("trying [state]");
-        list.add("state", try_state(source, deployment).await);
+        list.add("state", try_state(source, subject).await);
     }
     if !list.wants(ConformanceStep::Operations) {
         return;
@@ -451,7 +423,7 @@ async fn try_declarations(deployment: &Deployment, list: &mut Checklist<'_>, eve
         // A store that deposed only attaches to may be in use.
         if fault.operation.is_some() && fault.is_instantaneous() && !system.info().attached {
             events.working(format!("trying the operation {}", fault.name));
-            list.add(&fault.name, try_operation(fault, deployment).await);
+            list.add(&fault.name, try_operation(fault, subject).await);
         } else {
             untried.push(&*fault.name);
         }

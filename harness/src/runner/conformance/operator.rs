@@ -32,11 +32,8 @@ impl Subject {
         };
         if self.serves_by_itself().await {
             let note = "[recover] was not run, since the store serves. What one node needs to rejoin belongs in `start`";
-            return self
-                .await_nodes()
-                .await
-                .map(|()| false)
-                .map_err(|error| format!("{error}\n{note}"));
+            self.await_nodes().await.map_err(|error| format!("{error}\n{note}"))?;
+            return Ok(false);
         }
         procedure
             .run(&self.deployment.cluster)

@@ -9,10 +9,9 @@ use deposed_core::{
 };
 use deposed_nemeses::MemberList;
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
 
 use super::faults::{Absence, Proven, context, under_fault};
-use super::{Checklist, ConformanceStep, RETRY_PAUSE, Subject, election_limit};
+use super::{Checklist, ConformanceStep, Subject, insist};
 use crate::event::Events;
 use crate::runner::deployment::Deployment;
 
@@ -99,7 +98,7 @@ async fn try_return(
     let deployment = &subject.deployment;
     let node = &remote.node().name;
     subject.await_health(Absence::Kill).await.map_err(FaultError::Contradicted)?;
-    let before = members(cx, None).await?;
+    let before = members(subject, cx, None).await?;
     let story = match way {
         Return::Restart => restart(remote, cx).await?,
         Return::Wipe => wipe(remote, deployment).await?,
@@ -112,7 +111,7 @@ async fn try_return(
     if let Err(error) = subject.bring_back(Absence::Kill, 1).await {
         return Err(FaultError::Contradicted(format!("{story}, but {error}")));
     }
-    match members(cx, before.as_ref()).await? {
+    match members(subject, cx, before.as_ref()).await? {
         Some(_) => Ok(format!("{story}; the members are the same")),
         None => Ok(story),
     }
@@ -120,28 +119,24 @@ async fn try_return(
 
 /// Waits for a complete list of members that is no longer than the one `before`, if the system has one.
 async fn members(
+    subject: &Subject,
     cx: &FaultContext,
     before: Option<&MemberList>,
 ) -> Result<Option<MemberList>, FaultError> {
     let Some(membership) = cx.system.membership() else { return Ok(None) };
-    let deadline = Instant::now() + election_limit(&*cx.system);
-    loop {
-        let result = match (MemberList::of(cx, membership).await, before) {
-            (Ok(list), Some(before)) if list.is_longer_than(before) => {
-                Err(FaultError::Contradicted(format!(
-                    "the node has returned, but its old self is still a member, which raises the quorum. \
+    let look = async || {
+        let list = MemberList::of(cx, membership).await?;
+        if let Some(before) = before.filter(|before| list.is_longer_than(before)) {
+            return Err(FaultError::Contradicted(format!(
+                "the node has returned, but its old self is still a member, which raises the quorum. \
                  Remove it in `rejoin` or `rejoin_on_peer`. The list was:\n{}\nIt is now:\n{}",
-                    excerpt(&before.text, 1000),
-                    excerpt(&list.text, 1000)
-                )))
-            }
-            (result, _) => result.map(Some),
-        };
-        if result.is_ok() || Instant::now() >= deadline {
-            return result;
+                excerpt(&before.text, 1000),
+                excerpt(&list.text, 1000)
+            )));
         }
-        sleep(RETRY_PAUSE).await;
-    }
+        Ok(Some(list))
+    };
+    insist(subject.election_limit(), look).await
 }
 
 async fn restart(remote: &dyn Remote, cx: &FaultContext) -> Result<String, FaultError> {

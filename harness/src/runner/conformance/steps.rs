@@ -100,11 +100,13 @@ impl<'a> Checklist<'a> {
 
     /// Records a step, and returns whether it has passed.
     pub(super) fn add(&mut self, step: impl Display, result: Result<String, String>) -> bool {
-        let has_passed = result.is_ok();
-        let check = ConformanceCheck::new(step.to_string(), result, self.test);
+        let passed = result.is_ok();
+        let (Ok(detail) | Err(detail)) = result;
+        let detail = self.test.redactor.text(&detail);
+        let check = ConformanceCheck { step: step.to_string(), passed, detail };
         (self.show)(&check);
         self.checks.push(check);
-        has_passed
+        passed
     }
 
     /// Tries a step if it is wanted. Returns false if it fails.

@@ -3,7 +3,7 @@
 use deposed_core::{Cluster, Configuration};
 
 use super::{
-    Checklist, Conformance, ConformanceCheck, ConformanceScope, Subject, preflight, tear_down,
+    Checklist, Conformance, ConformanceCheck, ConformanceScope, Subject, tear_down,
     try_queries_and_client, try_setup, with_claim,
 };
 use crate::Failure;
@@ -31,7 +31,7 @@ pub async fn watch_client(
         let cluster = claim.cluster();
         let deploy = |test: &Test| Subject::new(test, claim).deployment;
         let mut test = first.clone();
-        preflight(&deploy(&test), events).await?;
+        deploy(&test).preflight(events).await?;
         let attempts = async {
             // The number of tries on the store that is running, if one is.
             let mut round = None;
@@ -54,7 +54,7 @@ pub async fn watch_client(
                         .await
                         .map_err(|error| anyhow::anyhow!(error))
                         .map_err(Failure::infrastructure)?;
-                    preflight(&deploy(&edited), events).await?;
+                    deploy(&edited).preflight(events).await?;
                 }
                 test = edited;
             }

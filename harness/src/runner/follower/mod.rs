@@ -43,32 +43,32 @@ const INJECT_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The time by which it may delay a restart. The node may be powered off.
 const HEAL_DELAY_MAX: Duration = Duration::from_secs(1);
 
-type Nodes = Arc<BTreeMap<String, Arc<FollowedNode>>>;
-
 struct FollowedNode {
     follower: Mutex<NodeFollower>,
     /// Whether the store opens log files itself, and so may truncate them when it starts.
     opens_logs: bool,
 }
 
+impl FollowedNode {
+    async fn catch_up(&self, limit: Duration) {
+        let _ = timeout(limit, async { self.follower.lock().await.catch_up().await }).await;
+    }
+}
+
 /// A handle on the nodes that a [`Follower`] polls.
 #[derive(Clone)]
-pub(super) struct FollowedNodes(Nodes);
+pub(super) struct FollowedNodes(Arc<BTreeMap<String, Arc<FollowedNode>>>);
 
 impl FollowedNodes {
     /// Reads what has happened until now, as far as the nodes answer.
     pub(super) async fn catch_up(&self) {
-        let read = |node: &Arc<FollowedNode>| {
-            let node = Arc::clone(node);
-            timeout(INJECT_DELAY_MAX, async move { node.follower.lock().await.catch_up().await })
-        };
-        join_all(self.0.values().map(read)).await;
+        join_all(self.0.values().map(|node| node.catch_up(INJECT_DELAY_MAX))).await;
     }
 }
 
 /// The follower of one deployment.
 pub(super) struct Follower {
-    nodes: Nodes,
+    pub(super) nodes: FollowedNodes,
     /// The lines by which the store announces that it exits on purpose.
     shutdown_patterns: RegexSet,
     epoch: Instant,
@@ -117,7 +117,7 @@ impl Follower {
             )
         });
         Self {
-            nodes: Arc::new(nodes.collect()),
+            nodes: FollowedNodes(Arc::new(nodes.collect())),
             // The analysis reports an invalid pattern.
             shutdown_patterns: RegexSet::new(&system.info().shutdown_patterns).unwrap_or_default(),
             epoch,
@@ -126,10 +126,6 @@ impl Follower {
             clients_cpu: Arc::default(),
             silences: Some(silences),
         }
-    }
-
-    pub(super) fn nodes(&self) -> FollowedNodes {
-        FollowedNodes(Arc::clone(&self.nodes))
     }
 
     /// Polls the nodes until [`Self::collect`], and reports to `exits`. Setup must have ended, or the
@@ -144,7 +140,7 @@ impl Follower {
                 sleep(INTERVAL.1).await;
             }
         });
-        for node in self.nodes.values().cloned() {
+        for node in self.nodes.0.values().cloned() {
             let announcements = Announcements::new(self.shutdown_patterns.clone(), exits.clone());
             node.follower.lock().await.announcements = Some(announcements);
             self.polling.spawn(async move {
@@ -174,32 +170,27 @@ impl Follower {
     /// called again for what has happened since. A run without a clock starts now.
     pub(super) async fn collect(&mut self) -> Observed {
         self.polling.shutdown().await;
-        let collecting = self.nodes.iter().map(|(name, node)| async move {
+        let collecting = self.nodes.0.iter().map(|(name, node)| async move {
             let mut node = node.follower.lock().await;
             let read = timeout(COLLECT_LIMIT, node.catch_up()).await;
             let read = read.with_context(|| format!("not finished within {COLLECT_LIMIT:?}"));
             let errors = read.flatten().err().map(|error| error.to_string());
             let missing = (errors.into_iter().chain(node.finish()))
                 .map(|error| format!("logs of {name} could not be collected: {error}"));
-            let missing = missing.collect();
-            Observed {
-                logs: node.logs.values().cloned().collect(),
-                deaths: node.deaths.clone(),
-                missing,
-                // A node without services has nothing that could starve.
-                cpu_waits: node.cpu.waits.clone().or(node.has_no_services().then(Vec::new)),
-                machines: [(name.clone(), node.machine.samples())].into(),
-            }
+            Vec::from_iter(missing)
         });
         let cpu_waits = self.clients_cpu.lock().await.waits.clone();
-        let mut all = Observed { cpu_waits, ..Observed::default() };
-        for Observed { logs, deaths, missing, cpu_waits, machines } in join_all(collecting).await {
+        let missing = join_all(collecting).await.concat();
+        let mut all = Observed { cpu_waits, missing, ..Observed::default() };
+        for (name, node) in &*self.nodes.0 {
+            let node = node.follower.lock().await;
+            // A node without services has nothing that could starve.
+            let cpu_waits = node.cpu.waits.clone().or(node.has_no_services().then(Vec::new));
             all.cpu_waits =
                 all.cpu_waits.zip(cpu_waits).map(|(known, more)| [known, more].concat());
-            all.machines.extend(machines);
-            all.logs.extend(logs);
-            all.deaths.extend(deaths);
-            all.missing.extend(missing);
+            all.machines.insert(name.clone(), node.machine.samples());
+            all.logs.extend(node.logs.values().cloned());
+            all.deaths.extend(node.deaths.clone());
         }
         all.shift(-*self.start_ns.get_or_insert(self.epoch.elapsed().as_nanos() as i64));
         all
@@ -234,7 +225,7 @@ impl FollowedNodes {
             let step =
                 FaultEvent::parse(History::from_ops(Header::default(), [&op]).op(Position::FIRST));
             let events = events.clone();
-            let nodes = Arc::clone(&self.0);
+            let nodes = self.clone();
             tokio::spawn(async move {
                 if let Some(step) = step.filter(|_| op.kind == OpType::Invoke) {
                     read_before(&step, &nodes).await;
@@ -242,7 +233,7 @@ impl FollowedNodes {
                 if let Some(event) = ExperimentEvent::parse(&op)
                     && event.attempt().is_some_and(Attempt::needs_repair)
                 {
-                    Self(nodes).catch_up().await;
+                    nodes.catch_up().await;
                 }
                 event.answer(events.record(op).await);
             });
@@ -253,7 +244,7 @@ impl FollowedNodes {
 
 /// Reads the logs before a fault that excuses crashes, so that it excuses no earlier line, and
 /// before a restart, which may truncate them.
-async fn read_before(step: &FaultEvent, nodes: &Nodes) {
+async fn read_before(step: &FaultEvent, FollowedNodes(nodes): &FollowedNodes) {
     let mut reading = Vec::new();
     for name in &step.nodes {
         let Some(node) = nodes.get(name) else { continue };
@@ -263,7 +254,7 @@ async fn read_before(step: &FaultEvent, nodes: &Nodes) {
             FaultAction::Heal if disturbance.restarts_store() && node.opens_logs => HEAL_DELAY_MAX,
             _ => continue,
         };
-        reading.push(timeout(limit, async move { node.follower.lock().await.catch_up().await }));
+        reading.push(node.catch_up(limit));
     }
     join_all(reading).await;
 }

@@ -50,6 +50,10 @@ pub struct Stall {
 }
 
 impl Stall {
+    const fn time(&self) -> Interval {
+        Interval { from: self.from_ns, to: self.from_ns + self.lasted_ns }
+    }
+
     /// Describes the stall, its time and any doubt in a clause.
     pub fn describe(&self) -> String {
         let doubt = match self.doubt {
@@ -104,10 +108,7 @@ pub(super) fn results(calls: &Calls<'_>, failed_checkpoints: &[Interval]) -> Vec
         (Subject::CatchUp, progress.lagging_replicas()),
         (Subject::Idle, progress.busy_idle_times()),
     ] {
-        stalls.retain(|stall| {
-            let time = Interval { from: stall.from_ns, to: stall.from_ns + stall.lasted_ns };
-            !failed_checkpoints.iter().any(|failed| failed.overlaps(time))
-        });
+        stalls.retain(|stall| !failed_checkpoints.iter().any(|time| time.overlaps(stall.time())));
         let unexcused = Vec::from_iter(stalls.iter_mut().filter(|stall| stall.doubt.is_none()));
         if unexcused.len() < STALLS_MIN {
             unexcused.into_iter().for_each(|stall| stall.doubt = Some(Doubt::Once));

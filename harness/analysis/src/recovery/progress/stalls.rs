@@ -44,19 +44,14 @@ impl<'a> Progress<'a> {
         let quick = calls.plan.limits.op_timeout.mul_f64(QUICK_READ_SHARE).as_nanos() as u64;
         let gaps = answers.windows(2).filter(|two| two[1].length() <= quick);
         let gaps = gaps.map(|two| Interval { from: two[0].to, to: two[1].to });
-        let is_own = |gap: &Interval| {
-            let time = |stall: &Stall| Interval {
-                from: stall.from_ns,
-                to: stall.from_ns + stall.lasted_ns,
-            };
-            !of_writes.iter().any(|stall| time(stall).overlaps(*gap))
-        };
+        let is_own = |gap: &Interval| !of_writes.iter().any(|stall| stall.time().overlaps(*gap));
         self.stalls(&reads, gaps.filter(is_own))
     }
 
     fn attempts(&self, noun: &'static str, select: impl Fn(&Call) -> bool) -> Attempts<'a> {
         let selected = self.calls.load.iter().filter(|call| select(call));
-        let (served, failed) = selected.partition(|call| self.calls.is_served(call));
+        let (served, failed) =
+            selected.partition(|call| crate::is_served(self.calls.history, call));
         Attempts { noun, served, failed }
     }
 

@@ -11,7 +11,7 @@ use deposed_history::{
 };
 
 use crate::script::NO_CRASHES;
-use crate::{Assessment, Caveat, Check, Run, RunRecord, SECOND};
+use crate::{Assessment, Check, Run, RunRecord, SECOND};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -196,10 +196,8 @@ impl Story {
             words.extend(
                 run.findings.iter().map(|finding| format!("{} {}", finding.count, finding.kind)),
             );
-            for caveat in run.caveats() {
-                if let Caveat::Stall(stall) = caveat {
-                    words.push(format!("{:?}", stall.doubt.unwrap()));
-                }
+            for stall in run.recovery.excused_stalls() {
+                words.push(format!("{:?}", stall.doubt.unwrap()));
             }
             words.join(", ")
         })
