@@ -234,14 +234,14 @@ impl<S: Strategy> CampaignDir<S> {
     }
 
     /// Packages are known only once they run, and may have been upgraded since the first trial. A suite reports
-    /// that for the whole night.
+    /// that for the whole night, and a repetition counts a hit on any build.
     fn is_other_build(&self, series: usize, purpose: Purpose, run: &RunSummary) -> bool {
         let only_build = |run: &RunSummary| run.build.clone().filter(|_| run.upgraded_to.is_none());
         let alike = self.records[series]
             .iter()
             .filter(|record| record.trial.purpose.design() == purpose.design());
         let first = alike.filter_map(Record::checked_run).find_map(only_build);
-        purpose != Purpose::Cell
+        !matches!(purpose, Purpose::Cell | Purpose::Repetition)
             && first.zip(only_build(run)).is_some_and(|(first, own)| first != own)
     }
 }

@@ -5,6 +5,8 @@
 //! run that trial in a lab or on a free cluster, and record its end. There is no other state. So workers can be
 //! threads or Slurm jobs, any of them can die, and to resume a campaign is to start workers again.
 //!
+//! Each `run` blocks until its campaign is over, and must not be called within an async runtime.
+//!
 //! ```no_run
 //! use deposed::campaign::Validation;
 //! use deposed::{Design, Registry};

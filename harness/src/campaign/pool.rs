@@ -15,7 +15,7 @@ use crate::cluster::claim::Hold;
 /// The longest wait of a night for hosts. A person waits only for the claim of a killed command to run out.
 const UNATTENDED_WAIT: Duration = Duration::from_hours(12);
 
-/// The claims of one process. A cluster stays claimed from its first trial until this is dropped.
+/// The claims of one process. A cluster stays claimed between its trials.
 pub(super) struct Pool {
     holds: Vec<Hold>,
     /// For each cluster, whether it could not be healed. Cycling a host again would not help it.
@@ -42,6 +42,15 @@ impl Pool {
         })
     }
 
+    /// Gives up the clusters that no trial of the campaign in `dir` is using.
+    pub(super) fn release_idle(&mut self, dir: &Path) {
+        for (cluster, hold) in self.holds.iter_mut().enumerate() {
+            if let Ok(Some(_lock)) = lock(dir, cluster) {
+                hold.release();
+            }
+        }
+    }
+
     /// Leases a cluster for a trial of the campaign in `dir`, unless none is free now. One that `is_avoided` is
     /// taken only if no better one is about to become free.
     ///
@@ -63,7 +72,7 @@ impl Pool {
             if has_better && is_avoided(cluster) {
                 break;
             }
-            let Some(_lock) = try_lock(&dir.join(format!(".cluster-{cluster}.lock")))? else {
+            let Some(_lock) = lock(dir, cluster)? else {
                 has_better |= !is_avoided(cluster);
                 continue;
             };
@@ -87,4 +96,8 @@ impl Pool {
         }
         Ok(None)
     }
+}
+
+fn lock(dir: &Path, cluster: usize) -> Result<Option<File>, Failure> {
+    try_lock(&dir.join(format!(".cluster-{cluster}.lock")))
 }

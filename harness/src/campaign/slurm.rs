@@ -26,7 +26,7 @@ use crate::interrupt::InterruptLevel;
 const ARRAY_MAX: usize = 1000;
 /// The time for which the controller may be unreachable, as during a restart.
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
-/// The number of times in a row that jobs may end without having begun a trial.
+/// The number of times in a row that jobs may end without having finished a trial.
 const FRUITLESS_MAX: usize = 3;
 
 /// Fails unless Slurm would accept a job with these options.
@@ -57,11 +57,11 @@ pub(super) fn run<S: Strategy>(
         {
             return Ok(());
         }
-        let trials = dir.records.iter().flatten().count();
+        let trials = dir.records.iter().flatten().filter(|record| !record.was_stopped()).count();
         if trials_at_submission.ends_with(&[trials; FRUITLESS_MAX]) {
             let logs = dir.path.join("slurm-*.log");
             return Err(Failure::infrastructure(anyhow!(
-                "the Slurm jobs begin no trial: see {}",
+                "the Slurm jobs finish no trial: see {}",
                 logs.display()
             )));
         }

@@ -31,8 +31,6 @@ pub(crate) trait Strategy: Clone + Send + Sync + Serialize + DeserializeOwned {
     const SCHEMA: u32;
     /// The least number of digits in the name of a trial.
     const DIGITS: usize = 4;
-    /// The number of failures in a row after which a series avoids a cluster.
-    const FAILURES_PER_CLUSTER: usize = 3;
 
     /// Returns the campaign's start and id.
     fn identity(&self) -> (DateTime<Utc>, &str);
@@ -67,6 +65,11 @@ pub(crate) trait Strategy: Clone + Send + Sync + Serialize + DeserializeOwned {
     /// Obtains what the manifest's file leaves out, for a worker on another machine.
     fn fetch(&mut self, _engine: &Engine<'_>) -> Result<(), Failure> {
         Ok(())
+    }
+
+    /// Returns the number of failures in a row after which a series avoids a cluster.
+    fn failures_per_cluster(_series: usize) -> usize {
+        2
     }
 
     /// Returns the time to ask Slurm for.

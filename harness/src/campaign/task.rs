@@ -27,7 +27,7 @@ pub(crate) struct Input {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) claimant: Claimant,
-    /// The options that the plans of the trials have in redacted form.
+    /// The values for the options that a trial's plan has in redacted form.
     pub(crate) secret_options: Vec<(String, String)>,
     /// Whether hosts are healed before each trial, and whether one that hangs may then be power-cycled.
     pub(crate) heals: bool,

@@ -12,7 +12,7 @@ use super::admission::{Admission, labs_that_fit};
 use super::child::{self, GRACE};
 use super::dir::{CampaignDir, OpenTrial, is_locked};
 use super::pool::{Lease, Pool};
-use super::strategy::{Assignment, Strategy, ensure_not_failing};
+use super::strategy::{Assignment, Kind, Strategy, ensure_not_failing};
 use super::task::{Input, Settings, Task};
 use super::trial::Exit;
 use super::{CampaignEvent, Campaigns, slurm};
@@ -165,6 +165,10 @@ impl<'a> Engine<'a> {
             }
             return Ok(Turn::Run(dir.begin(series, trial)?.into(), lease));
         }
+        // The last cell of a suite may take hours. Other strategies go on as soon as a trial has ended.
+        if S::KIND == Kind::Suite && !running.is_empty() {
+            self.pool().release_idle(&dir.path);
+        }
         Ok(if running.is_empty() { Turn::Over } else { Turn::Wait })
     }
 
@@ -180,7 +184,7 @@ impl<'a> Engine<'a> {
             let mut outcomes =
                 Vec::from_iter(dir.records[series].iter().flat_map(|record| &record.outcome));
             outcomes.retain(|outcome| outcome.cluster == Some(self.file_of(cluster)));
-            ensure_not_failing(&outcomes, S::FAILURES_PER_CLUSTER).is_err()
+            ensure_not_failing(&outcomes, S::failures_per_cluster(series)).is_err()
         };
         let is_late = dir.remaining().is_zero();
         self.pool().lease(&dir.path, keeps_failing, is_late, |line| self.campaigns.note(line))

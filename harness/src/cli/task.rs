@@ -19,6 +19,7 @@ use crate::campaign::trial::Exit;
 use crate::campaign::{CampaignEvent, Campaigns, Comparison, Engine, Validation, supervision};
 use crate::cluster::Hosts;
 use crate::plan::{self, Design, Reports, Test};
+use crate::redact::REDACTED;
 use crate::run_dir::{RunDir, UserOwned, write_json};
 use crate::shrink::{reduction, repetition};
 use crate::suite::publisher::Publisher;
@@ -76,12 +77,23 @@ impl Child<'_> {
     fn test(&self, task: &RunTask, hosts: Option<&Hosts>) -> Result<Test, Failure> {
         let mut plan = task.plan.clone();
         plan.secrets.clone_from(&task.secrets);
-        Design { set: self.settings.secret_options.clone(), ..Design::default() }
-            .apply(&mut plan)?;
+        let mut set = self.settings.secret_options.clone();
+        // A remedy may have given one of them another value.
+        set.retain(|(name, _)| {
+            plan.system.set.get(name).is_some_and(|value| value.contains(REDACTED))
+        });
+        Design { set, ..Design::default() }.apply(&mut plan)?;
         if let Some(hosts) = hosts {
             let planned = std::mem::replace(&mut plan.cluster, hosts.plan.clone());
             if !planned.is_embedded() {
-                plan.cluster.nodes.truncate(planned.nodes.len());
+                let too_few = || {
+                    Failure::usage(anyhow!(
+                        "{} has too few nodes for this trial",
+                        hosts.plan.origin
+                    ))
+                };
+                plan.cluster.nodes =
+                    hosts.plan.nodes.get(..planned.nodes.len()).ok_or_else(too_few)?.into();
             }
         }
         if task.is_of_search {

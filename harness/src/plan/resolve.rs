@@ -446,7 +446,7 @@ fn load_system(
 ) -> Result<Arc<dyn System>, String> {
     let planned = &mut plan.system;
     if let Some((name, _)) = planned.set.iter().find(|(_, value)| value.contains(REDACTED)) {
-        return Err(format!("plans do not store secrets: pass --set {name}=VALUE again"));
+        return Err(format!("plans do not store secrets: pass --set {name}='${{VARIABLE}}'"));
     }
     let source = match definition {
         RegisteredSystem::Described(source) => source,

@@ -20,7 +20,6 @@ use crate::campaign::strategy::Strategy;
 use crate::campaign::trial::Record;
 use crate::campaign::{Engine, Jobs};
 use crate::plan::{Design, Plan, Test, is_same_store};
-use crate::redact::REDACTED;
 
 /// Selects a finding by its anomaly's name or its id, or else the first.
 pub(crate) fn select_finding(
@@ -47,10 +46,7 @@ pub(crate) fn select_finding(
 fn prepare(engine: &mut Engine<'_>, plan: &Plan, design: &Design) -> Result<Test, Failure> {
     let test = engine.campaigns.resolve(plan.clone())?;
     engine.campaigns.install(&engine.clusters, test.system.info())?;
-    let is_redacted =
-        |name| test.plan.system.set.get(name).is_some_and(|value| value.contains(REDACTED));
-    engine.settings.secret_options =
-        design.set.iter().filter(|(name, _)| is_redacted(name)).cloned().collect();
+    engine.settings.secret_options.clone_from(&design.set);
     Ok(test)
 }
 

@@ -33,6 +33,8 @@ const SIZES: [usize; 2] = [1, 3];
 /// The original run comes before the first trial.
 const KEY: FindingKey = FindingKey { trial: 0, position: 0 };
 pub(super) const REDUCES: Purpose = Purpose::Reduction { finding: KEY };
+/// The time by which a trial may overrun the budget before it is stopped.
+const OVERRUN: Duration = Duration::from_mins(2);
 /// After this many failures in a row with the original's setup, the nodes themselves are taken to be broken.
 const FAILURES_MAX: usize = 4;
 
@@ -76,10 +78,23 @@ impl Shrink {
         if test.system.info().attached {
             test.plan.system.protections.clear();
         }
-        let original = config_of(&test.redactor.plan(plan), &origin);
+        let mut original = config_of(&test.redactor.plan(plan), &origin);
+        // The user's choices for the trials hold in all of them.
+        original.settings.retain(|name, _| design.set.iter().all(|(chosen, _)| chosen != name));
+        let may_resize =
+            plan.cluster.is_embedded() && plan.regions.is_none() && design.lab_nodes.is_none();
         let clock = Clock::start(self.budget, &[]);
         let (schema, runs) = (Manifest::SCHEMA, self.runs);
-        let manifest = Manifest { schema, plan: test.plan, clock, finding, origin, original, runs };
+        let manifest = Manifest {
+            schema,
+            plan: test.plan,
+            clock,
+            finding,
+            origin,
+            original,
+            may_resize,
+            runs,
+        };
 
         let _run_lock = (run.lock()?, UserOwned::new(run.path()));
         let mut dir = if self.resume {
@@ -155,6 +170,7 @@ pub(crate) struct Manifest {
     /// The summary and the configuration of the original run.
     pub(super) origin: RunSummary,
     pub(super) original: TrialConfig,
+    may_resize: bool,
     runs: u16,
 }
 
@@ -163,13 +179,12 @@ impl Manifest {
         let (config, run) = (&self.original, &self.origin);
         let is_selected =
             |found: &&FindingRecord| found.signature.clone().without_crash_point() == self.finding;
-        let may_resize = self.plan.cluster.is_embedded() && self.plan.regions.is_none();
         Origin {
             unshared: Unshared::default(),
             config,
             violation: run.findings.iter().find(is_selected).expect("it was selected from these"),
             played: config.faults.scenario.as_ref().map(|scenario| Played { scenario, run }),
-            sizes: if may_resize { SIZES.into() } else { Vec::new() },
+            sizes: if self.may_resize { SIZES.into() } else { Vec::new() },
             repeats: self.runs.into(),
         }
     }
@@ -268,7 +283,6 @@ impl Strategy for Manifest {
     const KIND: Kind = Kind::Reduction;
     const FILE: &'static str = "reduction.json";
     const SCHEMA: u32 = 1;
-    const FAILURES_PER_CLUSTER: usize = 2;
 
     fn identity(&self) -> (DateTime<Utc>, &str) {
         (self.plan.created, &self.plan.id)
@@ -315,6 +329,7 @@ impl Strategy for Manifest {
         Record { trial, .. }: &Record,
         _: &Records,
     ) -> Result<Assignment, Failure> {
-        Ok(Assignment::of(self.plan_for(trial.purpose, &trial.config)))
+        let deadline = Some(self.clock.deadline + OVERRUN);
+        Ok(Assignment { deadline, ..Assignment::of(self.plan_for(trial.purpose, &trial.config)) })
     }
 }

@@ -46,10 +46,12 @@ impl Repetition {
         };
         let _lock = dir.lock()?;
         dir.manifest = self;
-        run_and_list(engine, &mut dir, Self::describe)?;
+        let ended = run_and_list(engine, &mut dir, Self::describe);
         let mut rate = HitRate::default();
         let answers = dir.records[0].iter().filter_map(|record| dir.manifest.has_recurred(record));
         answers.for_each(|hit| rate.record(hit));
+        // The trials so far stand, and may be enough to tell.
+        ended.unwrap_or_else(|failure| engine.campaigns.note(&failure.to_string()));
         Ok(rate)
     }
 

@@ -197,6 +197,8 @@ fn systems<'a>(
 fn reduce_new_findings(engine: &mut Engine<'_>, dir: &SuiteDir, nights: &[Night]) {
     let campaigns = engine.campaigns;
     let clock = Clock::start(dir.remaining().min(REDUCTION_TIME_MAX), &[]);
+    // The night's summary could not name the stores that this would remove.
+    engine.settings.heals = false;
     let mut reduced = BTreeSet::new();
     for finding in Triage::new(nights).iter().flat_map(|triage| &triage.findings) {
         if clock.remaining() < REDUCTION_TIME_MIN || campaigns.interrupt.by().is_some() {
@@ -220,7 +222,8 @@ fn reduce_new_findings(engine: &mut Engine<'_>, dir: &SuiteDir, nights: &[Night]
             let budget = clock.remaining().min(REDUCTION_TIME_MAX / 2);
             let shrink =
                 Shrink { budget, runs: Shrink::RUNS, finding: Some(id.clone()), resume: false };
-            let options = &Design { set: design.set.clone(), ..Design::default() };
+            let secrets = design.set.iter().filter(|(_, value)| value.contains("${"));
+            let options = &Design { set: secrets.cloned().collect(), ..Design::default() };
             let shrunk = run.plan().and_then(|mut plan| {
                 options.apply(&mut plan)?;
                 shrink.run(engine, &run, &plan, options)

@@ -165,7 +165,7 @@ fn explain(key: &str, error: &clap::Error) -> String {
     }
 }
 
-/// Spells a key as arguments. Only a design keeps its secret variables: every plan has the other values anyway.
+/// Spells a key as arguments. Only a design can have secrets, since every plan shows the other values.
 fn arguments(
     key: &str,
     value: &Value,
@@ -184,10 +184,13 @@ fn arguments(
     let may_be_secret = Design::takes_variables_in(key) || ["vary", "against"].contains(&key);
     let spell = |text: &String| {
         // To hide a version such as 3 would garble every term and token in the logs that happens to equal it.
-        let is_number = variables::expand(text, |_| true)?.parse::<f64>().is_ok();
-        let text = variables::expand(text, |name| {
-            !may_be_secret || is_number || public.iter().any(|own| own == name)
-        })?;
+        let whole = variables::expand(text, |_| true)?;
+        let is_quantity = whole.parse::<f64>().is_ok() || humantime::parse_duration(&whole).is_ok();
+        let text =
+            variables::expand(text, |name| is_quantity || public.iter().any(|own| own == name))?;
+        if let Some(name) = variables::names(&text).next().filter(|_| !may_be_secret) {
+            return Err(format!("`{key}` cannot be kept secret: add {name} to `public-variables`"));
+        }
         Ok(match key {
             "system" => text,
             "scenario" if !value.is_table() => format!("--{key}={}", base.join(text).display()),

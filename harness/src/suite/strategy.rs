@@ -53,7 +53,10 @@ impl Strategy for Manifest {
     const FILE: &'static str = "suite.json";
     const SCHEMA: u32 = 2;
     const DIGITS: usize = 1;
-    const FAILURES_PER_CLUSTER: usize = 1;
+
+    fn failures_per_cluster(_: usize) -> usize {
+        1
+    }
 
     fn identity(&self) -> (DateTime<Utc>, &str) {
         (self.started, &self.id)

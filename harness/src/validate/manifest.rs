@@ -171,6 +171,10 @@ impl Strategy for Manifest {
         Some(&self.clock)
     }
 
+    fn failures_per_cluster(series: usize) -> usize {
+        if series == CONTROLS { 1 } else { FAILURES_MAX / 3 }
+    }
+
     fn series(&self) -> Vec<String> {
         vec!["controls".into(), "trials".into()]
     }

@@ -85,7 +85,7 @@ impl Hold {
         }
     }
 
-    fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         if !std::mem::take(&mut self.renewals).is_empty() && !is_inherited() {
             self.runtime.block_on(super::release(&self.cluster, &self.claimant));
         }

@@ -1,4 +1,4 @@
-//! The controller's side of the [vendor_statements](deposed_agent::claim) on a cluster's nodes.
+//! The controller's side of the [claims](deposed_agent::claim) on a cluster's nodes.
 //!
 //! A run takes a [`Claim`], and reaches its nodes only through it. The agents then refuse the run's requests
 //! once it has a successor. Two things do not pass through an agent: the clients' operations, and the

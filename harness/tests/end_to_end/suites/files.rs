@@ -57,7 +57,7 @@ fn all_errors_are_reported_before_anything_starts() {
             { matrix.set.reads = ['any', 'psychic'] }, { exclude = [{ faults = 'kill' }] },
             { expect.within = 2 }, { allow-data-loss = true }, { set.port = '${NOT_SET}' },
             { expect.absent = ['stale-raed'] }, { validate = '1m', faults = 'kill' },
-            { expect.window = 'fialover' },
+            { expect.window = 'fialover' }, { workload = '${PATH}' },
         ]",
     );
     sandbox.run("suite run s.toml").exits(64).prints(&[
@@ -66,6 +66,7 @@ fn all_errors_are_reported_before_anything_starts() {
         "s.toml:4: unknown key `worklaod` (did you mean `workload`?)",
         "meteor",
         "psychic",
+        "add PATH to `public-variables`",
         "matches no combination",
         "need `finds`",
         "s.toml:7: unknown key `allow-data-loss`",
