@@ -184,6 +184,16 @@ impl Analysis {
         Self { anomalies, undecided, ..Self::valid(checker, summary) }.settled()
     }
 
+    /// Creates an analysis that is `unknown` for one reason.
+    pub(crate) fn unknown(checker: &str, summary: &str, why: Undecided) -> Self {
+        Self::from_findings(checker, summary, Vec::new(), vec![why])
+    }
+
+    /// Sets the number of anomalies, of which only some may be listed.
+    pub(crate) fn counting(self, anomaly_count: u64) -> Self {
+        Self { anomaly_count, ..self }
+    }
+
     /// Derives the verdict from the anomalies and the undecided parts, after those have changed.
     #[must_use]
     pub fn settled(self) -> Self {
@@ -232,18 +242,12 @@ impl Analysis {
                 "{refused} of the anomalies that were found failed verification: {CHECKER_BUG}"
             ));
         }
-        if reasons.is_empty() {
-            return Self { anomalies: confirmed, ..self };
-        }
         self.anomalies = confirmed;
-        self.undecided.extend(reasons.into_iter().map(|why| Undecided::whole(history, why)));
-        let Self { checker, summary, anomalies, undecided, figures, details, guarantee, .. } = self;
-        Self {
-            guarantee,
-            figures,
-            details,
-            ..Self::from_findings(&checker, summary, anomalies, undecided)
+        if reasons.is_empty() {
+            return self;
         }
+        self.undecided.extend(reasons.into_iter().map(|why| Undecided::whole(history, why)));
+        Self { workload: None, anomaly_count: 0, ..self }.settled()
     }
 }
 

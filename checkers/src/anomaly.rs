@@ -74,6 +74,18 @@ impl Anomaly {
         Self { kind, key: None, summary, sentences, witness, edges: Vec::new() }
     }
 
+    /// Says which key the anomaly is about, in its summary too.
+    pub(crate) fn set_key(&mut self, key: impl std::fmt::Display) {
+        self.summary = format!("key {key}: {}", self.summary);
+        self.key = Some(key.to_string());
+    }
+
+    /// The positions in the witness and in the edges, for moving them to another history.
+    pub(crate) fn positions_mut(&mut self) -> impl Iterator<Item = &mut Position> {
+        let ends = self.edges.iter_mut().flat_map(|edge| [&mut edge.from, &mut edge.to]);
+        self.witness.iter_mut().chain(ends)
+    }
+
     /// Returns the name (`T1`, `T2`, ...) of the witness member at a position.
     pub fn name_of(&self, position: Position) -> Option<String> {
         let at = self.witness.iter().position(|&other| other == position)?;

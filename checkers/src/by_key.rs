@@ -7,13 +7,11 @@ use deposed_history::{History, Outcome, Position};
 
 use crate::analysis::counted;
 use crate::linearizable::{CallId, Object, Objects, split, without_key};
-use crate::{Analysis, Anomaly, Budget, Checker, Figures, Undecided, Verdict};
+use crate::waiving::Without;
+use crate::{Analysis, Budget, Checker, Figures, Undecided, Verdict, Waived};
 
 /// The number of keys whose findings are listed, worst first. All are counted.
 const OBJECTS_MAX: usize = 32;
-
-use crate::Waived;
-use crate::waiving::Without;
 
 /// Checks each key of a keyed history independently, and any other history as a whole.
 pub(crate) struct ByKey<C> {
@@ -36,12 +34,7 @@ impl<C: Checker> Checker for ByKey<C> {
         objects.retain(|object| object.calls.iter().any(has_succeeded));
         if objects.is_empty() {
             let vacuous = Undecided::untested(history, "no operation on a key succeeded");
-            return Analysis::from_findings(
-                self.checker.name(),
-                "no keys",
-                Vec::new(),
-                vec![vacuous],
-            );
+            return Analysis::unknown(self.name(), "no keys", vacuous);
         }
         let mut found = Totals::default();
         let final_phase = final_phase(history);
@@ -74,16 +67,9 @@ fn analyze(
     let place = |position: &mut Position| *position = positions[position.index()];
     analysis.figures.lost_writes.iter_mut().for_each(place);
     let permitted = analysis.figures.permitted.values_mut().flat_map(|found| &mut found.examples);
-    for Anomaly { key: of, summary, witness, edges, .. } in
-        analysis.anomalies.iter_mut().chain(permitted)
-    {
-        *summary = format!("key {key}: {summary}");
-        *of = Some(key.clone());
-        witness.iter_mut().for_each(place);
-        edges.iter_mut().for_each(|edge| {
-            place(&mut edge.from);
-            place(&mut edge.to);
-        });
+    for anomaly in analysis.anomalies.iter_mut().chain(permitted) {
+        anomaly.set_key(&key);
+        anomaly.positions_mut().for_each(place);
     }
     for Undecided { key: of, window, .. } in &mut analysis.undecided {
         *of = Some(key.clone());

@@ -27,7 +27,6 @@ pub(crate) struct Checked {
 impl Checked {
     /// Wraps the result of a checker that understands only `functions`.
     pub(crate) fn by_functions(
-        checker: &str,
         functions: &[&str],
         history: &History,
         mut analysis: Analysis,
@@ -46,6 +45,7 @@ impl Checked {
             analysis.summary += &format!("; not checked: operations such as {f} (op {index})");
             return Self { analysis, unknown: None };
         }
+        let checker = &analysis.checker;
         let has = functions.join(", ");
         let reason = format!("op {index}: {checker} has no operation {f} (it has {has})");
         analysis.undecided.push(Undecided::since(history, op.position(), reason));

@@ -73,15 +73,12 @@ pub fn checker(name: &str, options: &ModelOptions) -> Result<Box<dyn Checker>, M
     else {
         return Err(ModelError::UnknownModel);
     };
-    let initial = number.parse().map_err(|_| ModelError::InvalidNumber(model.into()))?;
-    if model == "multi-register" {
-        return linearizable(
-            options,
-            Linearizable::multi_register(MultiRegister { initial: Some(initial) }),
-        );
-    }
-    let register = Register { cas: model == "cas-register", initial: Some(initial) };
-    linearizable(options, Linearizable::register(register))
+    let initial = Some(number.parse().map_err(|_| ModelError::InvalidNumber(model.into()))?);
+    let checker = match model {
+        "multi-register" => Linearizable::multi_register(MultiRegister { initial }),
+        _ => Linearizable::register(Register { cas: model == "cas-register", initial }),
+    };
+    linearizable(options, checker)
 }
 
 /// Lists the guarantees that a built-in model checks with these options, so that a request for

@@ -169,7 +169,7 @@ impl History {
         let keyed = self.header.parts.iter().any(|part| part.workload == workload && part.keyed);
         let keys = self.ops().filter(is_own).filter_map(|op| op.pair()?.0.as_str());
         let keys = std::collections::BTreeSet::from_iter(keys);
-        let resource = |op: OpRef<'h>| op.value().as_map()?.get("resource")?.as_str();
+        let resource = |op: OpRef<'h>| op.value().get("resource")?.as_str();
         let header = Header { keyed, parts: Vec::new(), ..self.header.clone() };
         self.select(header, |op| match op.process() {
             Process::Client(_) => is_own(&op),

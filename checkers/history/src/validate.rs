@@ -32,7 +32,10 @@ pub(crate) fn validate(history: &History, rules: Rules) -> (Diagnostics, Diagnos
     check.missing_indices(history);
     check.processes(history);
     check.times(history);
-    check.indices(history);
+    check.order_of_indices(history);
+    if rules == Rules::Own {
+        check.repeated_indices(history);
+    }
     if history.header().keyed {
         check.keys(history);
     }
@@ -149,12 +152,8 @@ impl Validator {
         self.error_if_own(diagnostic(history.op(Position::new(at)), message, hint));
     }
 
-    fn indices(&mut self, history: &History) {
+    fn repeated_indices(&mut self, history: &History) {
         let events = history.events();
-        self.order_of_indices(history);
-        if self.rules == Rules::Foreign {
-            return;
-        }
         for (at, before) in repeated_indices(events) {
             let index = events[at].index;
             let before = location(history.op(Position::new(before)));

@@ -55,6 +55,13 @@ impl<'h> Proof<'h> {
         self.edge(from, to, EdgeKind::RealTime, format!("{a} had returned before {b} was invoked"))
     }
 
+    /// Closes the cycle of a proof: the write with the smaller token must come first.
+    pub(super) fn token_order(self, newer: Position, stale: Position) -> Self {
+        let [a, b] = [newer, stale].map(|at| label(self.history, at));
+        let because = format!("{b} has the smaller token, so it may not follow {a}");
+        self.edge(stale, newer, EdgeKind::TokenOrder, because)
+    }
+
     /// Introduces the members of the witness as `T1`, `T2`, ..., and replaces their labels with that.
     pub(super) fn finish(self, kind: AnomalyKind) -> Anomaly {
         let Self { history, key, summary, witness, mut sentences, mut edges } = self;

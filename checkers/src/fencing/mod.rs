@@ -222,13 +222,8 @@ impl Fencing {
         let verifier = LazyCell::new(|| Verifier::new(history, &self.guarantees));
         let mut verified = |Tally { count, sizes_ns, examples, breaks }| {
             let examples = confirm(&verifier, examples, budget, &mut findings.undecided);
-            Occurrences {
-                count,
-                examples,
-                sizes: Distribution::of(&sizes_ns),
-                breaks,
-                waived: None,
-            }
+            let sizes = Distribution::of(&sizes_ns);
+            Occurrences { count, examples, sizes, breaks, waived: None }
         };
         let mut anomalies = Vec::new();
         let mut figures = Figures::default();

@@ -199,27 +199,20 @@ impl Sweep<'_> {
                 continue;
             }
             let newer = write.superseded_by.map(|newer| self.accepted[newer].position);
-            findings.note(
-                UseAfterRelease,
-                facts.guarantees.fencing && newer.is_some(),
-                None,
-                || {
-                    let summary = format!(
-                        "{} accepted a write under token {token} after its owner had released it",
-                        resource.name
-                    );
-                    let release = release.invocation;
-                    let witness =
-                        Vec::from_iter([release, sent, write.position].into_iter().chain(newer));
-                    let because = format!(
-                        "{} needs the token that {} released",
-                        facts.label(sent),
-                        facts.label(release)
-                    );
-                    let proof = facts.proof(resource, &witness, summary).real_time(release, sent);
-                    proof.edge(sent, release, EdgeKind::GrantUse, because)
-                },
-            );
+            let is_violation = facts.guarantees.fencing && newer.is_some();
+            findings.note(UseAfterRelease, is_violation, None, || {
+                let summary = format!(
+                    "{} accepted a write under token {token} after its owner had released it",
+                    resource.name
+                );
+                let release = release.invocation;
+                let witness =
+                    Vec::from_iter([release, sent, write.position].into_iter().chain(newer));
+                let [a, b] = [sent, release].map(|at| facts.label(at));
+                let because = format!("{a} needs the token that {b} released");
+                let proof = facts.proof(resource, &witness, summary).real_time(release, sent);
+                proof.edge(sent, release, EdgeKind::GrantUse, because)
+            });
         }
     }
 }

@@ -9,7 +9,6 @@
 use deposed_history::Position;
 use rustc_hash::FxHashSet;
 
-use super::explain::Proof;
 use super::facts::{Facts, Resource, WriteId};
 use super::findings::SweepResults;
 use super::precedence::{Event, superseded_in_log, superseded_in_real_time};
@@ -117,7 +116,7 @@ fn report_out_of_order(
         } else {
             proof.real_time(from, to)
         };
-        with_token_order(facts, proof, from, to)
+        proof.token_order(from, to)
     };
     let is_violation = facts.guarantees.fencing;
     for (at, stale) in accepted.iter().enumerate() {
@@ -171,20 +170,8 @@ fn check_listed_order(
                 let because = format!("{lister} lists {a} before {b}");
                 let proof = facts.proof(resource, &[newer, stale, list], summary);
                 let proof = proof.edge(newer, stale, EdgeKind::ResourceOrder, because);
-                with_token_order(facts, proof, newer, stale)
+                proof.token_order(newer, stale)
             });
         }
     }
-}
-
-/// Closes the cycle of a proof: the write with the smaller token must come first.
-fn with_token_order<'h>(
-    facts: &Facts<'_>,
-    proof: Proof<'h>,
-    newer: Position,
-    stale: Position,
-) -> Proof<'h> {
-    let [a, b] = [newer, stale].map(|at| facts.label(at));
-    let because = format!("{b} has the smaller token, so it may not follow {a}");
-    proof.edge(stale, newer, EdgeKind::TokenOrder, because)
 }

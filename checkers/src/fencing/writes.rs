@@ -256,11 +256,8 @@ impl<'a> Sweep<'a> {
                 facts.proof(resource, &[&[write], others].concat(), summary)
             };
             let missed_by = |observer: Position, others: &[Position]| {
-                let because = format!(
-                    "{} does not have what {} wrote",
-                    facts.label(observer),
-                    facts.label(write)
-                );
+                let [a, b] = [observer, write].map(|at| facts.label(at));
+                let because = format!("{a} does not have what {b} wrote");
                 let proof = proof(&[&[observer], others].concat()).real_time(write, observer);
                 proof.edge(observer, write, EdgeKind::ReadWrite, because)
             };

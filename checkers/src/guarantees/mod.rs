@@ -128,9 +128,7 @@ impl Guarantee {
             Self::Isolation => &["consistency", "isolation"],
             Self::WritesOnce => &["writes_once"],
             Self::Fifo => &["fifo"],
-            Self::LogOrder | Self::Integrity => &[],
             Self::CounterBounds => &["durability", "linearizable_reads"],
-            Self::ChangeEvents | Self::Delivery => &[],
             Self::MutualExclusion => &["mutex", "lease"],
             Self::LeaseExpiry => &["lease"],
             Self::Fencing => &["fencing", "validated_tokens"],
@@ -138,10 +136,9 @@ impl Guarantee {
             Self::OneLeader => &["lease", "one_leader_per_epoch"],
             Self::Convergence => &["convergence"],
             Self::Damage => &["damage", "repairs_damage"],
-            Self::Recovery => &[],
             Self::Progress => &["progress"],
-            Self::NoCrash => &[],
-            Self::Other => &[],
+            Self::LogOrder | Self::Integrity | Self::ChangeEvents | Self::Delivery => &[],
+            Self::Recovery | Self::NoCrash | Self::Other => &[],
         }
     }
 }

@@ -1,17 +1,17 @@
 //! How many replicas a store can afford to lose at once.
 
-use std::fmt;
-
 use serde::{Serialize, Serializer};
 
 /// A number of replicas, which may depend on the size of the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum ReplicaCount {
     /// Every one.
     All,
     /// Fewer than half of them.
     Minority,
     /// This many, as long as one is left.
+    #[strum(transparent)]
     Number(usize),
 }
 
@@ -63,16 +63,6 @@ impl LostDisks {
     /// Returns whether it is what a store tolerates unless it says otherwise.
     pub fn is_default(&self) -> bool {
         *self == Self::DEFAULT
-    }
-}
-
-impl fmt::Display for ReplicaCount {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::All => f.write_str("all"),
-            Self::Minority => f.write_str("minority"),
-            Self::Number(number) => number.fmt(f),
-        }
     }
 }
 

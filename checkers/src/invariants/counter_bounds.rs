@@ -11,7 +11,7 @@
 use deposed_history::fencing::final_phase;
 use deposed_history::{History, Outcome, Position, ValueRef};
 
-use super::{LISTED_MAX, is_f, untested, verify};
+use super::{LISTED_MAX, is_f, successes, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
@@ -53,8 +53,7 @@ impl Checker for CounterBounds {
     /// A store that loses increments, or serves old sums, still must not count too high.
     fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         let analysis = with_prefix(history, PrefixViolation::Final, |history| {
-            let result = self.analyze(waived, history, budget);
-            Checked::by_functions(self.name(), &["add", "read"], history, result)
+            Checked::by_functions(&["add", "read"], history, self.analyze(waived, history, budget))
         });
         if waived.contains(Guarantee::Integrity) { analysis.waive(waived) } else { analysis }
     }
@@ -119,10 +118,8 @@ impl CounterBounds {
             undecided.push(Undecided::since(history, invocation, reason));
         }
         let summary = format!("{} reads, {} out of bounds", reads.len(), count + permitted.count);
-        let mut analysis = Analysis {
-            anomaly_count: count,
-            ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
-        };
+        let mut analysis =
+            Analysis::from_findings(self.name(), summary, anomalies, undecided).counting(count);
         if permitted.count > 0 {
             analysis.figures.permitted.insert(AnomalyKind::CounterOutOfBounds, permitted);
         }
@@ -131,6 +128,7 @@ impl CounterBounds {
 }
 
 /// The counter operations of a history.
+#[derive(Default)]
 struct Collected {
     /// Adds and reads by position.
     steps: Vec<(Position, Step)>,
@@ -145,53 +143,39 @@ struct Collected {
 
 fn collect(history: &History) -> Collected {
     let is_add = is_f(history, "add");
-    let is_read = is_f(history, "read");
-    let mut steps = Vec::with_capacity(2 * history.calls().len());
-    let mut reads = Vec::new();
-    let mut malformed_reads = Vec::new();
-    let mut malformed_add = None;
-    let mut inexact_read = None;
+    let mut found = Collected::default();
+    found.steps.reserve(2 * history.calls().len());
     for call in history.calls() {
-        if is_add(call.invocation()) {
-            if call.outcome() == Outcome::Fail {
-                continue;
-            }
-            let Some(amount) = amount(history.op(call.invocation()).value()) else {
-                malformed_add.get_or_insert(call.invocation());
-                continue;
-            };
-            steps.push((call.invocation(), Step::AddBegins { amount }));
-            if let Some(completion) = call.acknowledgement() {
-                steps.push((completion, Step::AddEnds { amount }));
-            }
-        } else if is_read(call.invocation()) {
-            let Some(completion) = call.acknowledgement() else { continue };
-            let seen = history.op(completion).value();
-            let value = match seen {
-                ValueRef::Nil => 0,
-                ValueRef::Int(n) => i128::from(n),
-                _ if seen.is_inexact() => {
-                    inexact_read.get_or_insert(call.invocation());
-                    continue;
-                }
-                _ => {
-                    malformed_reads.push((call.invocation(), completion));
-                    continue;
-                }
-            };
-            let read = reads.len();
-            steps.push((call.invocation(), Step::ReadBegins { read }));
-            steps.push((completion, Step::ReadEnds { read }));
-            reads.push(Read {
-                invocation: call.invocation(),
-                completion,
-                value,
-                lower: 0,
-                upper: 0,
-            });
+        let invocation = call.invocation();
+        if call.outcome() == Outcome::Fail || !is_add(invocation) {
+            continue;
         }
+        let Some(amount) = amount(history.op(invocation).value()) else {
+            found.malformed_add.get_or_insert(invocation);
+            continue;
+        };
+        found.steps.push((invocation, Step::AddBegins { amount }));
+        found.steps.extend(call.acknowledgement().map(|end| (end, Step::AddEnds { amount })));
     }
-    Collected { steps, reads, malformed_reads, malformed_add, inexact_read }
+    for (invocation, completion) in successes(history, "read") {
+        let value = match history.op(completion).value() {
+            ValueRef::Nil => 0,
+            ValueRef::Int(n) => i128::from(n),
+            seen if seen.is_inexact() => {
+                found.inexact_read.get_or_insert(invocation);
+                continue;
+            }
+            _ => {
+                found.malformed_reads.push((invocation, completion));
+                continue;
+            }
+        };
+        let read = found.reads.len();
+        found.steps.push((invocation, Step::ReadBegins { read }));
+        found.steps.push((completion, Step::ReadEnds { read }));
+        found.reads.push(Read { invocation, completion, value, lower: 0, upper: 0 });
+    }
+    found
 }
 
 /// An amount, or the sum of several that were added as one.

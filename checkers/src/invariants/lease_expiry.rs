@@ -59,7 +59,7 @@ impl Lease {
     fn parse(history: &History, put: Position, completion: Position) -> Option<Self> {
         let begin_ns = history.op(put).time();
         let end_ns = history.op(completion).time();
-        let granted = history.op(completion).pair()?.1.as_map()?.get("lease_ms")?.as_int()?;
+        let granted = history.op(completion).pair()?.1.get("lease_ms")?.as_int()?;
         let length_ns = u64::try_from(granted).ok()?.checked_mul(1_000_000)?;
         // Clock drift may shorten a lease by one percent.
         let shortest_ns = length_ns - length_ns / 100;
@@ -109,8 +109,7 @@ impl Checker for LeaseExpiry {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         with_prefix(history, PrefixViolation::Provisional, |history| {
-            let result = self.analyze(history, budget);
-            Checked::by_functions(self.name(), &["put-leased", "read"], history, result)
+            Checked::by_functions(&["put-leased", "read"], history, self.analyze(history, budget))
         })
     }
 }
@@ -153,8 +152,7 @@ impl LeaseExpiry {
     fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         if !history.is_timed() {
             let why = "events have no timestamps, so lease expiry cannot be checked";
-            let open = vec![Undecided::untested(history, why)];
-            return Analysis::from_findings(self.name(), "no times", Vec::new(), open);
+            return Analysis::unknown(self.name(), "no times", Undecided::untested(history, why));
         }
         let elections = leaderless(history, "put-leased");
         let keys = collect(history);
@@ -176,14 +174,9 @@ impl LeaseExpiry {
                 due_ns.is_some_and(|due_ns| read.begin_ns > due_ns.saturating_add(late_max_ns))
             };
             // A key that is present within the tolerance shows nothing: it may never expire.
-            conclusive += u64::from(
-                key.reads
-                    .iter()
-                    .filter(is_after_expiry)
-                    .any(|read| !read.present || is_late(&read)),
-            );
-            let mut present = key.reads.iter().filter(is_after_expiry).filter(|read| read.present);
-            let last = present.next_back();
+            let after_expiry = || key.reads.iter().filter(is_after_expiry);
+            conclusive += u64::from(after_expiry().any(|read| !read.present || is_late(&read)));
+            let last = after_expiry().rfind(|read| read.present);
             if let (Some(last), Some(due_ns)) = (last, due_ns) {
                 let late_ns = last.begin_ns.saturating_sub(due_ns);
                 outlived.push(i64::try_from(late_ns).unwrap_or(i64::MAX));
@@ -195,7 +188,8 @@ impl LeaseExpiry {
                 late.zip(due_ns)
                     .map(|(read, due_ns)| explain_outlived(history, name, &lease, read, due_ns)),
             );
-            for anomaly in found {
+            for mut anomaly in found {
+                anomaly.set_key(name);
                 count += 1;
                 if anomalies.len() < LISTED_MAX {
                     anomalies.push(anomaly);
@@ -304,44 +298,33 @@ fn explain_outlived(
         "T2 was invoked at {}, which is {late} later, and the key was still there: the lease did not end.",
         seconds(read.begin_ns)
     ));
-    Anomaly {
-        kind: AnomalyKind::LeaseOutlived,
-        key: Some(key.to_string()),
-        summary: format!(
-            "key {key}: process {process} found it {late} after the end of the lease of {} that it was \
+    let summary = format!(
+        "process {process} found it {late} after the end of the lease of {} that it was \
              put under",
-            seconds(lease.length_ns)
-        ),
-        sentences,
-        witness: vec![lease.put, read.invocation],
-        edges: Vec::new(),
-    }
+        seconds(lease.length_ns)
+    );
+    Anomaly::new(AnomalyKind::LeaseOutlived, summary, sentences, vec![lease.put, read.invocation])
 }
 
 fn explain_cut_short(history: &History, key: ValueRef<'_>, lease: &Lease, read: &Read) -> Anomaly {
     let process = history.op(read.invocation).process();
     let left = seconds(lease.earliest_ns.saturating_sub(read.end_ns));
     let [put, began] = introduce_lease(history, key, lease);
-    Anomaly {
-        kind: AnomalyKind::LeaseCutShort,
-        key: Some(key.to_string()),
-        summary: format!(
-            "key {key}: process {process} found it gone {left} before the end of the lease of {} that \
+    let summary = format!(
+        "process {process} found it gone {left} before the end of the lease of {} that \
              it was put under",
-            seconds(lease.length_ns)
-        ),
-        sentences: vec![
-            put,
-            began,
-            format!("So it could not expire before {}.", seconds(lease.earliest_ns)),
-            introduction(history, 2, read.invocation, &format!("found key {key} gone")),
-            format!(
-                "T2 was invoked after T1 completed and returned by {}, and nothing deleted the key: \
+        seconds(lease.length_ns)
+    );
+    let sentences = vec![
+        put,
+        began,
+        format!("So it could not expire before {}.", seconds(lease.earliest_ns)),
+        introduction(history, 2, read.invocation, &format!("found key {key} gone")),
+        format!(
+            "T2 was invoked after T1 completed and returned by {}, and nothing deleted the key: \
                  the lease ended too early.",
-                seconds(read.end_ns)
-            ),
-        ],
-        witness: vec![lease.put, read.invocation],
-        edges: Vec::new(),
-    }
+            seconds(read.end_ns)
+        ),
+    ];
+    Anomaly::new(AnomalyKind::LeaseCutShort, summary, sentences, vec![lease.put, read.invocation])
 }

@@ -93,13 +93,10 @@ impl Checker for LogContents {
             }
         }
         let reads = logs.values().map(|log| log.reads.len()).sum();
-        let analysis =
-            Analysis::from_findings(self.name(), counted(reads, "read"), anomalies, vec![]);
-        let mut analysis = Analysis { anomaly_count: counts.values().sum(), ..analysis }.verified(
-            history,
-            budget,
-            |anomaly| verify::log_contents(history, anomaly),
-        );
+        let mut analysis =
+            Analysis::from_findings(self.name(), counted(reads, "read"), anomalies, vec![])
+                .counting(counts.values().sum())
+                .verified(history, budget, |anomaly| verify::log_contents(history, anomaly));
         for (kind, count) in counts {
             analysis = classify(analysis, kind, Occurrences { count, ..Default::default() }, false);
         }

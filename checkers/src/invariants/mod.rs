@@ -46,6 +46,12 @@ fn untested(history: &History, f: &str) -> Option<Undecided> {
     (!has_succeeded(history, f)).then(|| Undecided::untested(history, &format!("no {f} succeeded")))
 }
 
+/// Returns the invocation and the completion of each successful operation of a function.
+fn successes(history: &History, f: &str) -> impl Iterator<Item = (Position, Position)> {
+    let calls = history.calls().iter().filter(move |call| history.op(call.invocation()).f() == f);
+    calls.filter_map(|call| Some((call.invocation(), call.acknowledgement()?)))
+}
+
 /// Returns whether any operation of a function succeeded.
 fn has_succeeded(history: &History, f: &str) -> bool {
     history.calls().iter().filter_map(|call| call.acknowledgement()).any(is_f(history, f))

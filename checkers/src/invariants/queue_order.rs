@@ -10,7 +10,7 @@
 
 use deposed_history::{Call, History, Outcome, Position, UNACKNOWLEDGED, ValueRef};
 
-use super::{ByValue, LISTED_MAX, is_f, verify};
+use super::{ByValue, LISTED_MAX, is_f, successes, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
@@ -57,8 +57,7 @@ impl Checker for QueueOrder {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         // A later enqueue of the same element would remove it from the check.
         with_prefix(history, PrefixViolation::Provisional, |history| {
-            let result = self.analyze(history, budget);
-            Checked::by_functions(self.name(), &["enqueue", "dequeue"], history, result)
+            Checked::by_functions(&["enqueue", "dequeue"], history, self.analyze(history, budget))
         })
         .about(Guarantee::Fifo)
     }
@@ -66,11 +65,8 @@ impl Checker for QueueOrder {
 
 /// Returns whether an acknowledged enqueue began after another had been acknowledged.
 fn has_enqueues_in_turn(history: &History) -> bool {
-    let enqueues = history.calls().iter().filter(|call| {
-        call.outcome() == Outcome::Ok && history.op(call.invocation()).f() == "enqueue"
-    });
-    enqueues.clone().map(|call| call.last_event()).min()
-        < enqueues.map(|call| call.invocation()).max()
+    let enqueues = || successes(history, "enqueue");
+    enqueues().map(|(_, end)| end).min() < enqueues().map(|(begin, _)| begin).max()
 }
 
 impl QueueOrder {
@@ -127,11 +123,9 @@ impl QueueOrder {
             let missing = "no two elements that were enqueued in turn were delivered";
             Undecided::unread(history, missing, has_enqueues_in_turn(history))
         });
-        let analysis = Analysis {
-            anomaly_count: reordered as u64,
-            ..Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(untested))
-        };
-        analysis.verified(history, budget, |anomaly| verify::queue_order(history, anomaly))
+        Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(untested))
+            .counting(reordered as u64)
+            .verified(history, budget, |anomaly| verify::queue_order(history, anomaly))
     }
 }
 

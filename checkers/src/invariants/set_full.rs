@@ -25,7 +25,7 @@ use deposed_history::{History, Outcome, Position, ValueRef};
 use index_vec::IndexVec;
 use serde::Serialize;
 
-use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, verify};
+use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, successes, verify};
 use crate::AnomalyKind::{
     DuplicateElements, LostElement, RolledBackRead, StaleElement, UnexpectedElement,
 };
@@ -107,7 +107,7 @@ impl Checker for SetFull {
     fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         let analysis = with_prefix(history, PrefixViolation::Final, |history| {
             let result = self.analyze(history, waived.has_regular_reads(), budget);
-            Checked::by_functions(self.name(), &["add", "read"], history, result)
+            Checked::by_functions(&["add", "read"], history, result)
         });
         analysis.waive(&waived.for_rolled_back_reads())
     }
@@ -320,14 +320,9 @@ impl Element {
 
 /// Returns the successful reads of a list, and the span of those that returned something else.
 fn collect_reads(history: &History) -> (Reads, Option<Success>) {
-    let is_read = is_f(history, "read");
     let mut reads = Reads::default();
     let mut malformed = None;
-    for call in history.calls() {
-        let invocation = call.invocation();
-        let Some(completion) = call.acknowledgement().filter(|_| is_read(invocation)) else {
-            continue;
-        };
+    for (invocation, completion) in successes(history, "read") {
         let read = Success { invocation, completion };
         let value = history.op(completion).value();
         if value.is_nil() || value.as_list().is_some() {
@@ -362,8 +357,7 @@ fn collect_elements<'h>(
         }
     }
     for (id, &read) in reads.iter_enumerated() {
-        let values = history.op(read.completion).value().as_list();
-        for value in values.into_iter().flat_map(|list| list.iter()) {
+        for value in history.op(read.completion).value().items() {
             let element = elements.entry(value).or_default();
             if element.seen_by.last() == Some(&id) {
                 element.duplicated_in.get_or_insert(id);
@@ -412,25 +406,13 @@ fn explain_miss(
     let adder = anomaly.name_of(add)?;
     let knower = anomaly.name_of(known_by)?;
     let reader = anomaly.name_of(miss)?;
+    let saw = format!("{knower} saw the {value} that {adder} added");
+    let returned = format!("{knower} had returned before {reader} was invoked");
+    let missed = format!("{reader} read the set without the {value} that {adder} added");
     let edges = [
-        (
-            add,
-            known_by,
-            EdgeKind::WriteRead,
-            format!("{knower} saw the {value} that {adder} added"),
-        ),
-        (
-            known_by,
-            miss,
-            EdgeKind::RealTime,
-            format!("{knower} had returned before {reader} was invoked"),
-        ),
-        (
-            miss,
-            add,
-            EdgeKind::ReadWrite,
-            format!("{reader} read the set without the {value} that {adder} added"),
-        ),
+        (add, known_by, EdgeKind::WriteRead, saw),
+        (known_by, miss, EdgeKind::RealTime, returned),
+        (miss, add, EdgeKind::ReadWrite, missed),
     ];
     for (from, to, kind, because) in edges.into_iter().filter(|(from, to, ..)| from != to) {
         let a = anomaly.name_of(from)?;

@@ -11,8 +11,8 @@ use super::{ByValue, LISTED_MAX, classify, count_losses, is_f, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Figures, Guarantees,
-    Occurrences, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Guarantees, Occurrences,
+    Undecided,
 };
 
 /// Checks `enqueue v`, `dequeue` (returns `v`) and `drain` (returns a list).
@@ -77,7 +77,7 @@ impl Checker for TotalQueue {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         with_prefix(history, PrefixViolation::Final, |history| {
             let result = self.analyze(history, budget);
-            Checked::by_functions(self.name(), &["enqueue", "dequeue", "drain"], history, result)
+            Checked::by_functions(&["enqueue", "dequeue", "drain"], history, result)
         })
     }
 }
@@ -98,7 +98,7 @@ impl TotalQueue {
         let mut acknowledged = 0;
         let mut still_queued = 0;
         let mut lost_witness = Vec::new();
-        let mut unexpected_witness = Vec::new();
+        let mut anomalies = Vec::new();
         for (&value, element) in &elements {
             acknowledged += element.acknowledged;
             if is_whole {
@@ -109,16 +109,13 @@ impl TotalQueue {
             }
             if element.unexpected() > 0 {
                 unexpected += element.unexpected();
-                unexpected_witness.push((value, *element));
+                if anomalies.len() < LISTED_MAX {
+                    anomalies.push(explain_unexpected(history, value, element));
+                }
             } else {
                 duplicated += element.dequeued.saturating_sub(element.attempts);
             }
         }
-        let mut anomalies: Vec<Anomaly> = unexpected_witness
-            .iter()
-            .take(LISTED_MAX)
-            .map(|(value, element)| explain_unexpected(history, *value, element))
-            .collect();
         let mut undecided = Vec::new();
         let certainly_lost = unknowns.at_least_lost(lost);
         if certainly_lost > 0 {
@@ -166,19 +163,12 @@ impl TotalQueue {
         let summary = format!(
             "{acknowledged} acknowledged, {bound}{certainly_lost} lost, {unexpected} unexpected, {duplicated} duplicated"
         );
-        let lost_writes =
+        let mut analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided)
+            .counting(count)
+            .verified(history, budget, |anomaly| verify::queue(history, anomaly));
+        analysis.figures.acknowledged_writes = acknowledged;
+        analysis.figures.lost_writes =
             lost_witness.iter().filter_map(|(_, element)| element.due_enqueue).collect();
-        let analysis = Analysis {
-            anomaly_count: count,
-            figures: Figures {
-                acknowledged_writes: acknowledged,
-                lost_writes,
-                ..Figures::default()
-            },
-            ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
-        };
-        let analysis =
-            analysis.verified(history, budget, |anomaly| verify::queue(history, anomaly));
         let waived = (self.delivers_once == Some(false)).then(|| "writes_once".into());
         let repeats = Occurrences { count: duplicated, waived, ..Occurrences::default() };
         let permitted = self.delivers_once != Some(true);

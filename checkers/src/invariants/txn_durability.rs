@@ -50,8 +50,7 @@ impl Checker for TxnDurability {
                 if !value.is_nil() && value.as_list().is_none() {
                     registers.insert((key, value), call.invocation());
                 }
-                let elements = value.as_list().into_iter().flat_map(|list| list.iter());
-                seen.extend(elements.map(|element| (key, Some(element))));
+                seen.extend(value.items().map(|element| (key, Some(element))));
             }
         }
         // A row that may have been removed need not be there.
@@ -100,13 +99,8 @@ impl Checker for TxnDurability {
                 }
                 figures.lost_writes.push(call.invocation());
                 if anomalies.len() < LISTED_MAX {
-                    anomalies.push(explain(
-                        history,
-                        call.invocation(),
-                        last_read[&key],
-                        key,
-                        value,
-                    ));
+                    let read = last_read[&key];
+                    anomalies.push(explain(history, call.invocation(), read, key, value));
                 }
             } else if let Some([key, old, new]) = reverted {
                 figures.lost_writes.push(call.invocation());
@@ -158,8 +152,7 @@ fn steps_at(
     history: &History,
     event: Position,
 ) -> impl Iterator<Item = (&str, ValueRef<'_>, ValueRef<'_>)> {
-    let steps = history.op(event).value().as_list();
-    steps.into_iter().flat_map(|steps| steps.iter()).filter_map(|step| {
+    history.op(event).value().items().filter_map(|step| {
         let mut parts = step.as_list()?.iter();
         Some((parts.next()?.as_str()?, parts.next()?, parts.next()?))
     })
@@ -181,14 +174,13 @@ fn loss_windows<'h>(
             let Some(&(element, write)) = lost.get(&key).filter(is_earlier) else { continue };
             let (from, to, is_shown) =
                 windows.entry(key).or_insert((time(write.invocation()), 0, false));
-            let elements = || value.as_list().into_iter().flat_map(|list| list.iter());
             if f == "append" {
                 later_appends.insert((key, value));
-            } else if elements().any(|found| found == element) {
+            } else if value.items().any(|found| found == element) {
                 (*from, *is_shown) = (time(call.invocation()), false);
             } else if !*is_shown {
                 *to = time(call.last_event());
-                *is_shown = elements().any(|found| later_appends.contains(&(key, found)));
+                *is_shown = value.items().any(|found| later_appends.contains(&(key, found)));
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use deposed_history::{History, Position, ValueRef};
 
-use super::{ByValue, LISTED_MAX, is_f, untested, verify};
+use super::{ByValue, LISTED_MAX, successes, untested, verify};
 use crate::analysis::introduction;
 use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided};
 
@@ -17,33 +17,25 @@ impl Checker for UniqueIds {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let is_generate = is_f(history, "generate");
-        let mut first: ByValue<'_, Option<Position>> = ByValue::default();
+        let mut first: ByValue<'_, Position> = ByValue::default();
         let mut anomalies = Vec::new();
         let mut duplicated = 0u64;
         let mut acknowledged = 0u64;
         // The first successful operation that returned no id, and the number of them.
         let mut without_id: Option<(Position, u64)> = None;
-        for call in history.calls() {
-            if !is_generate(call.invocation()) {
-                continue;
-            }
-            let Some(completion) = call.acknowledgement() else { continue };
+        for (invocation, completion) in successes(history, "generate") {
             let id = history.op(completion).value();
             if id.is_nil() {
-                without_id.get_or_insert((call.invocation(), 0)).1 += 1;
+                without_id.get_or_insert((invocation, 0)).1 += 1;
                 continue;
             }
             acknowledged += 1;
-            let first = first.entry(id).or_default();
-            match *first {
-                Some(earlier) => {
-                    duplicated += 1;
-                    if anomalies.len() < LISTED_MAX {
-                        anomalies.push(explain(history, id, earlier, call.invocation()));
-                    }
+            let earlier = *first.entry(id).or_insert(invocation);
+            if earlier != invocation {
+                duplicated += 1;
+                if anomalies.len() < LISTED_MAX {
+                    anomalies.push(explain(history, id, earlier, invocation));
                 }
-                _ => *first = Some(call.invocation()),
             }
         }
         let mut undecided: Vec<Undecided> = untested(history, "generate").into_iter().collect();
@@ -55,11 +47,9 @@ impl Checker for UniqueIds {
             Undecided::since(history, first, reason)
         }));
         let summary = format!("{acknowledged} ids, {duplicated} of them handed out before");
-        let analysis = Analysis {
-            anomaly_count: duplicated,
-            ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
-        };
-        analysis.verified(history, budget, |anomaly| verify::duplicate_id(history, anomaly))
+        Analysis::from_findings(self.name(), summary, anomalies, undecided)
+            .counting(duplicated)
+            .verified(history, budget, |anomaly| verify::duplicate_id(history, anomaly))
     }
 }
 

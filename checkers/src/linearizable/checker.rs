@@ -204,13 +204,12 @@ impl Report {
         match decision {
             Decision::Linearizable(Method::Direct) => self.direct_count += 1,
             Decision::Linearizable(Method::Search) => self.searched_count += 1,
-            Decision::Violation(anomaly) => {
-                let key = object.key.as_ref().map(ToString::to_string);
-                let summary = match &key {
-                    Some(key) => format!("key {key}: {}", anomaly.summary),
-                    None => anomaly.summary,
-                };
-                self.anomalies.push(Anomaly { key, summary, ..*anomaly });
+            Decision::Violation(mut anomaly) => {
+                match &object.key {
+                    Some(key) => anomaly.set_key(key),
+                    None => anomaly.key = None,
+                }
+                self.anomalies.push(*anomaly);
             }
             Decision::Undecided { reached, reason, .. } => {
                 self.undecided_count += 1;

@@ -43,8 +43,7 @@ pub(crate) fn decide(
     }
     let analysis = RwRegister::default().check(&txns, &scope.budget.share(GRAPH_SHARE));
     let mut anomaly = analysis.anomalies.into_iter().next()?;
-    let ends = anomaly.edges.iter_mut().flat_map(|edge| [&mut edge.from, &mut edge.to]);
-    for position in anomaly.witness.iter_mut().chain(ends) {
+    for position in anomaly.positions_mut() {
         *position = origins[position.index()];
     }
     anomaly.kind = AnomalyKind::NotLinearizable;

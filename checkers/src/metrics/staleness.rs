@@ -7,7 +7,7 @@
 //! also be uncommitted can show two branches of a register's history. Only the final ones then have to be explained.
 
 use deposed_history::fencing::final_phase;
-use deposed_history::{History, Position};
+use deposed_history::{Call, History, Position};
 
 use crate::linearizable::{
     Effort, GaveUp, Lag, LagSearch, Object, Objects, Scope, changes_nothing, easy_keys_first,
@@ -45,14 +45,11 @@ impl Checker for Staleness {
 impl Staleness {
     fn analyze(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         if let Some(vacuous) = vacuous(history) {
-            return Analysis::from_findings(self.name(), "no reads", Vec::new(), vec![vacuous]);
+            return Analysis::unknown(self.name(), "no reads", vacuous);
         }
         if !history.is_timed() {
-            let open = Undecided::whole(
-                history,
-                "events have no timestamps, so read lag cannot be measured",
-            );
-            return Analysis::from_findings(self.name(), "no times", Vec::new(), vec![open]);
+            let why = "events have no timestamps, so read lag cannot be measured";
+            return Analysis::unknown(self.name(), "no times", Undecided::whole(history, why));
         }
         let keyed = self.keyed || history.header().keyed;
         let Objects { objects, keyless } = split(history, keyed);
@@ -156,17 +153,10 @@ impl Totals {
             }
         };
         let calls = object.calls.iter().map(|id| id.call(history));
-        let ends = calls.clone().map(|call| call.last_event());
-        self.undecided.push(Undecided {
-            key: object.key.as_ref().map(ToString::to_string),
-            window: (
-                calls.map(|call| call.invocation()).min().unwrap_or_default(),
-                ends.max().unwrap_or_default(),
-            ),
-            reason,
-            lacks_reads: false,
-            known: None,
-        });
+        let from = calls.clone().map(Call::invocation).min().unwrap_or_default();
+        let to = calls.map(Call::last_event).max().unwrap_or_default();
+        let key = object.key.as_ref().map(ToString::to_string);
+        self.undecided.push(Undecided { key, ..Undecided::new((from, to), reason) });
     }
 
     /// Builds the analysis. `keyless` reports operations that belong to no register.

@@ -101,12 +101,8 @@ fn check_order<'h>(
         }
         let sibling = previous.filter(|&(other, _)| records.txn_of(other) == records.txn_of(id));
         if let Some((evidence, first)) = highest.filter(|(_, first)| first.offset > second.offset) {
-            findings.add(Violation::Reordered {
-                first,
-                second,
-                evidence: evidence.invocation(),
-                is_one_txn: false,
-            });
+            let evidence = evidence.invocation();
+            findings.add(Violation::Reordered { first, second, evidence, is_one_txn: false });
         } else if let Some((_, first)) = sibling.filter(|(_, first)| first.offset > second.offset) {
             findings.add(Violation::Reordered { first, second, evidence: sent, is_one_txn: true });
         }

@@ -120,16 +120,9 @@ impl Checker for Stream {
             Err(malformed) => {
                 let index = history.op(malformed.call).index();
                 let reason = format!("op {index} {}", malformed.problem);
-                let undecided = vec![Undecided::since(history, malformed.call, reason)];
-                Checked {
-                    analysis: Analysis::from_findings(
-                        self.name(),
-                        "not decided",
-                        vec![],
-                        undecided,
-                    ),
-                    unknown: Some(malformed.call),
-                }
+                let why = Undecided::since(history, malformed.call, reason);
+                let analysis = Analysis::unknown(self.name(), "not decided", why);
+                Checked { analysis, unknown: Some(malformed.call) }
             }
         })
     }

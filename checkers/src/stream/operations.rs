@@ -153,18 +153,15 @@ impl<'h> Operations<'h> {
                 let Some(reply) = reply else { return Ok(()) };
                 let (partition, result) = reply.as_pair().ok_or("did not return a partition")?;
                 let partition = partition_name(partition);
-                let records = result.as_map().and_then(|fields| fields.get("values"));
+                let records = result.get("values");
                 let first = self.deliveries.len();
                 self.add_deliveries(call, partition, records.unwrap_or(result))?;
                 let deliveries = first..self.deliveries.len();
                 self.events.push((call, ConsumerEvent::Read { partition, deliveries }));
             }
             "assign" if reply.is_some() => {
-                let partitions = request.value().as_list().into_iter().flat_map(ListRef::iter);
-                self.events.push((
-                    call,
-                    ConsumerEvent::Assigned(partitions.map(partition_name).collect()),
-                ));
+                let partitions = request.value().items().map(partition_name).collect();
+                self.events.push((call, ConsumerEvent::Assigned(partitions)));
             }
             f @ ("assign" | "subscribe") => {
                 self.events.push((call, ConsumerEvent::Moved { subscribes: f == "subscribe" }));

@@ -2,7 +2,6 @@
 //! have two offsets, or that share one.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use deposed_history::{Call, Outcome, Position, ValueRef};
 use index_vec::{IndexVec, index_vec};
@@ -154,13 +153,10 @@ impl<'a, 'h> Records<'a, 'h> {
         for partition in self.partitions.values() {
             let mut undelivered = BTreeMap::new();
             for place in partition.records.iter().filter_map(|&id| self.lives[id].place) {
-                let other =
-                    match (partition.delivered.get(&place.offset), undelivered.entry(place.offset))
-                    {
-                        (Some(&delivery), _) => delivery,
-                        (None, Entry::Occupied(first)) => *first.get(),
-                        (None, Entry::Vacant(free)) => *free.insert(place),
-                    };
+                let other = match partition.delivered.get(&place.offset) {
+                    Some(&delivery) => delivery,
+                    None => *undelivered.entry(place.offset).or_insert(place),
+                };
                 let is_acknowledgement = self.id_of(place.record).is_some_and(|id| {
                     self.is_acknowledged(id) || self.told_place(id) == Some(place)
                 });

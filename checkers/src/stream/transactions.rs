@@ -3,7 +3,7 @@
 //! A transaction follows the writer of each record that it polls (`wr`). From repeatable read and snapshot isolation
 //! up, it also follows the writers of lower offsets in the partitions to which it sends (`ww`).
 
-use deposed_history::{Call, History, Outcome, ValueRef};
+use deposed_history::{Call, History, Outcome, Position, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::findings::Findings;
@@ -20,11 +20,7 @@ pub(super) fn check<'h>(
 ) {
     for Replacement { former, successor, end } in replacements(records.operations) {
         if let Some(begin) = records.committed(former, level) {
-            findings.add(Violation::ReplacedProducer {
-                begin,
-                successor: successor.invocation(),
-                end: end.invocation(),
-            });
+            findings.add(Violation::ReplacedProducer { begin, successor, end: end.invocation() });
         }
     }
     if level.allows_dirty_reads() {
@@ -53,7 +49,7 @@ pub fn late_commits(history: &History) -> Vec<Call> {
 /// An open transaction, the `begin` that then took over its identity, and the `end` that came too late.
 struct Replacement<'a, 'h> {
     former: &'a Txn<'h>,
-    successor: Call,
+    successor: Position,
     end: Call,
 }
 
@@ -75,7 +71,11 @@ fn replacements<'a, 'h>(operations: &'a Operations<'h>) -> Vec<Replacement<'a, '
                 .take_while(|txn| txn.call.invocation() < end.invocation())
                 .find(|txn| txn.call.last_event() < end.invocation());
             if let Some(successor) = successor {
-                replacements.push(Replacement { former, successor: successor.call, end });
+                replacements.push(Replacement {
+                    former,
+                    successor: successor.call.invocation(),
+                    end,
+                });
             }
         }
     }

@@ -11,6 +11,8 @@ use super::violation::{Beyond, Committed, Dependency, Record, Sighting, Violatio
 /// Returns whether the history has the given violation.
 pub(super) fn verify(history: &History, violation: &Violation<'_>) -> bool {
     let raw = Raw(history);
+    let has_aborted =
+        |call: &Call| raw.f(call.invocation()) == "txn" && call.outcome() == Outcome::Fail;
     match *violation {
         Violation::Unwritten(delivery) => {
             let sent = raw.writer_of(delivery.record).unwrap_or(Position::NEVER);
@@ -67,10 +69,9 @@ pub(super) fn verify(history: &History, violation: &Violation<'_>) -> bool {
             let ranges = |call| raw.consumed(call, after.record.partition);
             let may_undo_it = |call: &Call| {
                 let own = call.invocation();
-                let has_aborted = raw.f(own) == "txn" && call.outcome() == Outcome::Fail;
                 (commit < raw.end(own) || call.outcome() == Outcome::Info)
                     && own < raw.end(after.call)
-                    && !has_aborted
+                    && !has_aborted(call)
                     && ranges(own).iter().any(|offsets| *offsets.end() < after.offset)
             };
             !ranges(commit).is_empty()
@@ -97,11 +98,9 @@ pub(super) fn verify(history: &History, violation: &Violation<'_>) -> bool {
         }
         Violation::SkippedAtTakeover { after, missed } => {
             let may_have_committed = |call: &Call| {
-                let has_aborted =
-                    raw.f(call.invocation()) == "txn" && call.outcome() == Outcome::Fail;
                 let ranges = raw.consumed(call.invocation(), missed.record.partition);
                 call.invocation() < raw.end(after.call)
-                    && !has_aborted
+                    && !has_aborted(call)
                     && ranges.iter().any(|offsets| *offsets.end() >= missed.offset)
             };
             raw.delivers(after)
@@ -157,7 +156,7 @@ fn listed<'h>(call: Position, partition: ValueRef<'h>, entries: ValueRef<'h>) ->
         let record = Record { partition: canonical(partition), value };
         Some(Sighting { call, record, offset: offset.as_int()? })
     };
-    entries.as_list().into_iter().flat_map(ListRef::iter).filter_map(sighting).collect()
+    entries.items().filter_map(sighting).collect()
 }
 
 /// Returns the records in the result of one poll.
@@ -225,19 +224,21 @@ impl<'h> Raw<'h> {
         self.0.calls().iter().map(|call| call.invocation()).find(|&call| self.sends(call, record))
     }
 
+    /// All calls of the process that made one.
+    fn calls_of_process(self, call: Position) -> impl Iterator<Item = Call> {
+        let process = self.0.op(call).process();
+        let calls = self.0.calls().iter().copied();
+        calls.filter(move |call| self.0.op(call.invocation()).process() == process)
+    }
+
     /// Returns the operation that commits the sends of another.
     fn commit_of(self, writer: Position) -> Option<Call> {
         if self.f(writer) != "begin" {
             return self.0.call_at(writer);
         }
-        let process = self.0.op(writer).process();
-        let next = self.0.calls().iter().find(|call| {
-            let op = self.0.op(call.invocation());
-            call.invocation() > writer
-                && op.process() == process
-                && matches!(op.f(), "begin" | "end")
-        });
-        next.copied().filter(|call| self.f(call.invocation()) == "end")
+        let mut later = self.calls_of_process(writer).filter(|call| call.invocation() > writer);
+        let next = later.find(|call| matches!(self.f(call.invocation()), "begin" | "end"));
+        next.filter(|call| self.f(call.invocation()) == "end")
     }
 
     fn is_committed(self, writer: Position) -> bool {
@@ -275,11 +276,7 @@ impl<'h> Raw<'h> {
         }
         let reply = self.0.get(completion).and_then(|reply| reply.value().as_pair());
         let Some((partition, result)) = reply else { return Vec::new() };
-        listed(
-            call,
-            partition,
-            result.as_map().and_then(|fields| fields.get("values")).unwrap_or(result),
-        )
+        listed(call, partition, result.get("values").unwrap_or(result))
     }
 
     fn delivers(self, sighting: Sighting<'_>) -> bool {
@@ -313,9 +310,8 @@ impl<'h> Raw<'h> {
         later: Record<'_>,
     ) -> bool {
         let Some(writer) = self.writer_of(earlier) else { return false };
-        let siblings = self.sent_by(writer);
         let is_evidence = evidence == writer && self.completion(writer) != Position::NEVER
-            || self.delivered(evidence).iter().any(|got| siblings.contains(&got.record));
+            || self.got_from(evidence, writer);
         is_evidence && self.writer_of(later).is_some_and(|sent| self.end(evidence) < sent)
     }
 
@@ -331,22 +327,17 @@ impl<'h> Raw<'h> {
     /// Returns all that the process of a delivery has polled from its partition, with `None` wherever the
     /// consumer may have been moved.
     fn polled_by_process(self, delivery: Sighting<'_>) -> Vec<Option<Sighting<'h>>> {
-        let process = self.0.op(delivery.call).process();
         let partition = delivery.record.partition;
         let mut sequence = Vec::new();
         let mut is_subscribed = false;
-        for call in
-            self.0.calls().iter().filter(|call| self.0.op(call.invocation()).process() == process)
-        {
+        for call in self.calls_of_process(delivery.call) {
             let outcome = call.outcome();
             let is_ok = outcome == Outcome::Ok;
             let call = call.invocation();
             let f = self.f(call);
             let before = sequence.last().copied().flatten();
             let request = self.0.op(call).value();
-            let names_it = request
-                .as_list()
-                .is_some_and(|all| all.iter().any(|name| canonical(name) == partition));
+            let names_it = request.items().any(|name| canonical(name) == partition);
             if f == "subscribe" || f == "assign" && !(is_ok && names_it && !is_subscribed) {
                 sequence.push(None);
             }
@@ -406,11 +397,9 @@ impl<'h> Raw<'h> {
     /// Returns the earliest event at which a consumer can have gained the partition of a delivery, if that is its
     /// first since then.
     fn gained_since(self, delivery: Sighting<'_>) -> Option<Position> {
-        let process = self.0.op(delivery.call).process();
         let partition = delivery.record.partition;
-        let calls = self.0.calls().iter().map(|call| call.invocation());
         let (mut previous, mut gained) = (None, None);
-        for call in calls.filter(|&call| self.0.op(call).process() == process) {
+        for call in self.calls_of_process(delivery.call).map(Call::invocation) {
             previous.get_or_insert(call);
             for poll in self.steps(self.completion(call), "poll") {
                 if is_reassigned(poll, partition) == Some(true) {

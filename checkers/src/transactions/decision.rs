@@ -4,13 +4,13 @@
 //! committed: a valid order must also exist, and is searched for.
 
 use crate::budget::Budget;
-use crate::graph::Relation;
+use crate::graph::{Edge, Relation};
 use crate::transactions::dependencies::facts::{Facts, KeyFacts};
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::{self, Isolation};
 use crate::transactions::txns::{TxnId, Txns};
 use crate::transactions::witness::build::FindReason;
-use crate::transactions::witness::certificate::{EdgeReason, FoundAnomalies, Proof};
+use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
 use crate::{Consistency, Exhausted, Undecided};
 
 /// The order of transactions that a level requires.
@@ -84,13 +84,11 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
                 found.add(anomaly, || proof);
                 None
             }
-            Err(stop) => Some(Undecided {
-                known: Some("the search found no order that explains all reads".into()),
-                ..Undecided::whole(
-                    self.txns.history,
-                    format!("{stop} while minimizing a witness for verification"),
-                )
-            }),
+            Err(stop) => {
+                let known = Some("the search found no order that explains all reads".into());
+                let reason = format!("{stop} while minimizing a witness for verification");
+                Some(Undecided { known, ..Undecided::whole(self.txns.history, reason) })
+            }
         }
     }
 
@@ -106,14 +104,8 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
         // The core has its own ids.
         let original = |txn: TxnId| self.txns.invoked_at(spans[txn].invocation);
         let step = |from, relation, to| {
-            let from = original(from)?;
-            let to = original(to)?;
-            let because = match (relation, order) {
-                (Relation::Order, OrderKind::Process) => EdgeReason::Process,
-                (Relation::Order, _) => EdgeReason::RealTime,
-                _ => (self.find_reason)(from, relation, to)?,
-            };
-            Some(self.txns.step(from, to, because))
+            let edge = Edge { from: original(from)?.into(), to: original(to)?.into(), relation };
+            self.txns.justify(edge, order, self.find_reason)
         };
         let reads = core.reads.iter();
         let mut known: Vec<_> =

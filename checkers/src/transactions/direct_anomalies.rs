@@ -77,11 +77,8 @@ pub(crate) fn find_lost_updates<'h, R: Copy + Ord>(
         if let &[(key, _, one), (_, _, other), ..] = same_version {
             let one = txns.invocation(one);
             let other = txns.invocation(other);
-            found.add("lost-update", || Proof::LostUpdate {
-                one,
-                other,
-                key: txns.recorded_key(key),
-            });
+            let key = txns.recorded_key(key);
+            found.add("lost-update", || Proof::LostUpdate { one, other, key });
         }
     }
 }

@@ -68,16 +68,10 @@ impl LongFork {
         let anomalies =
             cycles.shown.iter().map(|cycle| explain_fork(history, &nodes, cycle)).collect();
         let keys = keys.len();
-        let analysis = Analysis {
-            anomaly_count: forks,
-            ..Analysis::from_findings(
-                self.name(),
-                format!("{reads} reads, {keys} keys, {forks} forks"),
-                anomalies,
-                undecided,
-            )
-        }
-        .verified(history, budget, |anomaly| is_fork(history, anomaly));
+        let summary = format!("{reads} reads, {keys} keys, {forks} forks");
+        let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided)
+            .counting(forks)
+            .verified(history, budget, |anomaly| is_fork(history, anomaly));
         Checked { analysis, unknown: removed }
     }
 }
@@ -288,14 +282,8 @@ fn explain_fork(history: &History, nodes: &IndexVec<Node, Access<'_>>, cycle: &C
     let order = if readers.len() > 2 { "orders that contradict" } else { "opposite orders" };
     let readers = readers.join(" and ");
     let written = written.join(" and ");
-    Anomaly {
-        kind: "long-fork".into(),
-        key: None,
-        summary: format!("{readers} saw the writes of {written} in {order}"),
-        sentences,
-        witness: witness.to_vec(),
-        edges,
-    }
+    let summary = format!("{readers} saw the writes of {written} in {order}");
+    Anomaly { edges, ..Anomaly::new("long-fork".into(), summary, sentences, witness) }
 }
 
 /// Verifies, independently of the graph, that no order of writes explains a witness's reads.

@@ -42,10 +42,8 @@ impl<'h> Removals<'h> {
     pub(crate) fn of(history: &'h History) -> Option<Self> {
         let mut by_key = None;
         for call in history.calls() {
-            let mops = history.op(call.invocation()).value().as_list();
-            for words in
-                mops.into_iter().flat_map(|mops| mops.iter()).filter_map(|mop| mop.as_list())
-            {
+            let mops = history.op(call.invocation()).value().items();
+            for words in mops.filter_map(|mop| mop.as_list()) {
                 if words.get(0).and_then(|name| name.as_str()) != Some(REMOVE_ROW) {
                     continue;
                 }
@@ -136,11 +134,8 @@ impl<'h> Removals<'h> {
                             rows.push(Value::pair(key, Value::pair(element.clone(), TOMBSTONE)));
                         }
                     }
-                    rewritten.push(join(
-                        READ_RANGE,
-                        Value::pair(*keys.start(), *keys.end()),
-                        Value::List(rows),
-                    ));
+                    let range = Value::pair(*keys.start(), *keys.end());
+                    rewritten.push(join(READ_RANGE, range, Value::List(rows)));
                 }
                 _ => rewritten.push(mop.clone()),
             }

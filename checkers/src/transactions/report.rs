@@ -81,7 +81,7 @@ impl<'h> Report<'h> {
     ) -> Checked {
         let history = self.history;
         self.note_input_problems(txns);
-        let FoundAnomalies { shown, counts } = found;
+        let FoundAnomalies { shown, mut counts } = found;
         let mut certificates: Vec<Certificate<'_>> = shown.into_values().flatten().collect();
         certificates.sort_by_key(|certificate| consistency::severity(certificate.name));
         let dirty_reads = self.consistency.allows_dirty_reads();
@@ -94,7 +94,7 @@ impl<'h> Report<'h> {
             &certificates,
             &budget.late(),
         );
-        let mut proven: BTreeMap<&'static str, Vec<Anomaly>> = BTreeMap::new();
+        let mut proven = Vec::new();
         for (certificate, verified) in certificates.iter().zip(verified) {
             let name = certificate.name;
             match verified {
@@ -109,11 +109,7 @@ impl<'h> Report<'h> {
                 }
                 // The levels that the anomaly rules out allow no dirty reads.
                 Ok(()) | Err(Rejection::Retried { .. }) => {
-                    proven.entry(name).or_default().push(explain::anomaly(
-                        history,
-                        certificate,
-                        self.absent_rows,
-                    ));
+                    proven.push(explain::anomaly(history, certificate, self.absent_rows));
                 }
                 // A malformed transaction, which is already reported, may explain the rejection.
                 Err(_) if txns.problems.malformed_count > 0 => {}
@@ -129,8 +125,7 @@ impl<'h> Report<'h> {
                 }
             }
         }
-        let counts: BTreeMap<&str, u64> =
-            counts.into_iter().filter(|(name, _)| proven.contains_key(name)).collect();
+        counts.retain(|name, _| proven.iter().any(|anomaly| anomaly.kind == *name));
         let unknown = txns.problems.malformed.first().map(|(position, _)| *position);
         Checked { analysis: self.analysis(txns, &counts, proven), unknown }
     }
@@ -169,7 +164,7 @@ impl<'h> Report<'h> {
         self,
         txns: &Txns<'_, impl Copy>,
         counts: &BTreeMap<&str, u64>,
-        proven: BTreeMap<&'static str, Vec<Anomaly>>,
+        proven: Vec<Anomaly>,
     ) -> Analysis {
         let names: Vec<&str> = counts.keys().copied().collect();
         let boundary = consistency::boundary(&names);
@@ -177,17 +172,8 @@ impl<'h> Report<'h> {
         let mut violated: Vec<&str> = names.iter().copied().filter(is_violation).collect();
         violated.sort_by_key(|name| consistency::severity(name));
         let count: u64 = violated.iter().map(|name| counts[name]).sum();
-        let mut anomalies = Vec::new();
-        let mut others = Vec::new();
-        let mut proven: Vec<(&str, Vec<Anomaly>)> = proven.into_iter().collect();
-        proven.sort_by_key(|(name, _)| consistency::severity(name));
-        for (name, examples) in proven {
-            if violated.contains(&name) {
-                anomalies.extend(examples)
-            } else {
-                others.extend(examples)
-            }
-        }
+        let (anomalies, others): (Vec<_>, Vec<_>) =
+            proven.into_iter().partition(|anomaly| is_violation(&anomaly.kind.as_str()));
         let history = txns.history;
         let mut undecided = self.undecided;
         let succeeded = txns.acknowledged().count();

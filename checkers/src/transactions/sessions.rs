@@ -255,16 +255,15 @@ impl<'h, R: Copy> Check<'_, 'h, R> {
         for Edge { from, to, relation } in edges {
             let from = TxnId::from_node(from);
             let to = TxnId::from_node(to);
+            let inference = self.inferred.get(&(from, to));
             let known = match relation {
                 Relation::Order => Some(EdgeReason::Process),
-                Relation::Ww if self.inferred.contains_key(&(from, to)) => None,
+                Relation::Ww if inference.is_some() => None,
                 _ => (self.visibility.find_reason)(from, relation, to),
             };
             if let Some(because) = known {
                 cycle.push(txns.step(from, to, because));
-            } else if let Some(&Inference { reader, obligation, after }) =
-                self.inferred.get(&(from, to))
-            {
+            } else if let Some(&Inference { reader, obligation, after }) = inference {
                 let (key, before) = txns.recorded_pair(obligation.value);
                 let after = txns.recorded_value(after);
                 let because =

@@ -241,10 +241,7 @@ impl Assembly {
                     let hint = "if the clients did not share one clock, remove the times";
                     self.warnings.push(Diagnostic::at_line(0, message, hint));
                 }
-                Err(error) => {
-                    self.errors.push(error);
-                    return Err(ReadError::Malformed(self.errors));
-                }
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(Loaded { history, format: self.layout.format, warnings: self.warnings })

@@ -105,20 +105,16 @@ fn parse_header(json: &[u8], line: u64) -> Result<Header, Diagnostic> {
     struct Schema {
         schema: u32,
     }
-    let invalid = |error: serde_json::Error| Diagnostic {
-        column: Some(error.column() as u64),
-        ..Diagnostic::at_line(line, format!("invalid header: {error}"), "")
+    let invalid = |error: serde_json::Error| {
+        Diagnostic::at((line, error.column() as u64), format!("invalid header: {error}"), "")
     };
     let Schema { schema } = serde_json::from_slice(json).map_err(invalid)?;
     if schema > SCHEMA_VERSION {
         let message = format!(
             "the history has schema {schema}, but this version reads up to {SCHEMA_VERSION}"
         );
-        return Err(Diagnostic::at_line(
-            line,
-            message,
-            "use the version that wrote it, or a newer one",
-        ));
+        let hint = "use the version that wrote it, or a newer one";
+        return Err(Diagnostic::at_line(line, message, hint));
     }
     serde_json::from_slice(json).map_err(invalid)
 }

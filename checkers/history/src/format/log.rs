@@ -110,8 +110,8 @@ fn operation(rest: &mut &str, fields: &mut Fields, arena: &mut Arena) -> Result<
         Ok(error) if rest.is_empty() && error.tag() != tag::LITERAL => error,
         _ => arena.text(tag::STR, text),
     };
-    if has_error && error.is_nil() {
-        if value.is_keyword() {
+    if has_error && error == Word::NIL {
+        if value.tag() == tag::KEYWORD {
             (value, error) = (Word::NIL, value);
         } else if fields.kind == Some(OpType::Fail) && arena.strings.get(f) == "cas" {
             error = arena.text(tag::STR, PRECONDITION);

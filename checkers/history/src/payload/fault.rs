@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr};
 
+use super::monitor::decode;
 use crate::disturbance::Links;
 use crate::{Disturbance, History, Op, OpRef, OpType, Position, Process, Value, ValueRef};
 
@@ -147,19 +148,16 @@ impl FaultEvent {
             summary: text("summary").unwrap_or_default(),
             figures: owned("figures"),
         });
-        let nodes = map.get("nodes").and_then(ValueRef::as_list);
+        let nodes = map.get("nodes").into_iter().flat_map(ValueRef::items);
         Some(Self {
-            disturbances: serde_json::from_value(serde_json::json!(owned("disturbances")))
-                .unwrap_or_default(),
+            disturbances: decode(&owned("disturbances")).unwrap_or_default(),
             fault: op.f().to_owned(),
             id: u64::try_from(map.get("id")?.as_int()?).ok()?,
             // Earlier releases wrote it under the second name.
             spec: text("spec").or_else(|| text("lane"))?,
             action: text("action")?.parse().ok()?,
             choice: owned("choice"),
-            nodes: nodes.map_or_else(Vec::new, |list| {
-                list.iter().filter_map(|node| node.as_str().map(str::to_owned)).collect()
-            }),
+            nodes: nodes.filter_map(ValueRef::as_str).map(str::to_owned).collect(),
             evidence,
         })
     }
@@ -282,9 +280,6 @@ pub fn injections(history: &History) -> Vec<Injection> {
     let mut by_id: BTreeMap<u64, usize> = BTreeMap::new();
     for (op, event) in fault_events(history) {
         let moment = Moment { position: op.position(), time: op.time() };
-        if event.action == FaultAction::Plan {
-            continue;
-        }
         if event.action == FaultAction::Inject && event.evidence.is_none() {
             by_id.insert(event.id, injections.len());
             injections.push(Injection {

@@ -223,8 +223,7 @@ impl<'h> Server<'h> {
         Value::Map(fields)
     }
 
-    fn parse(value: ValueRef<'h>) -> Option<Self> {
-        let map = value.as_map()?;
+    fn parse(map: ValueRef<'h>) -> Option<Self> {
         Some(Self {
             node: map.get("node")?.as_str()?,
             epoch: map.get("epoch").and_then(|epoch| epoch.as_int()?.try_into().ok()),

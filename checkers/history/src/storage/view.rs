@@ -194,6 +194,17 @@ impl<'h> ValueRef<'h> {
         }
     }
 
+    /// The items of a list or set. Any other value has none.
+    #[inline]
+    pub fn items(self) -> impl DoubleEndedIterator<Item = Self> {
+        self.as_list().into_iter().flat_map(ListRef::iter)
+    }
+
+    /// The value under a key, if this is a map that has the key.
+    pub fn get(self, key: &str) -> Option<Self> {
+        self.as_map()?.get(key)
+    }
+
     /// Whether the value is nil.
     pub const fn is_nil(self) -> bool {
         matches!(self, Self::Nil)

@@ -62,12 +62,6 @@ impl Word {
         start..start + (self.payload() & ((1 << LEN_BITS) - 1)) as usize
     }
 
-    /// Whether the value is `nil`.
-    #[inline]
-    pub(crate) const fn is_nil(self) -> bool {
-        self.tag() == tag::NIL
-    }
-
     /// The value, if it is an integer that fits in 60 bits.
     #[inline]
     pub(crate) const fn small_int(self) -> Option<i64> {
@@ -81,11 +75,5 @@ impl Word {
             tag::STR | tag::KEYWORD => Some(Symbol(self.payload() as u32)),
             _ => None,
         }
-    }
-
-    /// Whether the value is a keyword, which differs from the string with the same text.
-    #[inline]
-    pub(crate) const fn is_keyword(self) -> bool {
-        self.tag() == tag::KEYWORD
     }
 }

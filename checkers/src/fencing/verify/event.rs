@@ -119,13 +119,6 @@ pub(super) fn event(history: &History, position: Position) -> Option<Event<'_>> 
         Some(LogEvent::LeaderPeriod { .. } | LogEvent::FinalPhase) => None,
         None => op.pair().and_then(|(resource, _)| resource.as_str()),
     };
-    let f = op.f();
-    (log.is_some() || call.is_some() && resource.is_some()).then_some(Event {
-        history,
-        position,
-        f,
-        resource,
-        call,
-        log,
-    })
+    let is_fencing_event = log.is_some() || call.is_some() && resource.is_some();
+    is_fencing_event.then_some(Event { history, position, f: op.f(), resource, call, log })
 }

@@ -24,9 +24,7 @@ impl Verifier<'_> {
         let witness =
             anomaly.witness.iter().map(|&at| self.event(at)).collect::<Option<Vec<Event<'_>>>>();
         let witness = witness.unwrap_or_default();
-        let Some((first, rest)) = witness.split_first() else {
-            return Err(Rejection::NoWitness);
-        };
+        let (first, rest) = witness.split_first().ok_or(Rejection::NoWitness)?;
         for edge in &anomaly.edges {
             self.verify_edge(edge)?;
         }
@@ -102,11 +100,7 @@ fn latest_ns(event: &Event<'_>) -> u64 {
 impl<'h> Verifier<'h> {
     /// Verifies one edge in isolation.
     fn verify_edge(&self, edge: &Edge) -> Result<(), Rejection> {
-        let from = self.event(edge.from);
-        let to = self.event(edge.to);
-        let (Some(from), Some(to)) = (from, to) else {
-            return Err(Rejection::NoWitness);
-        };
+        let (from, to) = self.ends(edge)?;
         let related = match from.is_write() == to.is_write()
             || !from.is_lock_event() && !to.is_lock_event()
         {
@@ -141,8 +135,11 @@ impl<'h> Verifier<'h> {
     /// Returns the two events of a two-edge cycle.
     fn cycle(&self, there: &Edge, back: &Edge) -> Result<(Event<'h>, Event<'h>), Rejection> {
         require((there.from, there.to) == (back.to, back.from), Rejection::WrongEdges)?;
-        let ends = self.event(there.from).zip(self.event(there.to));
-        ends.ok_or(Rejection::NoWitness)
+        self.ends(there)
+    }
+
+    fn ends(&self, edge: &Edge) -> Result<(Event<'h>, Event<'h>), Rejection> {
+        self.event(edge.from).zip(self.event(edge.to)).ok_or(Rejection::NoWitness)
     }
 
     /// Verifies an anomaly in which `before` preceded `after` but had to follow it.
@@ -206,9 +203,8 @@ impl<'h> Verifier<'h> {
         require(is_relevant, Rejection::WrongEvents)?;
         match kind {
             Kind::DualLeader | Kind::DualLeaderEffect => {
-                let (Some(newer), Some(older)) = (before.served(), after.served()) else {
-                    return Err(Rejection::WrongEvents);
-                };
+                let (newer, older) =
+                    before.served().zip(after.served()).ok_or(Rejection::WrongEvents)?;
                 require(newer.epoch > older.epoch, Rejection::InOrder)?;
                 require(newer.node != older.node, Rejection::SameNode)
             }
@@ -220,10 +216,9 @@ impl<'h> Verifier<'h> {
             }
             Kind::LostNotification => require(after.happened(), Rejection::NotAccepted),
             Kind::StaleTokenAccepted if !logged && !listed => {
-                let attempts = self.events_of_write(after.resource, after.id().unwrap_or_default());
-                let mut attempts =
-                    attempts.iter().filter(|event| event.outcome() != Some(Outcome::Fail));
-                let follows = !attempts.any(|event| Some(event.position) < before.completion());
+                let follows = !self
+                    .possible_attempts(after)
+                    .any(|event| Some(event.position) < before.completion());
                 require(follows, Rejection::TriedBefore)?;
                 require(
                     self.has_one_token(before) && self.has_one_token(after),
@@ -233,13 +228,9 @@ impl<'h> Verifier<'h> {
             }
             Kind::StaleTokenAfterNewerGrant if !logged => {
                 let granted_ns = latest_ns(before);
-                let attempts = self.events_of_write(after.resource, after.id().unwrap_or_default());
-                let mut attempts =
-                    attempts.iter().filter(|event| event.outcome() != Some(Outcome::Fail));
-                require(
-                    attempts.all(|event| event.begin_ns() > granted_ns),
-                    Rejection::TriedBefore,
-                )?;
+                let follows =
+                    self.possible_attempts(after).all(|event| event.begin_ns() > granted_ns);
+                require(follows, Rejection::TriedBefore)?;
                 require(self.has_one_token(after), Rejection::DifferentTokens)?;
                 require(before.token() > after.token(), Rejection::InOrder)
             }
@@ -248,11 +239,16 @@ impl<'h> Verifier<'h> {
         }
     }
 
+    /// Returns the events of a write, without the attempts that failed.
+    fn possible_attempts(&self, write: &Event<'_>) -> impl Iterator<Item = Event<'h>> {
+        let events = self.events_of_write(write.resource, write.id().unwrap_or_default());
+        events.into_iter().filter(|event| event.outcome() != Some(Outcome::Fail))
+    }
+
     /// Returns whether all attempts of a write used its token.
     fn has_one_token(&self, write: &Event<'_>) -> bool {
-        let attempts = self.events_of_write(write.resource, write.id().unwrap_or_default());
-        let mut attempts = attempts.iter().filter(|event| event.call.is_some());
-        write.token().is_some() && attempts.all(|event| event.token() == write.token())
+        let attempts = self.attempts(write.resource, write.id().unwrap_or_default());
+        write.token().is_some() && attempts.iter().all(|event| event.token() == write.token())
     }
 
     fn is_before(&self, from: &Event<'_>, to: &Event<'_>) -> bool {
@@ -267,9 +263,7 @@ impl<'h> Verifier<'h> {
         // time.
         let earliest_ns = match &to.log {
             Some(LogEvent::Write { at, id, .. }) => {
-                let events_of_write =
-                    id.iter().flat_map(|id| self.events_of_write(to.resource, id));
-                let attempts = events_of_write.filter(|event| event.call.is_some());
+                let attempts = id.iter().flat_map(|id| self.attempts(to.resource, id));
                 at.map(|at| at.earliest_ns()).max(attempts.map(|event| event.begin_ns()).min())
             }
             _ => Some(to.begin_ns()),
@@ -347,12 +341,9 @@ impl<'h> Verifier<'h> {
                     && event.position < second.position
             })
         };
+        let since = first.completion().unwrap_or(Position::FIRST);
         let is_holder = first.process() == second.process()
-            || self.may_continue(
-                second.process(),
-                first.process(),
-                first.completion().unwrap_or(Position::FIRST),
-            );
+            || self.may_continue(second.process(), first.process(), since);
         let reentered = is_holder && !released();
         require(is_another && !reentered, Rejection::Reentered)
     }

@@ -151,7 +151,7 @@ impl<'h> Verifier<'h> {
     }
 
     /// Returns the operations in which clients sent a write.
-    fn attempts(&self, resource: Option<&str>, id: &str) -> Vec<Event<'h>> {
+    pub(super) fn attempts(&self, resource: Option<&str>, id: &str) -> Vec<Event<'h>> {
         let mut events = self.events_of_write(resource, id);
         events.retain(|event| event.call.is_some());
         events

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use deposed_history::{History, Position, ValueRef};
 
-use super::{is_f, verify};
+use super::{successes, verify};
 use crate::AnomalyKind::{NegativeValue, NilBalance, NotBalances, UnexpectedKey, WrongTotal};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
@@ -55,15 +55,13 @@ impl Checker for Bank {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         with_prefix(history, PrefixViolation::Final, |history| {
-            let result = self.analyze(history, budget);
-            Checked::by_functions(self.name(), &["read", "transfer"], history, result)
+            Checked::by_functions(&["read", "transfer"], history, self.analyze(history, budget))
         })
     }
 }
 
 impl Bank {
     fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
-        let is_read = is_f(history, "read");
         let mut named_accounts = named_accounts(history);
         let mut baseline = None;
         let mut first_inexact = None;
@@ -71,11 +69,7 @@ impl Bank {
         let mut wrong = 0u64;
         let mut malformed = 0u64;
         let mut anomalies: Vec<Anomaly> = Vec::new();
-        for call in history.calls() {
-            let invocation = call.invocation();
-            let Some(completion) = call.acknowledgement().filter(|_| is_read(invocation)) else {
-                continue;
-            };
+        for (invocation, completion) in successes(history, "read") {
             reads += 1;
             let value = history.op(completion).value();
             if baseline.is_none()
@@ -86,7 +80,8 @@ impl Bank {
                 let total = self.total.map_or_else(|| sum(&balances), i128::from);
                 baseline = Some(Baseline { invocation, total, accounts });
             }
-            match self.inspect(value, baseline.as_ref()) {
+            let baseline = baseline.as_ref();
+            match self.inspect(value, baseline) {
                 Ok(()) => {}
                 Err(Defect::Inexact) => first_inexact = first_inexact.or(Some(invocation)),
                 Err(Defect::Anomaly(kind, found)) => {
@@ -94,13 +89,7 @@ impl Bank {
                     malformed += u64::from(kind == NotBalances);
                     if anomalies.iter().filter(|other| other.kind == kind).count() < LISTED_PER_KIND
                     {
-                        anomalies.push(self.explain(
-                            history,
-                            invocation,
-                            kind,
-                            &found,
-                            baseline.as_ref(),
-                        ));
+                        anomalies.push(self.explain(history, invocation, kind, &found, baseline));
                     }
                 }
             }
@@ -127,13 +116,11 @@ impl Bank {
             undecided.push(Undecided::since(history, read, why));
         }
         let summary = format!("{reads} reads of all balances, {wrong} of them wrong");
-        let analysis = Analysis {
-            anomaly_count: wrong,
-            ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
-        };
-        analysis.verified(history, budget, |anomaly| {
-            verify::bank(history, anomaly, self.total, self.negative_balances)
-        })
+        Analysis::from_findings(self.name(), summary, anomalies, undecided)
+            .counting(wrong)
+            .verified(history, budget, |anomaly| {
+                verify::bank(history, anomaly, self.total, self.negative_balances)
+            })
     }
 
     /// Returns the first defect of a read, if it has one.
@@ -147,11 +134,9 @@ impl Bank {
             return defect(UnexpectedKey, format!("an account {account} that did not exist"));
         }
         let balances = balances(read)?;
-        if sum(&balances) != *total {
-            return defect(
-                WrongTotal,
-                format!("balances that sum to {} and not {total}", sum(&balances)),
-            );
+        let sum = sum(&balances);
+        if sum != *total {
+            return defect(WrongTotal, format!("balances that sum to {sum} and not {total}"));
         }
         match balances.iter().find(|&&(_, balance)| balance < 0 && !self.negative_balances) {
             Some((account, balance)) => {

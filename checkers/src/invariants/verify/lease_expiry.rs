@@ -22,7 +22,7 @@ pub(in crate::invariants) fn lease_expiry(
         if !has_key(&read) || operations(history, "put-leased").filter(has_key).count() != 1 {
             return None;
         }
-        let lease_ms = put.result.as_pair()?.1.as_map()?.get("lease_ms")?.as_int()?;
+        let lease_ms = put.result.as_pair()?.1.get("lease_ms")?.as_int()?;
         let lease_ns = u64::try_from(lease_ms).ok()?.checked_mul(1_000_000)?;
         let is_absent = read.result.as_pair()?.1.is_nil();
         let [put_begin, put_end, read_begin, read_end] =

@@ -11,7 +11,7 @@ use crate::AnomalyKind::{ReorderedLog, UnexpectedElement};
 pub(in crate::invariants) fn log_contents<'h>(history: &'h History, anomaly: &Anomaly) -> bool {
     let field = |value: ValueRef<'h>, name: &str| {
         let (log, payload) = value.as_pair()?;
-        payload.as_map()?.get(name).filter(|_| log.as_str() == anomaly.key.as_deref())
+        payload.get(name).filter(|_| log.as_str() == anomaly.key.as_deref())
     };
     let listed_by = |at: Position| -> Vec<&'h str> {
         let Some(read) = success_at(history, "read", at) else { return Vec::new() };

@@ -73,7 +73,7 @@ fn success_at<'h>(history: &'h History, f: &'h str, invocation: Position) -> Opt
 
 /// Returns the elements of a list, and none for any other value.
 fn elements(list: ValueRef<'_>) -> impl Iterator<Item = ValueRef<'_>> {
-    list.as_list().into_iter().flat_map(|list| list.iter())
+    list.items()
 }
 
 fn contains(list: ValueRef<'_>, element: ValueRef<'_>) -> bool {

@@ -56,6 +56,7 @@ struct Delivered<'h> {
 }
 
 /// The operations on the key of an anomaly.
+#[derive(Default)]
 struct Key<'h> {
     /// Only those of the witness.
     watches: Vec<Watch<'h>>,
@@ -66,7 +67,6 @@ struct Key<'h> {
 
 impl<'h> Watch<'h> {
     fn parse(op: Operation<'h>, payload: ValueRef<'h>) -> Option<Self> {
-        let payload = payload.as_map()?;
         let mut events = Vec::new();
         for event in elements(payload.get("events")?) {
             let (revision, value) = event.as_pair()?;
@@ -101,12 +101,7 @@ impl<'h> Key<'h> {
             let (key, payload) = if op.is_ok { op.result } else { op.argument }.as_pair()?;
             (Some(key.to_value().to_string()) == anomaly.key).then_some(payload)
         };
-        let mut key = Self {
-            watches: Vec::new(),
-            writes: Vec::new(),
-            deletes: Vec::new(),
-            delivered: Vec::new(),
-        };
+        let mut key = Self::default();
         for op in successes(history, "watch").filter(is_cited) {
             key.watches.extend(payload_on_key(&op).and_then(|payload| Watch::parse(op, payload)));
         }

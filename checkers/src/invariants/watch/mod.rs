@@ -216,11 +216,8 @@ fn check_contiguous(log: &Log<'_>, batch: &Batch) -> Result<(), Stop> {
             let summary = format!(
                 "one watch received {event} at revision {revision}, and another skipped it"
             );
-            return Err(Stop::Anomaly(
-                MissingEvent,
-                summary,
-                vec![other.invocation, batch.invocation],
-            ));
+            let witness = vec![other.invocation, batch.invocation];
+            return Err(Stop::Anomaly(MissingEvent, summary, witness));
         }
     }
     Ok(())

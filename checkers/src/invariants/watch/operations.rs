@@ -80,12 +80,8 @@ fn add(keys: &mut BTreeMap<String, KeyHistory>, history: &History, call: Call) -
             };
             let events =
                 payload.get("events")?.as_list()?.iter().map(event).collect::<Option<_>>()?;
-            ops.batches.push(Batch {
-                invocation,
-                completion,
-                after: payload.get("after")?.as_int()?,
-                events,
-            });
+            let after = payload.get("after")?.as_int()?;
+            ops.batches.push(Batch { invocation, completion, after, events });
             Some(())
         }
         ("write" | "delete" | "watch", _) => Some(()),

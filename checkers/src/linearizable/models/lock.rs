@@ -144,7 +144,7 @@ impl Lock {
 
 /// The `client` field of an operation's result.
 fn client(call: &CallView<'_>) -> Option<Owner> {
-    call.value().as_map().and_then(|answer| answer.get("client")).and_then(Owner::named)
+    call.value().get("client").and_then(Owner::named)
 }
 
 impl Model for Lock {

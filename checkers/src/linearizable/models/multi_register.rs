@@ -54,10 +54,6 @@ pub struct MultiRegisterState {
 }
 
 impl MultiRegisterOp {
-    fn is_read_only(&self) -> bool {
-        !self.0.iter().any(Access::is_write)
-    }
-
     /// Filters the accesses. Returns `None` if none remain.
     fn filtered(&self, keep: impl Fn(&Access) -> bool) -> Option<Self> {
         let left: Arc<[Access]> = self.0.iter().filter(|access| keep(access)).cloned().collect();
@@ -155,7 +151,7 @@ impl Model for MultiRegister {
 
 impl Reductions for MultiRegister {
     fn effect(&self, op: &MultiRegisterOp) -> Effect<MultiRegisterState> {
-        if op.is_read_only() { Effect::ReadOnly } else { Effect::Arbitrary }
+        if op.0.iter().any(Access::is_write) { Effect::Arbitrary } else { Effect::ReadOnly }
     }
 
     fn unknown_state(&self) -> Option<MultiRegisterState> {

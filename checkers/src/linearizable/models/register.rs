@@ -81,11 +81,8 @@ impl Model for Register {
             ("write", _) => Ok(Some(RegisterOp::Write(call.owned()))),
             ("cas", outcome) if self.cas => {
                 let pair = call.value().as_list().filter(|pair| pair.len() == 2);
-                let (Some(from), Some(to)) =
-                    (pair.and_then(|p| p.get(0)), pair.and_then(|p| p.get(1)))
-                else {
-                    return Err(call.bad_value("[expected new]"));
-                };
+                let pair = pair.and_then(|pair| pair.get(0).zip(pair.get(1)));
+                let (from, to) = pair.ok_or_else(|| call.bad_value("[expected new]"))?;
                 Ok(Some(match outcome {
                     Outcome::Fail => RegisterOp::FailedCas(from.to_value()),
                     _ => RegisterOp::Cas(from.to_value(), to.to_value()),

@@ -35,11 +35,6 @@ impl SetState {
     }
 }
 
-/// The approximate size of `values` in bytes.
-fn bytes(values: &[Value]) -> usize {
-    values.iter().map(value_bytes).sum()
-}
-
 /// The approximate size of `value` in bytes.
 fn value_bytes(value: &Value) -> usize {
     let own = match value {
@@ -107,7 +102,7 @@ impl Model for Set {
     fn op_bytes(&self, op: &SetOp) -> usize {
         match op {
             SetOp::Add(_) => 0,
-            SetOp::Read(elements) => bytes(elements),
+            SetOp::Read(elements) => elements.iter().map(value_bytes).sum(),
         }
     }
 
@@ -168,10 +163,7 @@ impl Reductions for Set {
 fn elements(call: &CallView<'_>) -> Result<Arc<[Value]>, Malformed> {
     match call.value() {
         ValueRef::Nil => Ok([].into()),
-        ValueRef::List(items) => {
-            let mut rest = items.iter().map(ValueRef::to_value);
-            Ok((0..items.len()).map(|_| rest.next().unwrap_or_default()).collect())
-        }
+        ValueRef::List(items) => Ok(items.iter().map(ValueRef::to_value).collect()),
         _ => Err(call.bad_value("a list")),
     }
 }

@@ -208,6 +208,11 @@ impl<'s, 'h> Register<'s, 'h> {
         Self { accesses, settled, effective }
     }
 
+    /// Returns the accesses that were invoked after a position.
+    fn after(&self, position: Position) -> impl Iterator<Item = &Access<'h>> {
+        self.accesses.iter().filter(move |access| access.invocation > position)
+    }
+
     /// Returns every operation that saw a value after an acknowledged write, or else after an
     /// unacknowledged one, had replaced it.
     fn reversals(&self, acknowledged: bool) -> Vec<Reversal<'h>> {
@@ -224,11 +229,8 @@ impl<'s, 'h> Register<'s, 'h> {
             let settled = (*self.settled.get(&observer.saw?)?)?;
             let &(write, shown_by) =
                 soonest.get(writes.partition_point(|(write, _)| write.invocation < settled))?;
-            (shown_by.acknowledged? < observer.invocation).then_some(Reversal {
-                write,
-                shown_by,
-                observer,
-            })
+            let is_reversed = shown_by.acknowledged? < observer.invocation;
+            is_reversed.then_some(Reversal { write, shown_by, observer })
         };
         self.accesses.iter().filter_map(reversal).collect()
     }
@@ -256,7 +258,7 @@ impl<'s, 'h> Register<'s, 'h> {
             .filter_map(|access| access.wrote)
             .filter(|&value| Some(value) != first.observer.saw)
             .collect();
-        let mut later = self.accesses.iter().filter(|access| access.invocation > since);
+        let mut later = self.after(since);
         let follows_fault =
             context.faults.iter().any(|&fault| first.write.invocation < fault && fault < since);
         (follows_fault
@@ -300,10 +302,7 @@ impl<'s, 'h> Register<'s, 'h> {
     fn diagnose(&self, context: &Context<'_>) -> Option<Reversal<'h>> {
         let history = context.history;
         let start = context.final_phase;
-        let finals = self
-            .accesses
-            .iter()
-            .filter(|access| access.invocation > start && access.wrote.is_none());
+        let finals = self.after(start).filter(|access| access.wrote.is_none());
         let last_by_node: BTreeMap<_, _> =
             finals.map(|read| (history.op(read.invocation).node(), read.invocation)).collect();
         // A reversal shows the real state if the final reads of all nodes or a cas observed it.
@@ -320,10 +319,7 @@ impl<'s, 'h> Register<'s, 'h> {
         // A replica that misses acknowledged writes also misses others that are not undone.
         let never_seen_again = || {
             let reversal = *undone.first().filter(|_| missed.is_empty())?;
-            let mut later = self
-                .accesses
-                .iter()
-                .filter(|access| access.invocation > reversal.observer.invocation);
+            let mut later = self.after(reversal.observer.invocation);
             later.all(|access| access.saw != reversal.write.wrote).then_some(reversal)
         };
         authoritative(&missed)
@@ -361,7 +357,6 @@ impl<'h> Reversal<'h> {
     fn explain(&self, context: &Context<'_>, key: ValueRef<'h>) -> Anomaly {
         let Self { write, shown_by, observer } = *self;
         let [new, old] = [write.wrote, observer.saw].map(|value| value.unwrap_or(ValueRef::Nil));
-        let key = key.to_value().to_string();
         let is_final = context.final_phase < observer.invocation;
         let (saw, evidence) = match (observer.wrote, is_final) {
             (Some(next), _) => (
@@ -405,42 +400,22 @@ impl<'h> Reversal<'h> {
             true => "the key was no longer empty after T1".into(),
             false => format!("{old} was written before T1 began, and never again"),
         };
-        let mut edges = vec![
-            edge(
-                shown_by,
-                observer,
-                EdgeKind::RealTime,
-                format!("T{shown} had returned before T{last} was invoked"),
-            ),
-            edge(
-                observer,
-                write,
-                EdgeKind::ReadWrite,
-                format!("T{last} saw {old}, but {replaced}"),
-            ),
-        ];
+        let mut edges = Vec::new();
         if write.acknowledged.is_none() {
-            edges.insert(
-                0,
-                edge(
-                    write,
-                    shown_by,
-                    EdgeKind::WriteRead,
-                    format!("only T1 wrote the {new} that T2 saw"),
-                ),
-            );
+            let because = format!("only T1 wrote the {new} that T2 saw");
+            edges.push(edge(write, shown_by, EdgeKind::WriteRead, because));
         }
+        let because = format!("T{shown} had returned before T{last} was invoked");
+        edges.push(edge(shown_by, observer, EdgeKind::RealTime, because));
+        let because = format!("T{last} saw {old}, but {replaced}");
+        edges.push(edge(observer, write, EdgeKind::ReadWrite, because));
         let introductions = (1..).zip(&actions).map(|(number, (position, action))| {
             introduction(context.history, number, *position, action)
         });
-        Anomaly {
-            kind,
-            summary: format!("key {key}: {summary}"),
-            key: Some(key),
-            sentences: introductions.collect(),
-            witness: actions.iter().map(|(position, _)| *position).collect(),
-            edges,
-        }
+        let witness = actions.iter().map(|(position, _)| *position).collect();
+        let mut anomaly = Anomaly::new(kind, summary, introductions.collect(), witness);
+        anomaly.set_key(key);
+        Anomaly { edges, ..anomaly }
     }
 }
 

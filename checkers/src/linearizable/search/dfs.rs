@@ -209,7 +209,7 @@ impl<'a, const WORDS: usize> Search<'a, WORDS> {
         self.furthest = self.furthest.max(configuration.event);
         if self.memo.insert(configuration)? {
             self.nodes += 1;
-            self.stack.push(Frame { configuration, tried: 0, depth: self.remaining.depth() });
+            self.stack.push(Frame { configuration, tried: 0, depth: self.remaining.order.len() });
         }
         if self.nodes > self.limits.nodes_max { Err(GaveUp::Nodes) } else { Ok(()) }
     }

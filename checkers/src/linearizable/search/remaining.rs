@@ -68,11 +68,6 @@ impl<'a> Remaining<'a> {
         }
     }
 
-    /// The number of operations linearized so far.
-    pub(super) const fn depth(&self) -> usize {
-        self.order.len()
-    }
-
     pub(super) fn linearize(&mut self, entry: EntryId) {
         self.order.push(entry);
         self.count(entry, -1);

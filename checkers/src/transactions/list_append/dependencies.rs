@@ -134,7 +134,13 @@ impl<'h> Lists<'h> {
                 let mut on_key = txns.unique_writes(from).filter(|write| write.key == after.key);
                 let before =
                     on_key.rfind(|write| self.ordinal(write.value).is_some_and(is_earlier))?;
-                Some(self.because_appended_after(after.key, before.value, after.value))
+                Some(EdgeReason::Overwrote {
+                    key: txns.recorded_key(after.key),
+                    before: txns.recorded_value(before.value),
+                    after: txns.recorded_value(after.value),
+                    reader: txns.invocation(self.longest_reader(after.key)),
+                    seen: self.ordinal(after.value).is_some(),
+                })
             }),
             Relation::Wr => {
                 let mut sources = txns.reads(to).filter_map(|read| self.newest_append(read));
@@ -147,22 +153,6 @@ impl<'h> Lists<'h> {
                 let missed = on_key.find(|write| !self.contains(read, write.value))?;
                 Some(txns.because_missed(index, missed.value))
             }),
-        }
-    }
-
-    /// The reason for a ww edge from the writer of `before`, which is in the version order.
-    pub(super) fn because_appended_after(
-        &self,
-        key: KeyId,
-        before: ValueId,
-        after: ValueId,
-    ) -> EdgeReason<'h> {
-        EdgeReason::Overwrote {
-            key: self.txns.recorded_key(key),
-            before: self.txns.recorded_value(before),
-            after: self.txns.recorded_value(after),
-            reader: self.txns.invocation(self.longest_reader(key)),
-            seen: self.ordinal(after).is_some(),
         }
     }
 }

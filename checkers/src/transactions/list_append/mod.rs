@@ -23,10 +23,9 @@ use super::report::{Report, check_with_prefixes};
 use super::verify::Workload;
 use super::visibility::Visibility;
 use super::witness::certificate::FoundAnomalies;
-use crate::Consistency;
 use crate::graph::{Graph, Relations};
 use crate::prefix::Checked;
-use crate::{Analysis, Budget, Checker, Exhausted, Undecided, Verdict};
+use crate::{Analysis, Budget, Checker, Consistency, Exhausted, Undecided, Verdict, Waived};
 
 /// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations,
 /// of [predicate reads](crate::READ_RANGE) and of [removals](crate::REMOVE_ROW).
@@ -64,12 +63,7 @@ impl Checker for ListAppend {
         })
     }
 
-    fn check_without(
-        &self,
-        waived: &crate::Waived,
-        history: &History,
-        budget: &Budget,
-    ) -> Analysis {
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         Self { consistency: self.consistency.under(waived) }.check(history, budget).waive(waived)
     }
 }
@@ -102,20 +96,13 @@ impl ListAppend {
     }
 
     fn check_ranges(&self, history: &History, absent_rows: AbsentRows, budget: &Budget) -> Checked {
-        self.check_key_reads(
-            history,
-            &predicates::as_key_reads(history, absent_rows),
-            absent_rows,
-            budget,
-        )
+        let rewritten = predicates::as_key_reads(history, absent_rows);
+        self.check_key_reads(history, &rewritten, absent_rows, budget)
     }
 
     fn undecided(&self, history: &History, reason: String) -> Checked {
-        let open = vec![Undecided::whole(history, reason.clone())];
-        Checked {
-            analysis: Analysis::from_findings(self.name(), reason, Vec::new(), open),
-            unknown: None,
-        }
+        let why = Undecided::whole(history, &reason);
+        Checked { analysis: Analysis::unknown(self.name(), &reason, why), unknown: None }
     }
 
     /// Searches `rewritten`, which has no predicate reads, and verifies what it finds against `recorded`.

@@ -146,11 +146,10 @@ impl<'h> Lists<'h> {
             }
         }
         let txn = txns.invocation(txn);
-        if let Some(mop) = internal.filter(|_| missed.is_none()) {
-            found.add("internal", || Proof::Internal { txn, mop });
-        }
         if let Some(mop) = missed {
             found.add("missed-own-write", || Proof::MissedOwn { txn, mop });
+        } else if let Some(mop) = internal {
+            found.add("internal", || Proof::Internal { txn, mop });
         }
         if let Some((mop, value)) = future {
             let (key, value) = txns.recorded_pair(value);

@@ -272,12 +272,10 @@ fn mark_divergent_reads<'h>(
                 && let Some(list) = decoder.recorded_list(reader, index)
                 && !order.starts_with(list)
             {
-                let id =
-                    *ids.entry((key, ValueRef::List(list))).or_insert(divergent_reads.next_idx());
-                if id == divergent_reads.next_idx() {
+                let id = *ids.entry((key, ValueRef::List(list))).or_insert_with(|| {
                     let elements = add_elements(elements, decoder, key, Some(list));
-                    divergent_reads.push(DivergentRead { key, reader, elements });
-                }
+                    divergent_reads.push(DivergentRead { key, reader, elements })
+                });
                 decoder.replace_read(reader, index, Read { key, result: ListRead::Divergent(id) });
             }
         }

@@ -16,13 +16,12 @@ use super::dependencies::facts::{ExternalRead, Facts};
 use super::dependencies::timing::OrderKind;
 use super::order;
 use super::report::{Report, check_with_prefixes};
-use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
+use super::txns::{Decoder, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
 use super::visibility::Visibility;
 use super::witness::certificate::{EdgeReason, FoundAnomalies};
-use crate::Consistency;
 use crate::graph::Relation;
-use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Budget, Checker, Consistency, Exhausted, Undecided, Waived};
 
 /// Checks transactions of `["w", key, value]` and `["r", key, value]` micro-operations. Keys start
 /// as nil, and each value must be written to a key at most once.
@@ -49,12 +48,7 @@ impl Checker for RwRegister {
         })
     }
 
-    fn check_without(
-        &self,
-        waived: &crate::Waived,
-        history: &History,
-        budget: &Budget,
-    ) -> Analysis {
+    fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         Self { consistency: self.consistency.under(waived) }.check(history, budget).waive(waived)
     }
 }
@@ -64,16 +58,9 @@ impl Checker for RwRegister {
 pub(crate) fn serial_order(history: &History, budget: &Budget) -> Option<Vec<Position>> {
     let registers = Registers::decode(history, false);
     let txns = &registers.txns;
-    let mut is_committed: IndexVec<TxnId, bool> = index_vec![false; txns.len()];
-    txns.committed().for_each(|txn| is_committed[txn] = true);
-    let order = order::in_real_time(&registers.facts(), budget)?;
-    Some(
-        order
-            .into_iter()
-            .filter(|&txn| is_committed[txn])
-            .map(|txn| txns.invocation(txn))
-            .collect(),
-    )
+    let mut order = order::in_real_time(&registers.facts(), budget)?;
+    order.retain(|&txn| txns.is_committed(txn));
+    Some(order.into_iter().map(|txn| txns.invocation(txn)).collect())
 }
 
 /// The result of a read of a register, where `None` is the initial nil.
@@ -134,16 +121,6 @@ impl<'h> Registers<'h> {
         })
     }
 
-    /// Each committed transaction's last write to each key, sorted.
-    fn versions(&self) -> Vec<(KeyId, TxnId, ValueId)> {
-        let versions = self.txns.committed().flat_map(|txn| {
-            self.txns.final_writes(txn).map(move |write| (write.key, txn, write.value))
-        });
-        let mut versions = Vec::from_iter(versions);
-        versions.sort_unstable();
-        versions
-    }
-
     /// A transaction's reads of the initial version or of another transaction that is known.
     fn external_reads(&self, reader: TxnId) -> impl DoubleEndedIterator<Item = ExternalRead> {
         self.txns.reads(reader).filter_map(move |Read { key, result }| {
@@ -158,11 +135,15 @@ impl<'h> Registers<'h> {
     /// The facts, in which all versions are unordered.
     fn facts(&self) -> Facts {
         let mut facts = Facts::new(self.txns.spans.clone());
-        let versions = self.versions();
+        let mut versions = Vec::new();
+        for txn in self.txns.committed() {
+            versions.extend(self.txns.final_writes(txn).map(|write| (write.key, txn)));
+        }
+        versions.sort_unstable();
         let mut versions = versions.iter().peekable();
         for key in self.txns.keys() {
             let on_key = std::iter::from_fn(|| versions.next_if(|version| version.0 == key));
-            facts.add_key([], on_key.map(|&(_, writer, _)| writer));
+            facts.add_key([], on_key.map(|&(_, writer)| writer));
         }
         facts.add_reads(self.txns.acknowledged().flat_map(|txn| self.external_reads(txn)));
         facts

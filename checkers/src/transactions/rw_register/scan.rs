@@ -31,8 +31,8 @@ impl<'h> Registers<'h> {
             let mut missed = None;
             expected.clear();
             own.clear();
-            for (index, &mop) in txns.mops(reader).iter().enumerate() {
-                match mop {
+            for (mop, &access) in txns.mops(reader).iter().enumerate() {
+                match access {
                     Mop::Write(Write { key, value }) => {
                         expected.insert(key, Some(value));
                         own.insert(key, value);
@@ -40,22 +40,17 @@ impl<'h> Registers<'h> {
                     }
                     Mop::Read(Read { key, result }) => {
                         if expected.insert(key, result).is_some_and(|expected| expected != result) {
-                            internal.get_or_insert(index);
+                            internal.get_or_insert(mop);
                         }
                         if own.get(&key).is_some_and(|&written| Some(written) != result) {
-                            missed.get_or_insert(index);
+                            missed.get_or_insert(mop);
                         }
                         let Some(value) = result else { continue };
                         check_origin(txns, reader, value, found);
                         check_intermediate(txns, reader, value, found);
                         if txns.writer(value) == Some(reader) && !is_written_yet[value] {
                             let (key, value) = txns.recorded_pair(value);
-                            found.add("future-read", || Proof::Future {
-                                txn,
-                                mop: index,
-                                key,
-                                value,
-                            });
+                            found.add("future-read", || Proof::Future { txn, mop, key, value });
                         }
                     }
                 }

@@ -194,7 +194,7 @@ impl<'h, R: Copy> Decoder<'h, R> {
         let Txns { history, keys, values, .. } = &mut self.txns;
         for call in transactions(history, self.write).filter(|call| call.outcome() == Outcome::Fail)
         {
-            let mops = recorded_mops(history, call).as_list().into_iter().flat_map(ListRef::iter);
+            let mops = recorded_mops(history, call).items();
             for (_, key, value) in mops.filter_map(parse_mop).filter(|mop| mop.0 == self.write) {
                 let key = keys.get_index_of(&key).map(KeyId::new);
                 if let Some(info) = key.and_then(|key| values.get_mut(&(key, value)))

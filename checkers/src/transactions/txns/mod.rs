@@ -179,6 +179,10 @@ impl<'h, R: Copy> Txns<'h, R> {
         self.txns.indices().filter(|&txn| self.spans[txn].is_acknowledged())
     }
 
+    pub(crate) fn is_committed(&self, txn: TxnId) -> bool {
+        self.txns[txn].is_committed
+    }
+
     pub(crate) fn invocation(&self, txn: TxnId) -> Position {
         self.spans[txn].invocation
     }
@@ -204,18 +208,15 @@ impl<'h, R: Copy> Txns<'h, R> {
         self.mops(txn).iter().enumerate().filter_map(|(index, mop)| Some((index, mop.into_read()?)))
     }
 
-    pub(crate) fn writes(&self, txn: TxnId) -> impl DoubleEndedIterator<Item = Write> {
-        self.mops(txn).iter().filter_map(|mop| mop.into_write())
-    }
-
     /// The writes of a committed transaction whose values identify it.
     pub(crate) fn unique_writes(&self, txn: TxnId) -> impl DoubleEndedIterator<Item = Write> {
-        self.writes(txn).filter(|write| self.writer(write.value).is_some())
+        let writes = self.mops(txn).iter().filter_map(|mop| mop.into_write());
+        writes.filter(|write| self.writer(write.value).is_some())
     }
 
     /// The [unique writes](Self::unique_writes) that are a transaction's last to their key.
     pub(crate) fn final_writes(&self, txn: TxnId) -> impl Iterator<Item = Write> {
-        self.writes(txn).filter(|write| self.is_final(write.value))
+        self.unique_writes(txn).filter(|write| self.overwritten_by(write.value).is_none())
     }
 
     pub(crate) fn origin(&self, value: ValueId) -> Origin {
@@ -233,11 +234,6 @@ impl<'h, R: Copy> Txns<'h, R> {
     /// The next value that the writer of `value` wrote to the same key.
     pub(crate) fn overwritten_by(&self, value: ValueId) -> Option<ValueId> {
         self.values[value.index()].overwritten_by
-    }
-
-    /// Whether a value has a [writer](Self::writer), which did not overwrite it.
-    pub(crate) fn is_final(&self, value: ValueId) -> bool {
-        self.overwritten_by(value).is_none() && self.writer(value).is_some()
     }
 
     /// A key as recorded in the history.

@@ -20,7 +20,7 @@ use super::order::Isolation;
 use super::predicates::AbsentRows;
 use super::witness::certificate::{Certificate, EdgeReason, Proof, Step};
 use crate::Budget;
-use raw::{Pair, Raw, RawMop, ensure};
+use raw::{Pair, Raw, RawMop, Result, ensure};
 
 pub(crate) use raw::{Rejection, Workload};
 
@@ -33,7 +33,7 @@ pub(crate) fn verify<'h>(
     absent_rows: AbsentRows,
     certificates: &[Certificate<'h>],
     budget: &Budget,
-) -> Vec<Result<(), Rejection>> {
+) -> Vec<Result<()>> {
     if certificates.is_empty() {
         return Vec::new();
     }
@@ -117,9 +117,9 @@ impl<'h> Raw<'h> {
 
     /// Verifies that a dirty read cannot have seen a failed attempt to write one of a certificate's
     /// values in place of another attempt.
-    fn has_no_retry(&self, certificate: &Certificate<'h>) -> Result<(), Rejection> {
+    fn has_no_retry(&self, certificate: &Certificate<'h>) -> Result<()> {
         for (key, value) in pairs(certificate).into_iter().filter(|_| self.dirty_reads) {
-            if let attempts @ &[(first, _), (second, _), ..] = self.writes_of(key, value)
+            if let attempts @ &[(first, _), (second, _), ..] = self.writes_of((key, value))
                 && attempts.iter().any(|&(_, outcome)| outcome == Outcome::Fail)
             {
                 return Err(Rejection::Retried { first, second });
@@ -129,11 +129,7 @@ impl<'h> Raw<'h> {
     }
 
     /// Verifies that a transaction committed.
-    fn verify_committed(
-        &self,
-        certificate: &Certificate<'h>,
-        txn: Position,
-    ) -> Result<(), Rejection> {
+    fn verify_committed(&self, certificate: &Certificate<'h>, txn: Position) -> Result<()> {
         match self.call(txn)?.outcome() {
             Outcome::Ok => Ok(()),
             Outcome::Fail => Err(format!("the transaction at {txn} failed").into()),
@@ -142,22 +138,22 @@ impl<'h> Raw<'h> {
                 Err(format!("{seen} may not have been committed").into())
             }
             Outcome::Info => {
-                let mut reasons =
-                    certificate.commit_evidence.iter().filter(|evidence| evidence.txn == txn);
-                let reason = reasons
-                    .next()
-                    .ok_or(format!("the transaction at {txn} may not have committed"))?;
-                self.verify_wrote(txn, reason.key, reason.value)?;
-                self.verify_saw(reason.reader, reason.key, reason.value)
+                let reason =
+                    certificate.commit_evidence.iter().find(|evidence| evidence.txn == txn);
+                let reason =
+                    reason.ok_or(format!("the transaction at {txn} may not have committed"))?;
+                self.verify_wrote(txn, (reason.key, reason.value))?;
+                self.verify_saw(reason.reader, (reason.key, reason.value))
             }
         }
     }
 
-    fn verify(&self, certificate: &Certificate<'h>, budget: &Budget) -> Result<(), Rejection> {
+    fn verify(&self, certificate: &Certificate<'h>, budget: &Budget) -> Result<()> {
         let Certificate { name, ref proof, .. } = *certificate;
-        ensure(can_prove(name, proof, self.absent_rows), || {
-            format!("the proof does not establish {name}")
-        })?;
+        ensure(
+            can_prove(name, proof, self.absent_rows),
+            format_args!("the proof does not establish {name}"),
+        )?;
         match certificate.proof {
             Proof::Cycle(ref steps) => {
                 self.verify_cycle(certificate, steps)?;
@@ -186,26 +182,28 @@ impl<'h> Raw<'h> {
                     replay::is_explained(&txns, &known, self.workload, isolation, order, budget);
                 let is_explained =
                     is_explained.map_err(|why| Rejection::NotFinished(why.to_string()));
-                ensure(!is_explained?, || "some order explains it".into())
+                ensure(!is_explained?, "some order explains it")
             }
             Proof::Aborted { reader, writer, key, value } => {
-                self.verify_failed(writer, key, value)?;
-                self.verify_saw(reader, key, value)
+                self.verify_failed(writer, (key, value))?;
+                self.verify_saw(reader, (key, value))
             }
             Proof::Intermediate { reader, writer, key, value, next } => {
-                self.verify_wrote(writer, key, value)?;
-                ensure(writer != reader, || "a transaction may read what it wrote".into())?;
-                ensure(self.wrote_before(writer, key, value, next)?, || {
-                    "the value was the writer's final write".into()
-                })?;
-                self.verify_saw_newest(reader, key, value)
+                self.verify_wrote(writer, (key, value))?;
+                ensure(writer != reader, "a transaction may read what it wrote")?;
+                ensure(
+                    self.wrote_before(writer, key, value, next)?,
+                    "the value was the writer's final write",
+                )?;
+                self.verify_saw_newest(reader, (key, value))
             }
             Proof::Internal { txn, mop } => {
                 self.acknowledged_mops(txn)?;
                 let fits = self.is_internally_consistent(txn, mop)?;
-                ensure(!fits, || {
-                    format!("the read {mop} of the transaction at {txn} is as expected")
-                })
+                ensure(
+                    !fits,
+                    format_args!("the read {mop} of the transaction at {txn} is as expected"),
+                )
             }
             Proof::MissedOwn { txn, mop } => {
                 let mops = self.acknowledged_mops(txn)?;
@@ -216,80 +214,80 @@ impl<'h> Raw<'h> {
                     Workload::Append => own.any(is_missing),
                     Workload::Register => own.next_back().is_some_and(is_missing),
                 };
-                ensure(f == "r" && missed, || {
-                    format!("the transaction at {txn} saw its own writes")
-                })
+                ensure(
+                    f == "r" && missed,
+                    format_args!("the transaction at {txn} saw its own writes"),
+                )
             }
             Proof::Future { txn, mop, key, value } => {
-                self.verify_wrote(txn, key, value)?;
+                self.verify_wrote(txn, (key, value))?;
                 let mops = self.acknowledged_mops(txn)?;
                 let &(f, k, read) = mops.get(mop).ok_or("there is no such read")?;
                 let saw = f == "r" && k == key && self.workload.shows(read, value);
                 let later = |&(f, k, v): &RawMop<'h>| f != "r" && k == key && v == value;
                 let wrote = mops[mop..].iter().any(later);
-                ensure(saw && wrote, || {
-                    format!("the transaction at {txn} did not read {value} before writing it")
-                })
+                ensure(
+                    saw && wrote,
+                    format_args!("the transaction at {txn} did not read {value} before writing it"),
+                )
             }
             Proof::DirtyUpdate { failed, txn, reader, key, value, after } => {
-                self.verify_failed(failed, key, value)?;
-                self.verify_wrote(txn, key, after)?;
+                self.verify_failed(failed, (key, value))?;
+                self.verify_wrote(txn, (key, after))?;
                 self.verify_committed(certificate, txn)?;
-                ensure(self.in_order(reader, key, value, after)?, || {
-                    "the values are not in the stated order".into()
-                })
+                ensure(
+                    self.in_order(reader, key, value, after)?,
+                    "the values are not in the stated order",
+                )
             }
             Proof::LostUpdate { one, other, key } => {
                 let a = self.read_before_write(one, key)?;
                 let b = self.read_before_write(other, key)?;
-                ensure(one != other && same_version(a, b), || {
-                    "they read different versions".into()
-                })?;
-                ensure(self.is_one_version(key, a), || format!("{a} was written more than once"))
+                ensure(one != other && same_version(a, b), "they read different versions")?;
+                let is_one_version = self.workload != Workload::Register
+                    || self.possible_writers((key, a)).len() < 2;
+                ensure(is_one_version, format_args!("{a} was written more than once"))
             }
             Proof::Duplicate { reader, key, value } => {
                 self.has_lists()?;
-                let writers = self.writes_of(key, value);
-                let writes =
-                    writers.iter().filter(|(_, outcome)| *outcome != Outcome::Fail).count();
-                let most = self.reads(reader, key)?.into_iter().map(|read| {
-                    read.as_list().map_or(0, |list| list.iter().filter(|v| *v == value).count())
-                });
-                ensure(most.max() > Some(writes.max(1)), || "the element is not duplicated".into())
+                let writes = self.possible_writers((key, value)).len();
+                let reads = self.reads(reader, key)?.into_iter();
+                let most = reads.map(|read| read.items().filter(|v| *v == value).count());
+                ensure(most.max() > Some(writes.max(1)), "the element is not duplicated")
             }
             Proof::DuplicateRow { reader, mop, key } => {
                 let is_repeated = matches!(self.count_rows(reader, mop, key), Some((2.., _)));
-                ensure(is_repeated, || "the row is not duplicated".into())
+                ensure(is_repeated, "the row is not duplicated")
             }
             Proof::RowOutOfRange { reader, mop, key } => {
                 let is_stray = matches!(self.count_rows(reader, mop, key), Some((1.., false)));
-                ensure(is_stray, || "no such row is outside the range".into())
+                ensure(is_stray, "no such row is outside the range")
             }
             Proof::Incompatible { one, other, key } => {
                 self.has_lists()?;
                 let a = self.reads(one, key)?;
                 let b = self.reads(other, key)?;
-                let forks = |(a, b): (ListRef<'_>, ListRef<'_>)| {
-                    a.iter().zip(b.iter()).any(|(a, b)| a != b)
+                let forks = |a: ValueRef<'_>, b: ValueRef<'_>| {
+                    a.items().zip(b.items()).any(|(a, b)| a != b)
                 };
-                let mut pairs = a.iter().flat_map(|&a| b.iter().map(move |&b| (a, b)));
-                let forked = pairs.any(|(a, b)| a.as_list().zip(b.as_list()).is_some_and(forks));
-                ensure(forked, || "one read is a prefix of the other".into())
+                let forked = a.iter().any(|&a| b.iter().any(|&b| forks(a, b)));
+                ensure(forked, "one read is a prefix of the other")
             }
             Proof::Garbage { reader, key, value } => {
                 let written = self.writers.contains_key(&(key, value));
-                ensure(!written, || format!("{value} was written to key {key}"))?;
-                self.verify_saw(reader, key, value)
+                ensure(!written, format_args!("{value} was written to key {key}"))?;
+                self.verify_saw(reader, (key, value))
             }
             Proof::OwnOrder { txn, reader, key, first, second } => {
                 self.has_lists()?;
-                self.verify_wrote(txn, key, first)?;
-                self.verify_wrote(txn, key, second)?;
-                ensure(self.wrote_before(txn, key, first, second)?, || {
-                    "the values are not in the stated order".into()
-                })?;
+                self.verify_wrote(txn, (key, first))?;
+                self.verify_wrote(txn, (key, second))?;
+                ensure(
+                    self.wrote_before(txn, key, first, second)?,
+                    "the values are not in the stated order",
+                )?;
                 let without = self.shows_without(reader, key, second, first)?;
-                ensure(without, || "no read contradicts the order of the two writes".into())
+                ensure(without, "no read contradicts the order of the two writes")
             }
         }
     }
@@ -300,7 +298,7 @@ impl<'h> Raw<'h> {
         certificate: &Certificate<'h>,
         txns: &[Position],
         known: &[Step<'h>],
-    ) -> Result<Vec<RawTxn<'h>>, Rejection> {
+    ) -> Result<Vec<RawTxn<'h>>> {
         known.iter().try_for_each(|step| self.verify_step(certificate, step))?;
         let raw = |&txn: &Position| {
             self.verify_committed(certificate, txn)?;
@@ -313,22 +311,18 @@ impl<'h> Raw<'h> {
     }
 
     /// Verifies that the steps form a cycle and that each one holds.
-    fn verify_cycle(
-        &self,
-        certificate: &Certificate<'h>,
-        steps: &[Step<'h>],
-    ) -> Result<(), Rejection> {
-        ensure(steps.len() > 1, || "a cycle needs at least two steps".into())?;
+    fn verify_cycle(&self, certificate: &Certificate<'h>, steps: &[Step<'h>]) -> Result<()> {
+        ensure(steps.len() > 1, "a cycle needs at least two steps")?;
         let is_path = steps.windows(2).all(|pair| pair[0].to == pair[1].from);
         let is_closed = steps[steps.len() - 1].to == steps[0].from;
         // The anomaly's name depends on which steps are adjacent.
-        ensure(is_path && is_closed, || "the steps are not in cycle order".into())?;
+        ensure(is_path && is_closed, "the steps are not in cycle order")?;
         steps.iter().try_for_each(|step| self.verify_step(certificate, step))
     }
 
-    fn verify_step(&self, certificate: &Certificate<'h>, step: &Step<'h>) -> Result<(), Rejection> {
+    fn verify_step(&self, certificate: &Certificate<'h>, step: &Step<'h>) -> Result<()> {
         let Step { from, to, because } = *step;
-        ensure(from != to, || format!("{from} cannot depend on itself"))?;
+        ensure(from != to, format_args!("{from} cannot depend on itself"))?;
         self.verify_committed(certificate, from)?;
         self.verify_committed(certificate, to)?;
         match because {
@@ -338,79 +332,70 @@ impl<'h> Raw<'h> {
                 let ended = before.is_some_and(|completion| completion < to);
                 let process = |position| self.history.op(position).process();
                 let same = matches!(because, EdgeReason::RealTime) || process(from) == process(to);
-                ensure(ended && same, || format!("{from} had not returned before {to} began"))
+                ensure(ended && same, format_args!("{from} had not returned before {to} began"))
             }
             EdgeReason::ReadFrom { key, value } => {
-                self.verify_wrote(from, key, value)?;
+                self.verify_wrote(from, (key, value))?;
                 // A list also shows the writes before its newest, which only visibility counts.
                 match certificate.name {
                     "OTV" | "fractured-read" | "non-monotonic-read" | "causality-violation" => {
-                        self.verify_saw(to, key, value)
+                        self.verify_saw(to, (key, value))
                     }
-                    _ => self.verify_saw_newest(to, key, value),
+                    _ => self.verify_saw_newest(to, (key, value)),
                 }
             }
             EdgeReason::Overwrote { key, before, after, reader, seen } => {
-                self.verify_wrote(from, key, before)?;
-                self.verify_wrote(to, key, after)?;
-                self.verify_saw(reader, key, before)?;
+                self.verify_wrote(from, (key, before))?;
+                self.verify_wrote(to, (key, after))?;
+                self.verify_saw(reader, (key, before))?;
                 let later = if seen {
                     self.in_order(reader, key, before, after)?
                 } else {
                     !self.observed.contains(&(key, after))
                 };
-                ensure(later, || format!("{after} may be before {before}"))
+                ensure(later, format_args!("{after} may be before {before}"))
             }
             EdgeReason::Superseded { key, before, after, reader, seen: (seen_key, seen) } => {
-                self.verify_wrote(from, key, before)?;
-                self.verify_wrote(from, seen_key, seen)?;
-                self.verify_wrote(to, key, after)?;
-                self.verify_saw(reader, seen_key, seen)?;
-                self.verify_saw_newest(reader, key, after)?;
-                ensure(from != to && reader != from && reader != to, || {
-                    "it needs three transactions".into()
-                })
+                self.verify_wrote(from, (key, before))?;
+                self.verify_wrote(from, (seen_key, seen))?;
+                self.verify_wrote(to, (key, after))?;
+                self.verify_saw(reader, (seen_key, seen))?;
+                self.verify_saw_newest(reader, (key, after))?;
+                ensure(reader != from && reader != to, "it needs three transactions")
             }
             EdgeReason::Outdated { key, before, after, reader } => {
-                self.verify_wrote(from, key, before)?;
-                self.verify_wrote(to, key, after)?;
-                self.verify_saw_newest(reader, key, after)?;
-                ensure(from != to && reader != from && reader != to, || {
-                    "it needs three transactions".into()
-                })
+                self.verify_wrote(from, (key, before))?;
+                self.verify_wrote(to, (key, after))?;
+                self.verify_saw_newest(reader, (key, after))?;
+                ensure(reader != from && reader != to, "it needs three transactions")
             }
             EdgeReason::Missed { key, mop, after } => {
-                self.verify_wrote(to, key, after)?;
+                self.verify_wrote(to, (key, after))?;
                 let mops = self.acknowledged_mops(from)?;
                 let &(f, k, read) = mops.get(mop).ok_or("there is no such read")?;
                 // A register read proves that it missed a write only if it returned nil.
                 let is_informative = self.workload == Workload::Append || read.is_nil();
                 let missed =
                     f == "r" && k == key && is_informative && !self.workload.shows(read, after);
-                ensure(missed, || format!("the transaction at {from} did not miss {after}"))
+                ensure(missed, format_args!("the transaction at {from} did not miss {after}"))
             }
         }
     }
 
     /// Verifies that a cycle follows from writes being visible together, which with `only_afterwards`
     /// they need be only to later reads.
-    fn verify_visibility(
-        &self,
-        steps: &[Step<'h>],
-        only_afterwards: bool,
-    ) -> Result<(), Rejection> {
-        let reads_of =
-            |txn, (key, value): Pair<'h>, as_newest: bool| -> Result<Vec<usize>, Rejection> {
-                let mops = self.acknowledged_mops(txn)?.into_iter().enumerate();
-                let reads = mops.filter(|&(_, (f, k, read))| {
-                    let is_newest = self.workload.newest(read) == value;
-                    f == "r"
-                        && k == key
-                        && self.workload.shows(read, value)
-                        && (is_newest || !as_newest)
-                });
-                Ok(reads.map(|(mop, _)| mop).collect())
-            };
+    fn verify_visibility(&self, steps: &[Step<'h>], only_afterwards: bool) -> Result<()> {
+        let reads_of = |txn, (key, value): Pair<'h>, as_newest: bool| -> Result<Vec<usize>> {
+            let mops = self.acknowledged_mops(txn)?.into_iter().enumerate();
+            let reads = mops.filter(|&(_, (f, k, read))| {
+                let is_newest = self.workload.newest(read) == value;
+                f == "r"
+                    && k == key
+                    && self.workload.shows(read, value)
+                    && (is_newest || !as_newest)
+            });
+            Ok(reads.map(|(mop, _)| mop).collect())
+        };
         for (at, step) in steps.iter().enumerate() {
             let (seen, read) = match (step.because, steps[(at + 1) % steps.len()].because) {
                 (EdgeReason::ReadFrom { .. }, _) => continue,
@@ -424,16 +409,17 @@ impl<'h> Raw<'h> {
                 }
                 _ => return Err("the cycle does not follow from what was visible".into()),
             };
-            ensure(!only_afterwards || seen.first() < read.last(), || {
-                "the write was not visible yet".into()
-            })?;
+            ensure(
+                !only_afterwards || seen.first() < read.last(),
+                "the write was not visible yet",
+            )?;
         }
         Ok(())
     }
 
     /// Rejects registers, whose reads do not reveal earlier values.
-    fn has_lists(&self) -> Result<(), Rejection> {
-        ensure(self.workload == Workload::Append, || "a register has no elements".into())
+    fn has_lists(&self) -> Result<()> {
+        ensure(self.workload == Workload::Append, "a register has no elements")
     }
 }
 
@@ -478,16 +464,12 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>, absent_rows: AbsentRows) -> bool 
 }
 
 /// Verifies that a cycle matches the name of its anomaly.
-fn verify_kind(
-    anomaly: &str,
-    steps: &[Step<'_>],
-    absent_rows: AbsentRows,
-) -> Result<(), Rejection> {
+fn verify_kind(anomaly: &str, steps: &[Step<'_>], absent_rows: AbsentRows) -> Result<()> {
     let is_rw = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
     let has = |f: fn(&EdgeReason<'_>) -> bool| steps.iter().any(|step| f(&step.because));
     ensure(
         !has(|b| matches!(b, EdgeReason::Superseded { .. } | EdgeReason::Outdated { .. })),
-        || "an edge is only inferred".into(),
+        "an edge is only inferred",
     )?;
     let base = match (0..steps.len()).filter(|&at| is_rw(at)).count() {
         0 if has(|b| matches!(b, EdgeReason::ReadFrom { .. })) => "G1c",
@@ -508,7 +490,7 @@ fn verify_kind(
         AbsentRows::Read => base.trim_end_matches("-item"),
     };
     let name = format!("{base}{suffix}");
-    ensure(name == anomaly, || format!("the cycle is a {name}"))
+    ensure(name == anomaly, format_args!("the cycle is a {name}"))
 }
 
 /// Whether two reads returned the same version. An empty list equals nil.

@@ -25,7 +25,7 @@ impl Workload {
     /// Whether a read shows a value.
     pub(crate) fn shows(self, read: ValueRef<'_>, value: ValueRef<'_>) -> bool {
         match self {
-            Self::Append => read.as_list().iter().flat_map(|l| l.iter()).any(|v| v == value),
+            Self::Append => read.items().any(|v| v == value),
             Self::Register => read == value,
         }
     }
@@ -33,10 +33,7 @@ impl Workload {
     /// The newest value a read shows.
     pub(super) fn newest(self, read: ValueRef<'_>) -> ValueRef<'_> {
         match self {
-            Self::Append => read
-                .as_list()
-                .and_then(|list| list.get(list.len().checked_sub(1)?))
-                .unwrap_or(ValueRef::Nil),
+            Self::Append => read.items().next_back().unwrap_or(ValueRef::Nil),
             Self::Register => read,
         }
     }
@@ -66,6 +63,8 @@ impl<T: Into<String>> From<T> for Rejection {
     }
 }
 
+pub(super) type Result<T> = std::result::Result<T, Rejection>;
+
 /// A key and a value.
 pub(super) type Pair<'h> = (ValueRef<'h>, ValueRef<'h>);
 
@@ -83,12 +82,12 @@ pub(super) struct Raw<'h> {
 }
 
 /// Rejects a certificate for the reason `otherwise` unless an assertion `holds`.
-pub(super) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Rejection> {
-    if holds { Ok(()) } else { Err(otherwise().into()) }
+pub(super) fn ensure(holds: bool, otherwise: impl ToString) -> Result<()> {
+    if holds { Ok(()) } else { Err(otherwise.to_string().into()) }
 }
 
 impl<'h> Raw<'h> {
-    pub(super) fn call(&self, txn: Position) -> Result<Call, Rejection> {
+    pub(super) fn call(&self, txn: Position) -> Result<Call> {
         Ok(self.history.call_at(txn).ok_or_else(|| format!("no operation is invoked at {txn}"))?)
     }
 
@@ -104,7 +103,7 @@ impl<'h> Raw<'h> {
     /// A transaction's micro-operations, with a read of each key that counts in place of a predicate read.
     pub(super) fn mops(&self, call: &Call) -> Vec<RawMop<'h>> {
         let mut mops: Vec<RawMop<'h>> = Vec::new();
-        for mop in self.recorded_mops(call).as_list().into_iter().flat_map(ListRef::iter) {
+        for mop in self.recorded_mops(call).items() {
             let word = |index| mop.as_list().and_then(|words| words.get(index));
             let (Some(f), Some(key)) = (word(0).and_then(ValueRef::as_str), word(1)) else {
                 continue;
@@ -164,85 +163,68 @@ impl<'h> Raw<'h> {
     }
 
     /// The invocation and outcome of each write of a value that a certificate mentions.
-    pub(super) fn writes_of(
-        &self,
-        key: ValueRef<'h>,
-        value: ValueRef<'h>,
-    ) -> &[(Position, Outcome)] {
-        self.writers.get(&(key, value)).map_or(&[], Vec::as_slice)
+    pub(super) fn writes_of(&self, pair: Pair<'h>) -> &[(Position, Outcome)] {
+        self.writers.get(&pair).map_or(&[], Vec::as_slice)
+    }
+
+    /// The transactions whose write of a value did not fail, once for each write.
+    pub(super) fn possible_writers(&self, pair: Pair<'h>) -> Vec<Position> {
+        let writes = self.writes_of(pair).iter();
+        writes.filter(|(_, outcome)| *outcome != Outcome::Fail).map(|&(txn, _)| txn).collect()
     }
 
     /// The results of an acknowledged transaction's reads of a key.
-    pub(super) fn reads(
-        &self,
-        txn: Position,
-        key: ValueRef<'h>,
-    ) -> Result<Vec<ValueRef<'h>>, Rejection> {
+    pub(super) fn reads(&self, txn: Position, key: ValueRef<'h>) -> Result<Vec<ValueRef<'h>>> {
         let reads =
             self.acknowledged_mops(txn)?.into_iter().filter(|&(f, k, _)| f == "r" && k == key);
         Ok(reads.map(|(_, _, read)| read).collect())
     }
 
     /// Verifies that a transaction made the only write of a value that did not fail.
-    pub(super) fn verify_wrote(
-        &self,
-        txn: Position,
-        key: ValueRef<'h>,
-        value: ValueRef<'h>,
-    ) -> Result<(), Rejection> {
-        let writers = self.writes_of(key, value);
-        let mut possible = writers.iter().filter(|(_, outcome)| *outcome != Outcome::Fail);
-        let alone = possible.next().is_some_and(|&(by, _)| by == txn) && possible.next().is_none();
-        ensure(alone, || {
-            format!("the transaction at {txn} is not the only writer of {value} to key {key}")
-        })
+    pub(super) fn verify_wrote(&self, txn: Position, (key, value): Pair<'h>) -> Result<()> {
+        ensure(
+            self.possible_writers((key, value)) == [txn],
+            format_args!("the transaction at {txn} is not the only writer of {value} to key {key}"),
+        )
     }
 
     /// Verifies that one of a transaction's reads shows a value.
-    pub(super) fn verify_saw(
-        &self,
-        txn: Position,
-        key: ValueRef<'h>,
-        value: ValueRef<'h>,
-    ) -> Result<(), Rejection> {
+    pub(super) fn verify_saw(&self, txn: Position, (key, value): Pair<'h>) -> Result<()> {
         let reads = self.reads(txn, key)?;
         let saw = reads.iter().any(|&read| self.workload.shows(read, value));
-        ensure(saw, || format!("the transaction at {txn} did not read {value} from key {key}"))
+        ensure(saw, format_args!("the transaction at {txn} did not read {value} from key {key}"))
     }
 
     /// Verifies that a value is the newest that one of a transaction's reads shows.
-    pub(super) fn verify_saw_newest(
-        &self,
-        txn: Position,
-        key: ValueRef<'h>,
-        value: ValueRef<'h>,
-    ) -> Result<(), Rejection> {
+    pub(super) fn verify_saw_newest(&self, txn: Position, (key, value): Pair<'h>) -> Result<()> {
         let reads = self.reads(txn, key)?;
         let saw = reads.iter().any(|&read| self.workload.newest(read) == value);
-        ensure(saw, || format!("{value} was not the newest the transaction at {txn} read of {key}"))
+        ensure(
+            saw,
+            format_args!("{value} was not the newest the transaction at {txn} read of {key}"),
+        )
     }
 
     /// Verifies that a transaction wrote a value, and that all writers of the value failed.
-    pub(super) fn verify_failed(
-        &self,
-        txn: Position,
-        key: ValueRef<'h>,
-        value: ValueRef<'h>,
-    ) -> Result<(), Rejection> {
-        let writers = self.writes_of(key, value);
+    pub(super) fn verify_failed(&self, txn: Position, (key, value): Pair<'h>) -> Result<()> {
+        let writers = self.writes_of((key, value));
         let only = writers.iter().all(|(_, outcome)| *outcome == Outcome::Fail);
         let this = writers.iter().any(|(by, _)| *by == txn);
-        ensure(only && this, || {
-            format!("the transaction at {txn} is not a failed sole writer of {value} to key {key}")
-        })
+        ensure(
+            only && this,
+            format_args!(
+                "the transaction at {txn} is not a failed sole writer of {value} to key {key}"
+            ),
+        )
     }
 
     /// The micro-operations of an acknowledged transaction.
-    pub(super) fn acknowledged_mops(&self, txn: Position) -> Result<Vec<RawMop<'h>>, Rejection> {
+    pub(super) fn acknowledged_mops(&self, txn: Position) -> Result<Vec<RawMop<'h>>> {
         let call = self.call(txn)?;
-        ensure(call.outcome() == Outcome::Ok, || {
-            format!("the transaction at {txn} did not succeed")
-        })?;
+        ensure(
+            call.outcome() == Outcome::Ok,
+            format_args!("the transaction at {txn} did not succeed"),
+        )?;
         Ok(self.mops(&call))
     }
 
@@ -253,7 +235,7 @@ impl<'h> Raw<'h> {
         key: ValueRef<'h>,
         first: ValueRef<'h>,
         second: ValueRef<'h>,
-    ) -> Result<bool, Rejection> {
+    ) -> Result<bool> {
         let mops = self.mops(&self.call(txn)?);
         let at = |value| mops.iter().position(|&(f, k, v)| f != "r" && k == key && v == value);
         Ok(at(first).zip(at(second)).is_some_and(|(first, second)| first < second))
@@ -266,7 +248,7 @@ impl<'h> Raw<'h> {
         key: ValueRef<'h>,
         below: ValueRef<'h>,
         above: ValueRef<'h>,
-    ) -> Result<bool, Rejection> {
+    ) -> Result<bool> {
         let in_order = |list: ListRef<'h>| {
             let at = |value| list.iter().position(|v| v == value);
             at(below).zip(at(above)).is_some_and(|(below, above)| below < above)
@@ -281,7 +263,7 @@ impl<'h> Raw<'h> {
         key: ValueRef<'h>,
         value: ValueRef<'h>,
         below: ValueRef<'h>,
-    ) -> Result<bool, Rejection> {
+    ) -> Result<bool> {
         let without = |list: ListRef<'h>| {
             let before = list.iter().position(|v| v == value);
             before.is_some_and(|before| list.iter().take(before).all(|v| v != below))
@@ -294,7 +276,7 @@ impl<'h> Raw<'h> {
         &self,
         txn: Position,
         key: ValueRef<'h>,
-    ) -> Result<ValueRef<'h>, Rejection> {
+    ) -> Result<ValueRef<'h>> {
         let mops = self.acknowledged_mops(txn)?;
         let mut on_key = mops.iter().filter(|&&(_, k, _)| k == key);
         match on_key.next() {
@@ -305,24 +287,14 @@ impl<'h> Raw<'h> {
         }
     }
 
-    /// Whether a value identifies a single version.
-    pub(super) fn is_one_version(&self, key: ValueRef<'h>, value: ValueRef<'h>) -> bool {
-        let writers = self.writes_of(key, value);
-        let writes = writers.iter().filter(|(_, outcome)| *outcome != Outcome::Fail).count();
-        self.workload != Workload::Register || writes < 2
-    }
-
     /// Whether a read agrees with its transaction's earlier reads and writes.
-    pub(super) fn is_internally_consistent(
-        &self,
-        txn: Position,
-        mop: usize,
-    ) -> Result<bool, Rejection> {
+    pub(super) fn is_internally_consistent(&self, txn: Position, mop: usize) -> Result<bool> {
         let mops = self.mops(&self.call(txn)?);
         let &(f, key, read) = mops.get(mop).ok_or("there is no such read")?;
-        ensure(f == "r", || {
-            format!("micro-operation {mop} of the transaction at {txn} is not a read")
-        })?;
+        ensure(
+            f == "r",
+            format_args!("micro-operation {mop} of the transaction at {txn} is not a read"),
+        )?;
         let before = mops[..mop].iter().filter(|&&(_, k, _)| k == key);
         if self.workload == Workload::Register {
             return Ok(before.into_iter().next_back().is_none_or(|&(_, _, value)| value == read));
@@ -331,14 +303,13 @@ impl<'h> Raw<'h> {
         let (mut expected, mut whole): (Vec<ValueRef<'h>>, bool) = (Vec::new(), false);
         for &(f, _, value) in before {
             if f == "r" {
-                expected = value.as_list().map(|list| list.iter().collect()).unwrap_or_default();
+                expected = value.items().collect();
                 whole = true;
             } else {
                 expected.push(value);
             }
         }
-        let seen: Vec<ValueRef<'h>> =
-            read.as_list().map(|list| list.iter().collect()).unwrap_or_default();
+        let seen: Vec<ValueRef<'h>> = read.items().collect();
         Ok(if whole { seen == expected } else { seen.ends_with(&expected) })
     }
 }

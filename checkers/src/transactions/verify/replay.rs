@@ -87,14 +87,7 @@ pub(crate) fn is_explained(
     if txns.is_empty() || txns.len() > TXNS_MAX {
         return if txns.is_empty() { Ok(true) } else { Err(Unfinished::TooMany) };
     }
-    let (mut compact, keys) = assign_ids(txns, workload, isolation, order);
-    for (compact, txn) in compact.iter_mut().zip(txns) {
-        for (other, before) in txns.iter().enumerate() {
-            if known.contains(&(before.invocation, txn.invocation)) {
-                compact.predecessors |= 1 << other;
-            }
-        }
-    }
+    let (compact, keys) = assign_ids(txns, known, workload, isolation, order);
     let overlap = isolation == Isolation::Snapshot;
     let start = (0u64, 0u64, index_vec![Vec::new(); keys]);
     // A state is stored at most twice: in `seen` and in `next`.
@@ -156,6 +149,7 @@ pub(crate) fn is_explained(
 /// Numbers the keys and values. Returns the transactions and the key count.
 fn assign_ids(
     txns: &[RawTxn<'_>],
+    known: &[(Position, Position)],
     workload: Workload,
     isolation: Isolation,
     order: OrderKind,
@@ -214,7 +208,8 @@ fn assign_ids(
                 OrderKind::RealTime => true,
             };
             // Even a read that may be stale follows the write that it shows.
-            if ended && ordered || isolation == Isolation::Cursor && txn.saw(before, workload) {
+            let saw = isolation == Isolation::Cursor && txn.saw(before, workload);
+            if ended && ordered || saw || known.contains(&(before.invocation, txn.invocation)) {
                 compact.predecessors |= 1 << other;
             }
         }

@@ -2,7 +2,7 @@
 
 use deposed_history::Position;
 
-use super::raw::{Pair, Raw, Rejection, ensure};
+use super::raw::{Pair, Raw, Result, ensure};
 use crate::transactions::witness::certificate::{EdgeReason, Step};
 
 impl<'h> Raw<'h> {
@@ -12,7 +12,7 @@ impl<'h> Raw<'h> {
         anomaly: &str,
         cycle: &[Step<'h>],
         causes: &[Vec<Step<'h>>],
-    ) -> Result<(), Rejection> {
+    ) -> Result<()> {
         // A read may miss a write unless the rest of the cycle obliges it to see that.
         if let Some((last, path)) = cycle.split_last()
             && let EdgeReason::Missed { key, after, .. } = last.because
@@ -25,9 +25,10 @@ impl<'h> Raw<'h> {
                 EdgeReason::ReadFrom { .. } | EdgeReason::Overwrote { .. } => {}
                 EdgeReason::Process if anomaly == "causality-violation" => {}
                 EdgeReason::Process if anomaly == "missed-session-write" => {
-                    ensure(self.write_one_key(step.from, step.to)?, || {
-                        "the two transactions of the process write different keys".into()
-                    })?;
+                    ensure(
+                        self.write_one_key(step.from, step.to)?,
+                        "the two transactions of the process write different keys",
+                    )?;
                 }
                 EdgeReason::Outdated { key, before, reader, .. } => {
                     let path = causes.next().ok_or("an inferred edge has no cause")?;
@@ -40,8 +41,8 @@ impl<'h> Raw<'h> {
     }
 
     /// Whether there is a key that both transactions write.
-    fn write_one_key(&self, one: Position, other: Position) -> Result<bool, Rejection> {
-        let keys_written = |txn| -> Result<Vec<_>, Rejection> {
+    fn write_one_key(&self, one: Position, other: Position) -> Result<bool> {
+        let keys_written = |txn| -> Result<Vec<_>> {
             let mops = self.mops(&self.call(txn)?);
             Ok(mops.into_iter().filter(|&(f, ..)| f != "r").map(|(_, key, _)| key).collect())
         };
@@ -57,13 +58,13 @@ fn verify_obligation<'h>(
     writer: Position,
     reader: Position,
     write: Pair<'h>,
-) -> Result<(), Rejection> {
+) -> Result<()> {
     let mut end = writer;
     for step in path {
-        ensure(step.from == end, || "the steps of a cause do not form a path".into())?;
+        ensure(step.from == end, "the steps of a cause do not form a path")?;
         end = step.to;
     }
-    ensure(end == reader && !path.is_empty(), || "a cause does not lead to the reader".into())?;
+    ensure(end == reader && !path.is_empty(), "a cause does not lead to the reader")?;
     let reasons = Vec::from_iter(path.iter().map(|step| step.because));
     let obliges = match (anomaly, &reasons[..]) {
         ("missed-session-write", [EdgeReason::Process]) => true,
@@ -75,5 +76,5 @@ fn verify_obligation<'h>(
             .all(|reason| matches!(reason, EdgeReason::ReadFrom { .. } | EdgeReason::Process)),
         _ => false,
     };
-    ensure(obliges, || "the level does not oblige the reader to see the write".into())
+    ensure(obliges, "the level does not oblige the reader to see the write")
 }

@@ -16,6 +16,22 @@ impl<'h, R: Copy> Txns<'h, R> {
         Step { from: self.invocation(from), to: self.invocation(to), because }
     }
 
+    /// Justifies an edge of a graph whose edges of order are of the kind `order`.
+    pub(crate) fn justify(
+        &self,
+        Edge { from, to, relation }: Edge,
+        order: OrderKind,
+        find_reason: &FindReason<'_, 'h>,
+    ) -> Option<Step<'h>> {
+        let [from, to] = [from, to].map(TxnId::from_node);
+        let because = match (relation, order) {
+            (Relation::Order, OrderKind::Process) => EdgeReason::Process,
+            (Relation::Order, _) => EdgeReason::RealTime,
+            _ => find_reason(from, relation, to)?,
+        };
+        Some(self.step(from, to, because))
+    }
+
     /// The reason for a wr edge to a transaction that read `value`.
     pub(crate) fn because_read(&self, value: ValueId) -> EdgeReason<'h> {
         let (key, value) = self.recorded_pair(value);
@@ -26,27 +42,6 @@ impl<'h, R: Copy> Txns<'h, R> {
     pub(crate) fn because_missed(&self, mop: usize, value: ValueId) -> EdgeReason<'h> {
         let (key, after) = self.recorded_pair(value);
         EdgeReason::Missed { key, mop, after }
-    }
-
-    /// Justifies each edge of a cycle. An edge without a reason is omitted, which makes
-    /// verification fail.
-    fn cycle_proof(
-        &self,
-        cycle: &[Edge],
-        order: OrderKind,
-        find_reason: &FindReason<'_, 'h>,
-    ) -> Proof<'h> {
-        let steps = cycle.iter().filter_map(|edge| {
-            let from = TxnId::from_node(edge.from);
-            let to = TxnId::from_node(edge.to);
-            let because = match (edge.relation, order) {
-                (Relation::Order, OrderKind::Process) => EdgeReason::Process,
-                (Relation::Order, _) => EdgeReason::RealTime,
-                (relation, _) => find_reason(from, relation, to)?,
-            };
-            Some(self.step(from, to, because))
-        });
-        Proof::Cycle(steps.collect())
     }
 }
 
@@ -62,7 +57,9 @@ impl<'h> FoundAnomalies<'h> {
             *self.counts.entry(name).or_default() += count;
         }
         for cycle in cycles.shown {
-            let proof = txns.cycle_proof(&cycle.edges, cycle.order, find_reason);
+            // An edge without a reason is omitted, which makes verification fail.
+            let step = |&edge| txns.justify(edge, cycle.order, find_reason);
+            let proof = Proof::Cycle(cycle.edges.iter().filter_map(step).collect());
             let certificate = Certificate { name: cycle.name, proof, commit_evidence: Vec::new() };
             self.shown.entry(cycle.name).or_default().push(certificate);
         }

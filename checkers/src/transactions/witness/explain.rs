@@ -47,7 +47,7 @@ pub(crate) fn anomaly(
             evidence.key,
         ));
     }
-    let (key, summary) = explainer.explain(&certificate.proof, &mut sentences);
+    let summary = explainer.explain(&certificate.proof, &mut sentences);
     let steps = certificate.proof.steps().into_iter().map(|step| Edge {
         from: step.from,
         to: step.to,
@@ -60,13 +60,24 @@ pub(crate) fn anomaly(
     let implied_edges =
         implied_edges.map(|(from, to, kind)| Edge { from, to, kind, because: conclusion.into() });
     let edges = steps.chain(implied_edges).filter(|edge| edge.from != edge.to).collect();
-    Anomaly {
-        kind: certificate.name.into(),
-        key: key.map(|key| key.to_string()),
-        summary,
-        sentences,
-        witness: txns.to_vec(),
-        edges,
+    let key = key_of(&certificate.proof);
+    Anomaly { kind: certificate.name.into(), key, summary, sentences, witness: txns, edges }
+}
+
+/// The key that a proof is about, if it is about one.
+fn key_of(proof: &Proof<'_>) -> Option<String> {
+    match proof {
+        Proof::Aborted { key, .. }
+        | Proof::Intermediate { key, .. }
+        | Proof::Future { key, .. }
+        | Proof::DirtyUpdate { key, .. }
+        | Proof::LostUpdate { key, .. }
+        | Proof::Duplicate { key, .. }
+        | Proof::Incompatible { key, .. }
+        | Proof::Garbage { key, .. }
+        | Proof::OwnOrder { key, .. } => Some(key.to_string()),
+        Proof::DuplicateRow { key, .. } | Proof::RowOutOfRange { key, .. } => Some(key.to_string()),
+        _ => None,
     }
 }
 
@@ -214,18 +225,14 @@ impl<'a> Explainer<'a> {
         format!("{from} < {to}, because {}", self.because(step))
     }
 
-    /// Appends a proof's sentences, and returns the key it concerns (if only one) and its summary.
-    fn explain<'h>(
-        &self,
-        proof: &Proof<'h>,
-        sentences: &mut Vec<String>,
-    ) -> (Option<ValueRef<'h>>, String) {
+    /// Adds the sentences of a proof, and returns its summary.
+    fn explain(&self, proof: &Proof<'_>, sentences: &mut Vec<String>) -> String {
         match *proof {
-            Proof::Cycle(ref steps) => (None, self.explain_cycle(steps, sentences)),
+            Proof::Cycle(ref steps) => self.explain_cycle(steps, sentences),
             Proof::SessionCycle { ref cycle, ref causes } => {
                 let causes = causes.iter().flatten().take(SHOWN_MAX);
                 sentences.extend(causes.map(|step| format!("Then {}.", self.assertion(step))));
-                (None, self.explain_cycle(cycle, sentences))
+                self.explain_cycle(cycle, sentences)
             }
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 sentences
@@ -247,7 +254,7 @@ impl<'a> Explainer<'a> {
                 sentences.push(format!(
                     "No {what}{within} lets each {reads} return the latest preceding write (all were tried): a contradiction!"
                 ));
-                (None, format!("no {what}{within} explains what {} transactions read", txns.len()))
+                format!("no {what}{within} explains what {} transactions read", txns.len())
             }
             Proof::Aborted { reader, writer, key, value } => {
                 let reader = self.name(reader);
@@ -256,11 +263,8 @@ impl<'a> Explainer<'a> {
                     "{reader} read {value} from key {key}, which only {writer} wrote, and {writer} failed: \
                      a contradiction!"
                 ));
-                (
-                    Some(key),
-                    format!(
-                        "value {value} of key {key} was read, though the transaction that wrote it failed"
-                    ),
+                format!(
+                    "value {value} of key {key} was read, though the transaction that wrote it failed"
                 )
             }
             Proof::Intermediate { reader, writer, key, value, next } => {
@@ -270,11 +274,8 @@ impl<'a> Explainer<'a> {
                     "{reader} read {value} as the latest value of key {key}, but {writer}, which wrote it, went \
                      on to write {next}: an intermediate state was visible."
                 ));
-                (
-                    Some(key),
-                    format!(
-                        "value {value} of key {key} was read, though its transaction went on to write {next}"
-                    ),
+                format!(
+                    "value {value} of key {key} was read, though its transaction went on to write {next}"
                 )
             }
             Proof::Internal { txn, mop } => {
@@ -283,12 +284,9 @@ impl<'a> Explainer<'a> {
                     "The read in micro-operation {} of {name} disagrees with the earlier reads and writes of {name}: a contradiction!",
                     self.number(txn, mop)
                 ));
-                (
-                    None,
-                    format!(
-                        "a transaction of process {} contradicts its own reads or writes",
-                        self.history.op(txn).process()
-                    ),
+                format!(
+                    "a transaction of process {} contradicts its own reads or writes",
+                    self.history.op(txn).process()
                 )
             }
             Proof::MissedOwn { txn, mop } => {
@@ -298,7 +296,7 @@ impl<'a> Explainer<'a> {
                     self.number(txn, mop)
                 ));
                 let process = self.history.op(txn).process();
-                (None, format!("a transaction of process {process} did not see its own write"))
+                format!("a transaction of process {process} did not see its own write")
             }
             Proof::Future { txn, mop, key, value } => {
                 let name = self.name(txn);
@@ -307,12 +305,7 @@ impl<'a> Explainer<'a> {
                      afterwards: a contradiction!",
                     self.number(txn, mop)
                 ));
-                (
-                    Some(key),
-                    format!(
-                        "value {value} of key {key} was read before the same transaction wrote it"
-                    ),
-                )
+                format!("value {value} of key {key} was read before the same transaction wrote it")
             }
             Proof::DirtyUpdate { failed, txn, reader, key, value, after } => {
                 let failed = self.name(failed);
@@ -322,7 +315,7 @@ impl<'a> Explainer<'a> {
                     "{reader} read key {key} with {value} of {failed}, which failed, followed by {after} of \
                      {txn}, which did not: {txn} built on aborted state."
                 ));
-                (Some(key), format!("{after} was written to key {key} over {value}, which failed"))
+                format!("{after} was written to key {key} over {value}, which failed")
             }
             Proof::LostUpdate { one, other, key } => {
                 let a = self.name(one);
@@ -331,36 +324,28 @@ impl<'a> Explainer<'a> {
                     "{a} and {b} read the same version of {key}, and both then wrote {key}: \
                      whichever was first, the other did not see it, and its update is lost."
                 ));
-                (
-                    Some(key),
-                    format!(
-                        "two transactions read the same version of {key} and both overwrote it"
-                    ),
-                )
+                format!("two transactions read the same version of {key} and both overwrote it")
             }
             Proof::Duplicate { reader, key, value } => {
                 let reader = self.name(reader);
                 sentences.push(format!(
                     "{reader} read {value} twice in {key}, but it was appended once at most: a contradiction!"
                 ));
-                (Some(key), format!("{key} holds {value} twice"))
+                format!("{key} holds {value} twice")
             }
             Proof::DuplicateRow { reader, key, .. } => {
                 let reader = self.name(reader);
                 sentences.push(format!(
                     "{reader} got row {key} twice from one read of a range: a contradiction!"
                 ));
-                (Some(ValueRef::Int(key)), format!("a read of a range returned row {key} twice"))
+                format!("a read of a range returned row {key} twice")
             }
             Proof::RowOutOfRange { reader, key, .. } => {
                 let reader = self.name(reader);
                 sentences.push(format!(
                     "{reader} got row {key} from a range without that key: a contradiction!"
                 ));
-                (
-                    Some(ValueRef::Int(key)),
-                    format!("a read of a range returned row {key}, which lies outside it"),
-                )
+                format!("a read of a range returned row {key}, which lies outside it")
             }
             Proof::Incompatible { one, other, key } => {
                 let a = self.name(one);
@@ -370,17 +355,14 @@ impl<'a> Explainer<'a> {
                     "{who} read key {key}, and neither read is a prefix of the other, though elements \
                      are only ever appended: a contradiction!"
                 ));
-                (Some(key), format!("two reads of {key} disagree about the order of appends"))
+                format!("two reads of {key} disagree about the order of appends")
             }
             Proof::Garbage { reader, key, value } => {
                 let reader = self.name(reader);
                 sentences.push(format!(
                     "{reader} read {value} from key {key}, which no transaction wrote: a contradiction!"
                 ));
-                (
-                    Some(key),
-                    format!("value {value} of key {key} was read, which no transaction wrote"),
-                )
+                format!("value {value} of key {key} was read, which no transaction wrote")
             }
             Proof::OwnOrder { txn, reader, key, first, second } => {
                 let txn = self.name(txn);
@@ -389,11 +371,8 @@ impl<'a> Explainer<'a> {
                     "{txn} wrote {first} and then {second} to key {key}, but {reader} read {second} \
                      without {first} before it: a contradiction!"
                 ));
-                (
-                    Some(key),
-                    format!(
-                        "{second} of {key} was read without {first}, which the same transaction wrote first"
-                    ),
+                format!(
+                    "{second} of {key} was read without {first}, which the same transaction wrote first"
                 )
             }
         }
