@@ -46,12 +46,17 @@ struct Shared {
     writes: broadcast::Sender<AcknowledgedWrite>,
     /// The number of reads that were served, and whether one has been invoked since the last.
     reads: watch::Sender<(u64, bool)>,
-    last_primary: Mutex<Option<Arc<str>>>,
-    prolongations: Mutex<Vec<Weak<Instant>>>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    last_primary: Option<Arc<str>>,
+    prolongations: Vec<Weak<Instant>>,
     /// Has one more owner for each pause of the clients.
     pauses: Arc<()>,
-    nodes_with_position: watch::Sender<BTreeSet<String>>,
-    answers: Mutex<WriteAnswers>,
+    nodes_with_position: BTreeSet<String>,
+    answers: WriteAnswers,
 }
 
 /// The last write that was served, and those that have failed since.
@@ -78,52 +83,39 @@ impl Activity {
     pub fn of_clients() -> Self {
         let writes = broadcast::Sender::new(BACKLOG);
         let reads = watch::Sender::default();
-        let (last_primary, prolongations, pauses, nodes_with_position) = Default::default();
-        Self(Some(Arc::new(Shared {
-            writes,
-            reads,
-            last_primary,
-            prolongations,
-            pauses,
-            nodes_with_position,
-            answers: Mutex::default(),
-        })))
+        Self(Some(Arc::new(Shared { writes, reads, state: Mutex::default() })))
     }
 
     /// Keeps the clients working for as long as the result lives, but at most `until` then.
     pub fn prolong(&self, until: Instant) -> Prolongation {
         let until = Arc::new(until);
-        if let Some(shared) = &self.0 {
-            let mut all = shared.prolongations.lock().unwrap_or_else(PoisonError::into_inner);
-            all.push(Arc::downgrade(&until));
+        if let Some(mut state) = self.state() {
+            state.prolongations.push(Arc::downgrade(&until));
         }
         Prolongation { _until: until }
     }
 
     /// Returns whether a [`Prolongation`] is in force at `now`.
     pub fn is_prolonged(&self, now: Instant) -> bool {
-        self.0.as_ref().is_some_and(|shared| {
-            let all = shared.prolongations.lock().unwrap_or_else(PoisonError::into_inner);
-            all.iter().filter_map(Weak::upgrade).any(|until| now < *until)
-        })
+        let Some(state) = self.state() else { return false };
+        state.prolongations.iter().filter_map(Weak::upgrade).any(|until| now < *until)
     }
 
     /// Keeps the clients from invoking operations for as long as the result lives.
     #[must_use]
     pub fn pause(&self) -> impl Send + use<> {
-        self.0.as_ref().map(|shared| Arc::clone(&shared.pauses))
+        self.state().map(|state| Arc::clone(&state.pauses))
     }
 
     /// Returns whether a [pause](Self::pause) is in force.
     pub fn is_paused(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| Arc::strong_count(&shared.pauses) > 1)
+        self.state().is_some_and(|state| Arc::strong_count(&state.pauses) > 1)
     }
 
     /// Reports an acknowledged write. Never blocks.
     pub fn acknowledge(&self, write: AcknowledgedWrite) {
-        if let Some(shared) = &self.0 {
-            let mut last = shared.last_primary.lock().unwrap_or_else(PoisonError::into_inner);
-            last.clone_from(&write.primary);
+        if let (Some(shared), Some(mut state)) = (&self.0, self.state()) {
+            state.last_primary.clone_from(&write.primary);
             // An error means that nobody is waiting.
             let _ = shared.writes.send(write);
         }
@@ -137,7 +129,8 @@ impl Activity {
         ended: Instant,
         error: Option<&str>,
     ) {
-        let Some(mut answers) = self.answers() else { return };
+        let Some(mut state) = self.state() else { return };
+        let answers = &mut state.answers;
         let latest = answers.by_node.entry(Arc::clone(node)).or_default();
         let Some(error) = error else {
             (answers.served, answers.failing, answers.failures) = (Some(ended), None, 0);
@@ -149,20 +142,20 @@ impl Activity {
         error.clone_into(&mut answers.error);
     }
 
-    fn answers(&self) -> Option<MutexGuard<'_, WriteAnswers>> {
-        Some(self.0.as_ref()?.answers.lock().unwrap_or_else(PoisonError::into_inner))
+    fn state(&self) -> Option<MutexGuard<'_, State>> {
+        Some(self.0.as_ref()?.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns whether the store has served a write since a time, if only by denying its precondition.
     pub fn has_served_write_since(&self, time: Instant) -> bool {
-        self.answers().is_some_and(|answers| answers.served >= Some(time))
+        self.state().is_some_and(|state| state.answers.served >= Some(time))
     }
 
     /// Returns the present outage, if all writes have failed for the time `least`, counted from `since` at the
     /// earliest. Standbys refuse writes by design, and a client may hang on an old connection. So a write must have
     /// failed through every node that was invoked after that time, and not before `asked`.
     pub fn outage(&self, since: Instant, least: Duration, asked: Instant) -> Option<Shortfall> {
-        let answers = self.answers()?;
+        let answers = &self.state()?.answers;
         let (first, last) = answers.failing?;
         let from = first.max(since).max(answers.served.unwrap_or(since));
         let lasted = last.saturating_duration_since(from);
@@ -176,23 +169,20 @@ impl Activity {
     }
 
     pub(crate) fn position_given(&self, node: &str) {
-        if let Some(shared) = &self.0 {
-            shared.nodes_with_position.send_modify(|nodes| _ = nodes.insert(node.into()));
+        if let Some(mut state) = self.state() {
+            state.nodes_with_position.insert(node.into());
         }
     }
 
     /// Returns the nodes that have given a position, whoever asked for it.
     pub fn nodes_with_position(&self) -> BTreeSet<String> {
-        self.0
-            .as_ref()
-            .map(|shared| shared.nodes_with_position.borrow().clone())
-            .unwrap_or_default()
+        self.state().map(|state| state.nodes_with_position.clone()).unwrap_or_default()
     }
 
     /// Forgets that some nodes have given a position.
     pub fn forget_positions(&self, nodes: &[String]) {
-        if let Some(shared) = &self.0 {
-            shared.nodes_with_position.send_modify(|all| all.retain(|node| !nodes.contains(node)));
+        if let Some(mut state) = self.state() {
+            state.nodes_with_position.retain(|node| !nodes.contains(node));
         }
     }
 
@@ -221,7 +211,7 @@ impl Activity {
 
     /// Returns the primary that acknowledged the latest write, if its reply named one.
     pub fn last_primary(&self) -> Option<Arc<str>> {
-        self.0.as_ref()?.last_primary.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state()?.last_primary.clone()
     }
 
     /// Waits, without a time limit, until `count` writes that are invoked from now on

@@ -9,7 +9,7 @@ use deposed_history::{Server, Value};
 use crate::Node;
 
 /// An operation for a client to perform.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Invocation {
     /// The operation's name in the client protocol: `read`, `cas`, `set-add`, ...
     pub name: Arc<str>,
@@ -42,17 +42,7 @@ impl Invocation {
     /// Creates an invocation that is recorded under its own name.
     pub fn new(name: impl Into<Arc<str>>, value: Value) -> Self {
         let name = name.into();
-        Self {
-            f: name.clone(),
-            name,
-            value,
-            then_suspend: false,
-            then_crash: false,
-            then_ack: false,
-            padding: 0,
-            patience: None,
-            is_read_back: false,
-        }
+        Self { f: name.clone(), name, value, ..Self::default() }
     }
 
     /// Sets the function recorded in the history.

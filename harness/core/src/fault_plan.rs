@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::FaultSpec;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Step};
 
 /// The faults of a run and their timing: either a list from which experiments are drawn, or a scenario.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -57,13 +57,21 @@ impl FaultPlan {
 
     /// Returns the distinct faults without which the run has not tested what it was asked to.
     pub fn demanded(&self) -> Vec<&FaultSpec> {
-        let mut demanded: Vec<&FaultSpec> = match &self.scenario {
-            Some(scenario) => scenario.demanded_faults().collect(),
+        self.distinct(Scenario::demanded_steps)
+    }
+
+    /// Returns the distinct faults of the list, or of some `steps` of the scenario.
+    pub(crate) fn distinct<'a, I: Iterator<Item = &'a Step>>(
+        &'a self,
+        steps: fn(&'a Scenario) -> I,
+    ) -> Vec<&'a FaultSpec> {
+        let mut specs: Vec<&FaultSpec> = match &self.scenario {
+            Some(scenario) => steps(scenario).filter_map(Step::fault).collect(),
             None => self.faults.iter().collect(),
         };
         let mut seen = std::collections::BTreeSet::new();
-        demanded.retain(|spec| !spec.is_none() && seen.insert(*spec));
-        demanded
+        specs.retain(|spec| !spec.is_none() && seen.insert(*spec));
+        specs
     }
 
     /// Returns whether the plan has faults and can do without any one of them, as those of a search can.

@@ -353,13 +353,7 @@ impl Plan {
 
     /// The distinct fault specifications, also of a scenario. Empty for `none`.
     pub fn fault_specs(&self) -> Vec<&FaultSpec> {
-        let mut specs: Vec<&FaultSpec> = match &self.faults.scenario {
-            Some(scenario) => scenario.faults().collect(),
-            None => self.faults.faults.iter().collect(),
-        };
-        let mut seen = std::collections::BTreeSet::new();
-        specs.retain(|spec| !spec.is_none() && seen.insert(*spec));
-        specs
+        self.faults.distinct(crate::scenario::Scenario::steps)
     }
 
     /// The workload and faults as in the path of the run directory: `register+partition+kill`.

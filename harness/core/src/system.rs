@@ -12,6 +12,7 @@ use futures_util::future::try_join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ServiceAction::Bootstrap;
 use crate::service::lifecycle;
 use crate::{
     ClientFactory, Cluster, Configuration, Node, NodeState, Primaries, Records, RecoveryProcedure,
@@ -139,8 +140,8 @@ pub trait System: Send + Sync {
             {
                 self.prepare_stage(cluster, service.stage).await?;
             }
-            lifecycle::all(batch.iter().map(|(remote, service)| service.bootstrap(*remote)))
-                .await?;
+            let starts = batch.iter().map(|(remote, service)| service.control(*remote, Bootstrap));
+            lifecycle::all(starts).await?;
             // The first to fail has exited, and the others may be waiting for it.
             let waits = batch.iter().map(|(remote, service)| self.service_ready(*remote, service));
             try_join_all(Vec::from_iter(waits)).await?;

@@ -42,6 +42,21 @@ impl LabError {
     }
 }
 
+/// Adds what was attempted to the error of a system call.
+pub(crate) trait Context<T>: Sized {
+    fn context(self, attempted: impl Display) -> Result<T, LabError>;
+
+    fn context_at(self, verb: &str, path: impl AsRef<Path>) -> Result<T, LabError> {
+        self.context(format_args!("{verb} {}", path.as_ref().display()))
+    }
+}
+
+impl<T, E: Into<io::Error>> Context<T> for Result<T, E> {
+    fn context(self, attempted: impl Display) -> Result<T, LabError> {
+        self.map_err(|error| LabError::io(attempted, error))
+    }
+}
+
 /// Fails unless this process is root.
 pub(crate) fn require_root() -> Result<(), LabError> {
     if nix::unistd::geteuid().is_root() {

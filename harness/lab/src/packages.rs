@@ -8,6 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+pub use deposed_core::Package;
+
 use crate::error::LabError;
 
 /// Directories searched after `PATH`, which often lacks them for ordinary users.
@@ -19,29 +21,13 @@ const INSTALL_SCRIPT: &str = include_str!("../../core/src/service/scripts/apt.sh
 /// The number of trailing lines of apt-get's output in an error.
 const ERROR_LINES: usize = 12;
 
-/// A program, and the Debian package that holds it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Requirement {
-    /// The program's name or absolute path. With `None`, dpkg is asked about the package.
-    pub program: Option<String>,
-    /// The Debian package.
-    pub package: String,
-}
-
-impl Requirement {
-    /// `program`, from `package`.
-    pub fn new(program: impl Into<String>, package: impl Into<String>) -> Requirement {
-        Requirement { program: Some(program.into()), package: package.into() }
-    }
-
-    fn is_met(&self) -> bool {
-        match &self.program {
-            Some(program) => find(program).is_some(),
-            None => Command::new("dpkg-query")
-                .args(["-W", "-f", "${db:Status-Status}", "--", &self.package])
-                .output()
-                .is_ok_and(|output| output.stdout.starts_with(b"installed")),
-        }
+fn is_installed(package: &Package) -> bool {
+    match &package.program {
+        Some(program) => find(program).is_some(),
+        None => Command::new("dpkg-query")
+            .args(["-W", "-f", "${db:Status-Status}", "--", &package.name])
+            .output()
+            .is_ok_and(|output| output.stdout.starts_with(b"installed")),
     }
 }
 
@@ -55,20 +41,20 @@ pub enum Install {
 }
 
 /// Reports missing programs, with the reason why they were not installed or what to do about it.
-fn not_installed(missing: &[Requirement], advice: &str) -> LabError {
+fn not_installed(missing: &[Package], advice: &str) -> LabError {
     LabError::Failed(format!("not installed: {}: {advice}", listed(missing)))
 }
 
 /// Returns the programs that the lab itself needs.
-pub fn lab_requirements() -> Vec<Requirement> {
+pub fn lab_requirements() -> Vec<Package> {
     vec![
-        Requirement::new("sshd", "openssh-server"),
-        Requirement::new("ssh-keygen", "openssh-client"),
-        Requirement::new("ip", "iproute2"),
-        Requirement::new("iptables", "iptables"),
-        Requirement::new("mkfs.ext4", "e2fsprogs"),
+        Package::providing("sshd", "openssh-server"),
+        Package::providing("ssh-keygen", "openssh-client"),
+        Package::providing("ip", "iproute2"),
+        Package::providing("iptables", "iptables"),
+        Package::providing("mkfs.ext4", "e2fsprogs"),
         // Network faults measure links with ping.
-        Requirement::new("ping", "iputils-ping"),
+        Package::providing("ping", "iputils-ping"),
     ]
 }
 
@@ -88,7 +74,7 @@ pub(crate) fn check_lab_requirements() -> Result<(), LabError> {
 /// If a package is missing and may not or cannot be installed: `install` forbids it, the machine is
 /// not Debian, the process is not root, or apt fails.
 pub fn ensure(
-    requirements: &[Requirement],
+    requirements: &[Package],
     install: Install,
     notice: &mut dyn FnMut(&str),
 ) -> Result<(), LabError> {
@@ -132,8 +118,8 @@ fn try_to_install(
 }
 
 /// Returns the requirements that are not met.
-pub fn missing(requirements: &[Requirement]) -> Vec<Requirement> {
-    requirements.iter().filter(|wanted| !wanted.is_met()).cloned().collect()
+pub fn missing(requirements: &[Package]) -> Vec<Package> {
+    requirements.iter().filter(|wanted| !is_installed(wanted)).cloned().collect()
 }
 
 /// Searches `PATH` and the system directories for a program.
@@ -155,17 +141,17 @@ pub(crate) fn program(name: &str) -> Result<PathBuf, LabError> {
 }
 
 /// The requirements as a list for a sentence: `sshd (openssh-server), ip (iproute2)`.
-fn listed(requirements: &[Requirement]) -> String {
+fn listed(requirements: &[Package]) -> String {
     let each = requirements.iter().map(|wanted| match &wanted.program {
-        Some(program) => format!("{program} ({})", wanted.package),
-        None => wanted.package.clone(),
+        Some(program) => format!("{program} ({})", wanted.name),
+        None => wanted.name.clone(),
     });
     each.collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the names of the requirements' packages, sorted and each once.
-pub fn packages(requirements: &[Requirement]) -> Vec<&str> {
-    let mut packages: Vec<&str> = requirements.iter().map(|wanted| &*wanted.package).collect();
+pub fn packages(requirements: &[Package]) -> Vec<&str> {
+    let mut packages: Vec<&str> = requirements.iter().map(|wanted| &*wanted.name).collect();
     packages.sort_unstable();
     packages.dedup();
     packages
@@ -204,8 +190,8 @@ mod tests {
     #[test]
     fn missing_programs_are_named() {
         let wanted = [
-            Requirement::new("sh", "dash"),
-            Requirement::new("no-such-program", "no-such-package"),
+            Package::providing("sh", "dash"),
+            Package::providing("no-such-program", "no-such-package"),
         ];
         let error = ensure(&wanted, Install::No, &mut |_| panic!("nothing is installed"));
         let text = error.unwrap_err().to_string();
@@ -216,7 +202,7 @@ mod tests {
     /// A package is named once, however many of its programs are missing.
     #[test]
     fn a_package_is_named_once() {
-        let wanted = ["sshd", "sftp-server"].map(|name| Requirement::new(name, "openssh-server"));
+        let wanted = ["sshd", "sftp-server"].map(|name| Package::providing(name, "openssh-server"));
         assert_eq!(packages(&wanted), ["openssh-server"]);
     }
 }

@@ -118,10 +118,7 @@ pub(super) fn main(args: Args, registry: &Registry) -> Result<u8, Failure> {
 }
 
 /// Installs missing packages, unless `no_install` is set.
-pub(super) fn ensure(
-    requirements: &[packages::Requirement],
-    no_install: bool,
-) -> Result<(), Failure> {
+pub(super) fn ensure(requirements: &[packages::Package], no_install: bool) -> Result<(), Failure> {
     let install = if no_install { Install::No } else { Install::Yes };
     super::with_progress(|notice| packages::ensure(requirements, install, notice))
         .map_err(Failure::infrastructure)

@@ -2,7 +2,7 @@
 
 use deposed_core::plan::SystemPlan;
 use deposed_core::{BuildChoice, StoreBuild, SystemSource};
-use deposed_lab::packages::{self, Install, Requirement};
+use deposed_lab::packages::{self, Install, Package};
 use deposed_workloads::{
     ImageReference, LoadError, check_takes_image, declared_images, default_version, pull_image,
 };
@@ -40,7 +40,7 @@ pub(crate) fn fetch_image(
     notice: &mut dyn FnMut(&str),
 ) -> Result<StoreBuild, Failure> {
     let install = if may_install { Install::Yes } else { Install::No };
-    packages::ensure(&[Requirement::new("skopeo", "skopeo")], install, notice)
+    packages::ensure(&[Package::providing("skopeo", "skopeo")], install, notice)
         .map_err(Failure::infrastructure)?;
     let earlier = earlier.filter(|build| build.image == Some(reference.to_string()));
     pull_image(reference, earlier.map(|build| &*build.sha256), notice)

@@ -490,11 +490,11 @@ fn load_system(
     if planned.upgrade.as_ref().is_some_and(|upgrade| upgrade.to.image().is_some()) {
         check_takes_image(source).map_err(|error| error.to_string())?;
     }
-    planned.options.clone_from(system.options());
-    planned.guarantees.clone_from(system.guarantees());
-    planned.statements = system.statements().into();
-    planned.protections = system.protections().into();
-    planned.timers = system.timers().into();
+    planned.options.clone_from(&system.options);
+    planned.guarantees.clone_from(&system.guarantees);
+    planned.statements.clone_from(&system.statements);
+    planned.protections.clone_from(&system.protections);
+    planned.timers.clone_from(&system.timers);
     Ok(Arc::new(system))
 }
 

@@ -7,7 +7,7 @@ use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec};
-use deposed_lab::packages::{self, Install, Requirement};
+use deposed_lab::packages::{self, Install, Package};
 
 use crate::support::TIMEOUT;
 
@@ -148,13 +148,13 @@ pub(crate) fn install() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         let needed = [
-            Requirement::new("sshd", "openssh-server"),
-            Requirement::new("sudo", "sudo"),
-            Requirement::new("openssl", "openssl"),
-            Requirement::new("iptables", "iptables"),
-            Requirement::new("ip", "iproute2"),
-            Requirement::new("ping", "iputils-ping"),
-            Requirement::new("ps", "procps"),
+            Package::providing("sshd", "openssh-server"),
+            Package::providing("sudo", "sudo"),
+            Package::providing("openssl", "openssl"),
+            Package::providing("iptables", "iptables"),
+            Package::providing("ip", "iproute2"),
+            Package::providing("ping", "iputils-ping"),
+            Package::providing("ps", "procps"),
         ];
         packages::ensure(&needed, Install::Yes, &mut |line| println!("{line}")).unwrap();
         std::fs::create_dir_all("/run/sshd").unwrap();

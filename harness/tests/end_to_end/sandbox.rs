@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use deposed_lab::packages::{self, Install, Requirement};
+use deposed_lab::packages::{self, Install, Package};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -53,7 +53,7 @@ impl Sandbox {
 
     /// On a busy machine, compiling would use up the time in which a client must start.
     pub(crate) fn compile_java_client(&self, dir: &str) {
-        let jdk = Requirement::new("javac", "default-jdk-headless");
+        let jdk = Package::providing("javac", "default-jdk-headless");
         packages::ensure(&[jdk], Install::Yes, &mut |_| {}).unwrap();
         let mut client = self.command("sh".as_ref(), "client.sh");
         Finished::of(client.current_dir(self.dir.path().join(dir)).output().unwrap()).exits(0);

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use deposed_lab::packages::{Install, Requirement, ensure};
+use deposed_lab::packages::{Install, Package, ensure};
 
 use crate::sandbox::{Finished, Sandbox};
 
@@ -24,7 +24,7 @@ sys.exit("\n".join(errors) or 0)
 
 /// Validates files against the output of `deposed schema`.
 fn validate(sandbox: &Sandbox, files: &[PathBuf]) -> Finished {
-    let validator = Requirement { program: None, package: "python3-jsonschema".into() };
+    let validator = Package { program: None, name: "python3-jsonschema".into() };
     ensure(&[validator], Install::Yes, &mut |_| {}).unwrap();
     assert!(!files.is_empty());
     let schema = sandbox.run("schema").exits(0).text;

@@ -173,11 +173,9 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
 
 async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Result<Value, String> {
     let deadline = Instant::now() + MAX_LAG;
-    let repeatable = ClientOperation::parse(op).is_ok_and(|operation| may_lag(&operation));
-    if matches!(
-        ClientOperation::parse(op),
-        Ok(ClientOperation::RollbackTxn(_) | ClientOperation::StreamAbort(_))
-    ) {
+    let operation = ClientOperation::parse(op);
+    let repeatable = operation.as_ref().is_ok_and(may_lag);
+    if let Ok(ClientOperation::RollbackTxn(_) | ClientOperation::StreamAbort(_)) = operation {
         return match client.invoke(op).await {
             Err(ClientError::Definite(error)) if error == ROLLED_BACK => Ok(Value::Nil),
             Err(error) => Err(format!("failed: {error}")),
@@ -191,7 +189,7 @@ async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Resul
             Ok(Value::List(elements)) if &*op.name == "set-read" => sorted(elements),
             checked => checked.map_err(|why| format!("returned {shown}, but {why}"))?,
         };
-        if matches!(ClientOperation::parse(op), Ok(ClientOperation::Cas { .. }))
+        if matches!(operation, Ok(ClientOperation::Cas { .. }))
             && client.invoke(op).await != Err(ClientError::Precondition)
         {
             return Err("must fail with the error `precondition` when it is repeated".into());
@@ -216,21 +214,12 @@ async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Resul
 /// Whether an operation returns what earlier ones wrote, which a replica may not have yet.
 fn may_lag(operation: &ClientOperation<'_>) -> bool {
     use ClientOperation::*;
-    matches!(
-        operation,
-        Read { .. }
-            | ReadText { .. }
-            | ReplicaTxn(_)
-            | ReadLog { .. }
-            | ReadVolume
-            | BankRead { .. }
-            | SetRead
-            | CounterRead
-            | Watch { .. }
-            | Dequeue
-            | StreamPoll { .. }
-            | StreamRead { .. }
-    )
+    operation.is_single_read()
+        || matches!(
+            operation,
+            ReplicaTxn(_) | ReadVolume | BankRead { .. } | Watch { .. } | Dequeue
+        )
+        || matches!(operation, StreamPoll { .. } | StreamRead { .. })
 }
 
 /// Returns the values of the records in a reply about a stream. The store chooses their offsets.

@@ -27,45 +27,19 @@ impl Marker {
         let key = format!("k{n}");
         let log = format!("log-{n}");
         let id = format!("m{n}");
+        let entry = json!({ "id": id, "value": n });
+        let fenced = json!({ "token": null, "id": id, "value": n });
+        let txn = |name, f| (name, json!([[f, n, -n]]), name, json!([["r", n, null]]), json!(-n));
+        let send = json!([["send", "marker-0", n]]);
         let choices = [
             ("write", json!([key, n]), "read", json!([key, null]), json!(n)),
-            (
-                "append",
-                json!([log, { "id": id, "value": n }]),
-                "read",
-                json!([log, null]),
-                json!(id),
-            ),
+            ("append", json!([log, entry]), "read", json!([log, null]), json!(id)),
             ("set-add", json!(n), "set-read", json!(null), json!(n)),
-            (
-                "list-txn",
-                json!([["append", n, -n]]),
-                "list-txn",
-                json!([["r", n, null]]),
-                json!(-n),
-            ),
-            (
-                "register-txn",
-                json!([["w", n, -n]]),
-                "register-txn",
-                json!([["r", n, null]]),
-                json!(-n),
-            ),
-            (
-                "stream-send",
-                json!([["send", "marker-0", n]]),
-                "stream-read",
-                json!(["marker-0", null]),
-                json!(n),
-            ),
+            txn("list-txn", "append"),
+            txn("register-txn", "w"),
+            ("stream-send", send, "stream-read", json!(["marker-0", null]), json!(n)),
             ("enqueue", json!(n), "dequeue", json!(null), json!(n)),
-            (
-                "fenced-write",
-                json!([VOLUME, { "token": null, "id": id, "value": n }]),
-                "read",
-                json!([VOLUME, null]),
-                json!(id),
-            ),
+            ("fenced-write", json!([VOLUME, fenced]), "read", json!([VOLUME, null]), json!(id)),
         ];
         // A client with locks writes to what they guard, and has no volume.
         let mut choices = choices

@@ -45,11 +45,16 @@ pub struct SystemSummary {
 /// A `system.toml` rendered for the nodes of a cluster.
 pub struct DescribedSystem {
     pub(super) summary: SystemSummary,
-    pub(super) options: BTreeMap<String, String>,
-    pub(super) guarantees: Guarantees,
-    pub(super) statements: Vec<VendorStatement>,
-    pub(super) protections: Vec<Protection>,
-    pub(super) timers: Vec<Timer>,
+    /// The value of every option, including defaults and secrets.
+    pub options: BTreeMap<String, String>,
+    /// The guarantees that the system gives with these options.
+    pub guarantees: Guarantees,
+    /// The vendor's statements that apply to the chosen options.
+    pub statements: Vec<VendorStatement>,
+    /// The store's protections against anomalies, in the order of the description.
+    pub protections: Vec<Protection>,
+    /// The timers on which the time of a failover depends, as the chosen options set them.
+    pub timers: Vec<Timer>,
     /// Whether a start command runs the program of `[builds]` by name, or refers to `store`.
     pub(super) starts_build: bool,
     /// The file names under `[logs] audit`.
@@ -68,31 +73,6 @@ pub struct DescribedSystem {
 }
 
 impl DescribedSystem {
-    /// The vendor's statements that apply to the chosen options.
-    pub fn statements(&self) -> &[VendorStatement] {
-        &self.statements
-    }
-
-    /// The store's protections against anomalies, in the order of the description.
-    pub fn protections(&self) -> &[Protection] {
-        &self.protections
-    }
-
-    /// The timers on which the time of a failover depends, as the chosen options set them.
-    pub fn timers(&self) -> &[Timer] {
-        &self.timers
-    }
-
-    /// The value of every option, including defaults and secrets.
-    pub const fn options(&self) -> &BTreeMap<String, String> {
-        &self.options
-    }
-
-    /// The guarantees that the system gives with these options.
-    pub const fn guarantees(&self) -> &Guarantees {
-        &self.guarantees
-    }
-
     /// Copies a build of the store to a node.
     async fn deploy(
         &self,
@@ -286,7 +266,7 @@ impl System for DescribedSystem {
         let config = self.config(remote.node())?;
         let state = NodeState::new(self.name(), remote.node());
         if let Some(hosts) = &config.hosts {
-            state.name_hosts(remote, &hosts.own, &hosts.lines).await?;
+            state.name_hosts(remote, hosts.clone()).await?;
         }
         let mut deployed = BTreeSet::new();
         for store in [Build::Old, Build::New].into_iter().filter_map(|build| self.build(build)) {
@@ -418,17 +398,13 @@ impl Primaries for DescribedSystem {
                         _ => Ok(Vec::new()),
                     }
                 }
-                (Some(PrimaryQuery::Client), Some(status_query)) => match status_query
-                    .primaries()
-                    .await
-                {
-                    Ok(reports) => reports
-                        .into_iter()
-                        .map(|report| primary_of(report, remote.node(), cluster))
-                        .collect(),
-                    Err(StatusError::Failed(_) | StatusError::NotReady(_)) => Err(NoAnswer::Silent),
-                    Err(StatusError::Broken(reason)) => Err(NoAnswer::Broken(reason)),
-                },
+                (Some(PrimaryQuery::Client), Some(status_query)) => {
+                    let reports = status_query.primaries().await.map_err(|error| match error {
+                        StatusError::Failed(_) | StatusError::NotReady(_) => NoAnswer::Silent,
+                        StatusError::Broken(reason) => NoAnswer::Broken(reason),
+                    })?;
+                    reports.into_iter().map(|one| primary_of(one, remote.node(), cluster)).collect()
+                }
                 _ => Ok(Vec::new()),
             }
         };

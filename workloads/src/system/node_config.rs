@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use deposed_agent::deployment::HostNames;
 use deposed_agent::files::{ChangeFile, FileChange};
 use deposed_core::{Endpoint, NodeState, Remote, Service, StatusQuery, SystemError};
 use tokio::sync::watch;
@@ -80,12 +81,6 @@ impl Starting {
     pub(super) async fn is_over(&self) -> bool {
         timeout(READINESS_PATIENCE, self.0.closed()).await.is_ok()
     }
-}
-
-pub(super) struct HostNames {
-    pub(super) own: String,
-    /// The names of all nodes, as lines of `/etc/hosts`.
-    pub(super) lines: String,
 }
 
 pub(super) struct NodeFile {

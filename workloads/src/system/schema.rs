@@ -319,7 +319,7 @@ impl ServiceSection {
     pub(super) fn client_checks(&self) -> impl Iterator<Item = (&str, &Spanned<ReadySection>)> {
         let ready = self.ready.iter().map(|check| ("ready", check));
         let joined = self.joined.iter().map(|check| ("joined", check));
-        ready.chain(joined).filter(|(_, check)| check.get_ref().client)
+        ready.chain(joined).filter(|(_, check)| check.client)
     }
 }
 
@@ -575,8 +575,7 @@ impl SystemFile {
     pub(super) fn starts_build(&self) -> bool {
         let program = self.builds.as_ref().map(|builds| builds.program.as_str());
         let names_build = |command: &Template| {
-            let mut words =
-                command.get_ref().split(|c: char| c.is_whitespace() || "{};|&(".contains(c));
+            let mut words = command.split(|c: char| c.is_whitespace() || "{};|&(".contains(c));
             words.any(|word| Some(word) == program || matches!(word, "store.bin" | "store.dir"))
         };
         self.services().iter().any(|(.., service)| {
@@ -587,7 +586,7 @@ impl SystemFile {
 
     /// Returns whether any service is a systemd unit that is already deployed.
     pub(super) fn is_attached(&self) -> bool {
-        self.services().iter().any(|(.., service)| service.get_ref().unit.is_some())
+        self.services().iter().any(|(.., service)| service.unit.is_some())
     }
 
     /// Parses a description without rendering its templates.
@@ -610,7 +609,7 @@ impl SystemFile {
         if file.service.is_some() != file.services.is_empty() {
             return Err(invalid(0, "needs either one [service] or [services.NAME] tables"));
         }
-        if !is_identifier(file.name.get_ref()) {
+        if !is_identifier(&file.name) {
             return Err(invalid(file.name.span().start, &format!("name: {IDENTIFIER_RULE}")));
         }
         Ok(file)

@@ -1,7 +1,7 @@
 //! A value together with its place in a TOML file.
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
@@ -22,6 +22,14 @@ impl<T> Spanned<T> {
     }
 
     pub(super) fn get_ref(&self) -> &T {
+        self.0.get_ref()
+    }
+}
+
+impl<T> Deref for Spanned<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
         self.0.get_ref()
     }
 }

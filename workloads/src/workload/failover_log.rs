@@ -6,7 +6,10 @@
 
 use std::iter::repeat_with;
 
-use deposed_checkers::{Fencing, Guarantee, LogContents};
+use deposed_checkers::Guarantee::{
+    Durability, Integrity, LinearizableReads, LogOrder, OneLeader, WritesOnce,
+};
+use deposed_checkers::{Fencing, LogContents};
 use deposed_core::generator::{from_fn, independent, mix, reserve};
 use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
@@ -38,16 +41,7 @@ pub(super) const FAILOVER_LOG: Definition = Definition {
     requires: &["append", "read"],
     properties: &[Keyed, TestsFailover],
     generators: |o| generators(o, o.concurrency, o.get(LONG), o.get(READS)),
-    guarantees: |_| {
-        vec![
-            Guarantee::Durability,
-            Guarantee::LinearizableReads,
-            Guarantee::WritesOnce,
-            Guarantee::LogOrder,
-            Guarantee::Integrity,
-            Guarantee::OneLeader,
-        ]
-    },
+    guarantees: |_| vec![Durability, LinearizableReads, WritesOnce, LogOrder, Integrity, OneLeader],
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees)), Box::new(LogContents)],
 };
 

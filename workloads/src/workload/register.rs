@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use deposed_checkers::{Guarantee, Registers, Staleness};
+use deposed_checkers::Guarantee::{Durability, Integrity, Linearizability, LinearizableReads};
+use deposed_checkers::{Registers, Staleness};
 use deposed_core::generator::{from_fn, independent, reserve};
 use deposed_core::{
     Context, Function, Generator, Generators, Invocation, Next, Thread, WorkloadOption,
@@ -39,14 +40,7 @@ pub(super) const REGISTER: Definition = Definition {
     requires: &["read", "write"],
     properties: &[Keyed, TwoClientsPerNode],
     generators,
-    guarantees: |_| {
-        vec![
-            Guarantee::Durability,
-            Guarantee::LinearizableReads,
-            Guarantee::Linearizability,
-            Guarantee::Integrity,
-        ]
-    },
+    guarantees: |_| vec![Durability, LinearizableReads, Linearizability, Integrity],
     checkers: |_| vec![Box::new(Registers), Box::new(Staleness { keyed: true })],
 };
 

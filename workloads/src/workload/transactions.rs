@@ -5,7 +5,6 @@
 //! unique, so the checker can infer dependencies from the values that were read.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use deposed_checkers::{
     Consistency, Guarantee, ListAppend, READ_RANGE, REMOVE_ROW, RwRegister, TxnDurability,
@@ -22,12 +21,8 @@ use super::definition::Property::TwoClientsPerNode;
 use super::definition::{Definition, Sequence, option, read_percent};
 use super::read_back::{Expected, RECENT_KEYS, ReadBack, includes, with_read_back};
 
-const KEYS: WorkloadOption = WorkloadOption {
-    name: "keys",
-    about: "Keys in use at a time",
-    default: 5,
-    range: (1, 100_000),
-};
+const KEYS: WorkloadOption =
+    WorkloadOption { range: (1, 100_000), ..option("keys", 5, 1, "Keys in use at a time") };
 const KEYS_WITH_REPLICAS: WorkloadOption = WorkloadOption { default: 16, ..KEYS };
 const WRITES_PER_KEY: WorkloadOption =
     option("writes-per-key", 8, 1, "Writes after which a key is retired");
@@ -37,8 +32,7 @@ const KEYS_PER_TXN: WorkloadOption =
     option("keys-per-txn", 4, 1, "Maximum number of distinct keys in a transaction");
 const RANGES: WorkloadOption = option("ranges", 2, 1, "Ranges of keys in use at a time");
 /// A second write to a row allows cycles of items, which are reported in place of those through a predicate.
-const WRITES_PER_ROW: WorkloadOption =
-    option("writes-per-key", 1, 1, "Writes after which a key is retired");
+const WRITES_PER_ROW: WorkloadOption = WorkloadOption { default: 1, ..WRITES_PER_KEY };
 const REMOVALS: WorkloadOption = WorkloadOption {
     name: "remove-percent",
     about: "Share of the transactions on ranges whose rows are removed",
@@ -215,8 +209,8 @@ fn generators(options: &WorkloadOptions, objects: Objects, mix: Mix) -> Generato
 }
 
 fn read_back(objects: Objects) -> ReadBack {
-    let read = Box::new(move |key: &Value| objects.txn(vec![step("r", key.clone(), Value::Nil)]));
-    ReadBack { track: Arc::new(objects.track), read, is_complete: objects.is_complete }
+    let read = move |key: &Value| objects.txn(vec![step("r", key.clone(), Value::Nil)]);
+    ReadBack { is_complete: objects.is_complete, ..ReadBack::new(objects.track, read) }
 }
 
 struct Transactions {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use deposed_checkers::Verdict;
 use deposed_core::{Client, ClientError, Invocation};
 use deposed_history::fencing::STALE_TOKEN;
-use deposed_lab::packages::{Install, Requirement, ensure};
+use deposed_lab::packages::{Install, Package, ensure};
 use deposed_workloads::client::{ClientSource, ClientSpec, KINDS, exercise};
 use serde_json::json;
 use tokio::time::sleep;
@@ -36,7 +36,7 @@ fn shell(script: &str) {
 
 impl Etcd {
     async fn start() -> Self {
-        let needed = PACKAGES.map(|(program, package)| Requirement::new(program, package));
+        let needed = PACKAGES.map(|(program, package)| Package::providing(program, package));
         ensure(&needed, Install::Yes, &mut |_| {}).unwrap();
         let (dir, [port, peer]) = (tempfile::tempdir().unwrap(), free_ports());
         shell(&format!("cd {}{CERTIFICATES}", dir.path().display()));

@@ -1,25 +1,17 @@
 //! Limits on a generator's number of operations or running time.
 
-use std::time::Duration;
-
 use deposed_history::Op;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Context, Generator, Next, Thread, nanos, sooner};
+use super::{Context, Generator, Next, Thread, sooner};
 use crate::recovery::is_refusal;
 
 /// See [`Generator::limit`] and [`Generator::limit_unrefused`].
 #[derive(Debug, Clone)]
 pub struct Limit<G> {
-    inner: G,
-    left: usize,
-    counts_refusals: bool,
-}
-
-impl<G: Generator> Limit<G> {
-    pub(super) const fn new(inner: G, ops_max: usize, counts_refusals: bool) -> Self {
-        Self { inner, left: ops_max, counts_refusals }
-    }
+    pub(super) inner: G,
+    pub(super) left: usize,
+    pub(super) counts_refusals: bool,
 }
 
 impl<G: Generator> Generator for Limit<G> {
@@ -43,15 +35,9 @@ impl<G: Generator> Generator for Limit<G> {
 /// See [`Generator::time_limit`].
 #[derive(Debug, Clone)]
 pub struct TimeLimit<G> {
-    inner: G,
-    limit: u64,
-    end: Option<u64>,
-}
-
-impl<G: Generator> TimeLimit<G> {
-    pub(super) fn new(inner: G, limit: Duration) -> Self {
-        Self { inner, limit: nanos(limit), end: None }
-    }
+    pub(super) inner: G,
+    pub(super) limit: u64,
+    pub(super) end: Option<u64>,
 }
 
 impl<G: Generator> Generator for TimeLimit<G> {

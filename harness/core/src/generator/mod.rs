@@ -118,7 +118,7 @@ pub trait Generator: Send {
     where
         Self: Sized,
     {
-        Limit::new(self, ops_max, true)
+        Limit { inner: self, left: ops_max, counts_refusals: true }
     }
 
     /// Stops after `ops_max` operations that the store did not refuse, so that an outage does not
@@ -127,7 +127,7 @@ pub trait Generator: Send {
     where
         Self: Sized,
     {
-        Limit::new(self, ops_max, false)
+        Limit { inner: self, left: ops_max, counts_refusals: false }
     }
 
     /// Stops once `limit` has passed since the first poll. Operations in flight are not affected.
@@ -135,7 +135,7 @@ pub trait Generator: Send {
     where
         Self: Sized,
     {
-        TimeLimit::new(self, limit)
+        TimeLimit { inner: self, limit: nanos(limit), end: None }
     }
 
     /// Calls `observe` with every invocation and completion.
@@ -224,10 +224,7 @@ fn position(cx: &Context<'_>, thread: Thread) -> usize {
 
 /// The earlier of two times, where `None` means never.
 fn sooner(a: Option<u64>, b: Option<u64>) -> Option<u64> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (one, other) => one.or(other),
-    }
+    a.into_iter().chain(b).min()
 }
 
 /// Converts a duration to nanoseconds, saturating.

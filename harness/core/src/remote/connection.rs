@@ -19,7 +19,7 @@ use crate::excerpt;
 /// The number of heartbeats that may be missed in a row. They are counted rather than timed, so that a
 /// controller that was itself stopped does not blame the node.
 const MISSED_HEARTBEATS_MAX: u32 = 15;
-/// The id of the request that ends the previous connection's session.
+/// The id of the request that ends the previous connection's session. All others count from 1.
 const END_OF_PREVIOUS: u64 = 0;
 
 /// The way in which a request ended.
@@ -38,6 +38,7 @@ pub(super) struct Connection {
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
     /// The queue of the thread that writes, until the connection has ended.
     queue: Option<mpsc::Sender<(u64, Call)>>,
@@ -57,13 +58,7 @@ impl Connection {
     /// Begins to connect. `previous` is the [session](Self::session) of the connection that it replaces.
     pub(super) fn open(transport: Arc<dyn Transport>, previous: Option<Process>) -> Arc<Self> {
         let (queue, calls) = mpsc::channel();
-        let state = State {
-            queue: Some(queue),
-            socket: None,
-            waiting: HashMap::new(),
-            last_id: END_OF_PREVIOUS,
-            session: previous,
-        };
+        let state = State { queue: Some(queue), session: previous, ..State::default() };
         let connection = Arc::new(Self { state: Mutex::new(state) });
         let own = Arc::clone(&connection);
         let serve = move || match transport.open() {
@@ -149,7 +144,7 @@ impl Connection {
     /// Reads the greeting, ends the previous session, and only then lets requests through.
     fn begin(
         self: &Arc<Self>,
-        mut socket: &UnixStream,
+        socket: &UnixStream,
         replies: &mut impl BufRead,
         calls: mpsc::Receiver<(u64, Call)>,
     ) -> io::Result<()> {
@@ -170,13 +165,8 @@ impl Connection {
         if let Some(previous) = self.session() {
             let body = to_raw_value(&EndSession { process: previous })?;
             let name = EndSession::NAME.into();
-            socket.write_all(&line(&Envelope {
-                id: END_OF_PREVIOUS,
-                token: None,
-                name,
-                body,
-                input_length: 0,
-            })?)?;
+            let end = Envelope { id: END_OF_PREVIOUS, token: None, name, body, input_length: 0 };
+            write_line(socket, &end)?;
             while !matches!(read_message(replies)?, Message::Reply { .. }) {}
         }
         self.state().session = Some(process);
@@ -205,21 +195,16 @@ impl Connection {
         }
         drop(state);
         let Call { name, body, input, token, .. } = call;
-        socket.write_all(&line(&Envelope {
-            id,
-            token,
-            name: name.into(),
-            body,
-            input_length: input.len(),
-        })?)?;
+        let envelope = Envelope { id, token, name: name.into(), body, input_length: input.len() };
+        write_line(socket, &envelope)?;
         socket.write_all(&input)
     }
 }
 
-fn line(envelope: &Envelope) -> io::Result<Vec<u8>> {
+fn write_line(mut socket: &UnixStream, envelope: &Envelope) -> io::Result<()> {
     let mut line = serde_json::to_vec(envelope)?;
     line.push(b'\n');
-    Ok(line)
+    socket.write_all(&line)
 }
 
 /// Reads a line from a socket whose reads time out with each heartbeat that is missed.

@@ -10,7 +10,8 @@ use super::Role;
 use crate::InputError;
 
 /// A condition of a [`Step::Wait`](super::Step::Wait).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Condition {
     /// `2s`: this time has passed since the step began.
     Time(Duration),
@@ -105,22 +106,14 @@ impl FromStr for Condition {
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let keyword: &str = self.into();
         match self {
             Self::Time(time) => format_duration(*time).fmt(f),
-            Self::At(time) => write!(f, "at:{}", format_duration(*time)),
-            Self::Noticed(name) => write!(f, "noticed:{name}"),
-            Self::Turn(name) => write!(f, "turn:{name}"),
-            Self::Writes(count) => write!(f, "writes:{count}"),
-            Self::Snapshot => f.write_str("snapshot"),
-            Self::Drained => f.write_str("drained"),
-            Self::Failover => f.write_str("failover"),
-            Self::Ready(role) => write!(f, "ready:{role}"),
-            Self::Progress => f.write_str("progress"),
-            Self::CaughtUp(role) => write!(f, "caught-up:{role}"),
-            Self::Compared => f.write_str("compared"),
-            Self::Quiet => f.write_str("quiet"),
-            Self::Fired(name) => write!(f, "fired:{name}"),
-            Self::Done(name) => write!(f, "done:{name}"),
+            Self::At(time) => write!(f, "{keyword}:{}", format_duration(*time)),
+            Self::Writes(count) => write!(f, "{keyword}:{count}"),
+            Self::Ready(role) | Self::CaughtUp(role) => write!(f, "{keyword}:{role}"),
+            _ if let Some(name) = self.injection() => write!(f, "{keyword}:{name}"),
+            _ => f.write_str(keyword),
         }
     }
 }

@@ -108,10 +108,6 @@ impl Scenario {
         demanded.flat_map(Experiment::steps).filter(|step| step.is_required())
     }
 
-    pub(crate) fn demanded_faults(&self) -> impl Iterator<Item = &FaultSpec> {
-        self.demanded_steps().filter_map(Step::fault)
-    }
-
     /// Returns whether the workloads take turns, so that not all clients work at once.
     pub fn selects_workloads(&self) -> bool {
         self.steps().any(|step| matches!(step, Step::Workloads(_)))

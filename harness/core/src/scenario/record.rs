@@ -248,13 +248,6 @@ impl ExperimentRecord {
             (ExperimentEvent::Began { experiment, name }, _) => {
                 records.push(Self { experiment, name, began_ns: time, ..Self::default() });
             }
-            (_, None)
-            | (
-                ExperimentEvent::CheckedLast { .. }
-                | ExperimentEvent::ReadBackBegan { .. }
-                | ExperimentEvent::ReadBackEnded { .. },
-                _,
-            ) => {}
             (ExperimentEvent::Step(step), Some(record)) if step.result == StepResult::Done => {
                 record.turns.extend(step.turn_after.map(|injection| (injection, time)));
             }
@@ -270,6 +263,8 @@ impl ExperimentRecord {
                 record.ended_ns = Some(time);
                 record.is_cut_off = is_cut_off;
             }
+            // The last checkpoint and the read-backs belong to no experiment.
+            _ => {}
         }
     }
 

@@ -162,19 +162,7 @@ impl TryFrom<Written> for Step {
     type Error = InputError;
 
     fn try_from(written: Written) -> Result<Self, InputError> {
-        let Written {
-            inject,
-            name,
-            heal,
-            wait,
-            within,
-            load,
-            victim,
-            lead,
-            workloads,
-            prefer,
-            optional,
-        } = written;
+        let Written { inject, name, wait, within, lead, prefer, optional, .. } = written;
         if name.is_some() && inject.is_none() {
             return Err("`name` belongs to `inject`".into());
         }
@@ -193,9 +181,9 @@ impl TryFrom<Written> for Step {
             let prefer = prefer.unwrap_or_default();
             steps.push(Self::Inject { fault, name, prefer, is_optional: optional });
         }
-        steps.extend(workloads.map(Self::Workloads));
-        steps.extend(heal.map(Self::heal));
-        steps.extend(victim.map(Self::Victim));
+        steps.extend(written.workloads.map(Self::Workloads));
+        steps.extend(written.heal.map(Self::heal));
+        steps.extend(written.victim.map(Self::Victim));
         if let Some(conditions) = wait {
             let texts = match conditions {
                 Conditions::One(text) => vec![text],
@@ -207,7 +195,7 @@ impl TryFrom<Written> for Step {
             let any = texts.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
             steps.push(Self::Wait { any, within, is_optional: optional });
         }
-        if let Some(load) = load {
+        if let Some(load) = written.load {
             steps.push(Self::Load(load.parse()?));
         }
         if let Some(role) = lead {

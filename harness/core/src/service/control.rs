@@ -333,10 +333,6 @@ impl Service {
         Ok(remote.ask(RegisterService { id: self.id(), spec: self.spec(), upgraded }).await?)
     }
 
-    pub(crate) async fn bootstrap(&self, remote: &dyn Remote) -> Result<(), SystemError> {
-        self.control(remote, ServiceAction::Bootstrap).await
-    }
-
     /// Returns the time that the service may take to come up and to join.
     pub fn start_timeout(&self) -> Duration {
         self.ready_timeout + self.joined.as_ref().map_or(Duration::ZERO, |(_, limit)| *limit)

@@ -53,7 +53,7 @@ impl NodeState {
         self.change(remote, RecordChange::SealFile(path.into())).await
     }
 
-    /// Gives a lab node the host name `own`, and adds `lines` to its `/etc/hosts`, until teardown. A real
+    /// Gives a lab node its host name, and adds all `names` to its `/etc/hosts`, until teardown. A real
     /// host is left as it is.
     ///
     /// # Errors
@@ -62,14 +62,9 @@ impl NodeState {
     pub async fn name_hosts(
         &self,
         remote: &dyn Remote,
-        own: &str,
-        lines: &str,
+        names: HostNames,
     ) -> Result<(), SystemError> {
-        self.change(
-            remote,
-            RecordChange::NameHosts(HostNames { own: own.into(), lines: lines.into() }),
-        )
-        .await
+        self.change(remote, RecordChange::NameHosts(names)).await
     }
 
     /// Creates an empty directory that teardown deletes.

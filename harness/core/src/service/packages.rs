@@ -21,6 +21,11 @@ pub struct Package {
 }
 
 impl Package {
+    /// Describes the package `name`, which is needed only for `program`.
+    pub fn providing(program: impl Into<String>, name: impl Into<String>) -> Self {
+        Self { name: name.into(), program: Some(program.into()) }
+    }
+
     /// Returns the names of the packages that a node lacks.
     ///
     /// # Errors

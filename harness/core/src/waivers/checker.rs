@@ -20,15 +20,9 @@ const NEED_FINAL_READS: [Guarantee; 4] =
 impl Waivers {
     /// Returns the checkers of a workload, with the waivers applied.
     pub fn checkers_of<'a>(&'a self, workload: &'a dyn Workload) -> Vec<Box<dyn Checker + 'a>> {
-        let mut checkers: Vec<Box<dyn Checker>> = Vec::new();
-        for checker in workload.checkers(&self.settings.before_faults()) {
-            checkers.push(Box::new(WithWaivers {
-                checker,
-                waivers: self,
-                workload: Some(workload),
-            }));
-        }
-        checkers
+        let wrap = |checker| WithWaivers { checker, waivers: self, workload: Some(workload) };
+        let checkers = workload.checkers(&self.settings.before_faults());
+        checkers.into_iter().map(|checker| Box::new(wrap(checker)) as _).collect()
     }
 
     /// Applies the waivers to a checker that belongs to no workload.

@@ -18,7 +18,7 @@ use deposed_core::Machine as MachineStatus;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::{Deserialize, Serialize};
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::lifecycle::machine::Machine;
 use crate::network::address::node_name;
 
@@ -84,7 +84,7 @@ impl ControlServer {
         let thread = thread::Builder::new()
             .name("control".into())
             .spawn(move || serve(&held, &listener, &ended))
-            .map_err(|error| LabError::io("start a thread", error))?;
+            .context("start a thread")?;
         Ok(ControlServer { machines, socket, stopped, thread: Some(thread) })
     }
 

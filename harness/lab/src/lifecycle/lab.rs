@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::lifecycle::control::{ControlServer, SOCKET};
 use crate::lifecycle::machine::Machine;
 use crate::lifecycle::sweeper::Sweeper;
@@ -79,8 +79,8 @@ impl Lab {
                 index,
                 nodes: spec.nodes,
                 base: directory.clone(),
-                root_device: PathBuf::new(),
-                data_device: PathBuf::new(),
+                root_device: disks.root.path.clone(),
+                data_device: disks.data.path.clone(),
 
                 host_key: host.private.clone(),
                 authorized_key: client.public.clone(),
@@ -89,7 +89,7 @@ impl Lab {
                 has_cgroup: false,
                 start: None,
             };
-            Machine::new(&spec.program, &directory, boot, disks, Arc::clone(&sweeper))
+            Machine::new(&spec.program, boot, disks, Arc::clone(&sweeper))
         });
         let server = ControlServer::start(machines.collect(), &directory)?;
         let lab = Lab { server, directory, sweeper: sweeper.process() };
@@ -154,9 +154,7 @@ impl Lab {
             let key = Vec::from_iter(host.public.split_whitespace().take(2)).join(" ");
             known_hosts += &format!("{name},{addr} {key}\n");
         }
-        let write = |path: &Path, text| {
-            fs::write(path, text).map_err(|error| LabError::path("write", path, error))
-        };
+        let write = |path: &Path, text| fs::write(path, text).context_at("write", path);
         write(&self.directory.join("known_hosts"), known_hosts)?;
         write(&self.nodes_file(), inventory)
     }

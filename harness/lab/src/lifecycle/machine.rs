@@ -33,7 +33,6 @@ const RELEASE_RETRY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Machine {
     program: PathBuf,
-    directory: PathBuf,
     boot: Boot,
     disks: Disks,
     /// `None` while powered off.
@@ -49,16 +48,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Creates a powered-off machine, filling in the devices of `boot`.
-    pub(crate) fn new(
-        program: &Path,
-        directory: &Path,
-        boot: Boot,
-        disks: Disks,
-        sweeper: Arc<Sweeper>,
-    ) -> Machine {
-        let boot =
-            Boot { root_device: disks.root().into(), data_device: disks.data().into(), ..boot };
+    /// Creates a powered-off machine, with a cgroup if the host provides one.
+    pub(crate) fn new(program: &Path, boot: Boot, disks: Disks, sweeper: Arc<Sweeper>) -> Machine {
         let name = sweeper.group_name(&node_name(boot.index));
         let group = cgroup::choose_path(&name).and_then(|dir| {
             // Register the cgroup first, so that a crash cannot leak it.
@@ -69,7 +60,6 @@ impl Machine {
         let boot = Boot { has_cgroup: group.is_some(), ..boot };
         Machine {
             program: program.into(),
-            directory: directory.into(),
             boot,
             disks,
             group,
@@ -93,7 +83,7 @@ impl Machine {
 
     /// Starts to boot. Returns at once.
     pub(crate) fn start(&mut self) -> Result<(), LabError> {
-        let log = self.directory.join(format!("{}.log", node_name(self.boot.index)));
+        let log = self.boot.base.join(format!("{}.log", node_name(self.boot.index)));
         let group = self.group.as_ref().map(Cgroup::reset).transpose()?;
         self.node = Some(Node::start(&self.program, &self.boot, group, log)?);
         Ok(())
@@ -194,8 +184,8 @@ impl Machine {
         }
 
         self.disks.wait_free()?;
-        let point = self.directory.join(format!("disk-{name}"));
-        self.loss = Some(power_loss::measure(self.disks.data(), &point)?);
+        let point = self.boot.base.join(format!("disk-{name}"));
+        self.loss = Some(power_loss::measure(&self.disks.data.path, &point)?);
         self.disks.wait_free()
     }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::process::Process;
 
 use crate::node::cgroup;
@@ -54,7 +54,7 @@ impl Sweeper {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .map_err(|error| LabError::path("start the sweeper", program, error))?;
+            .context_at("start the sweeper", program)?;
         let stdin = Mutex::new(process.stdin.take());
         Ok(Sweeper { process, stdin })
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::error::{LabError, require_root};
+use crate::error::{Context, LabError, require_root};
 
 /// The mount point of each hub's private tmpfs.
 pub(crate) const PRIVATE_DIRECTORY: &str = "/run/deposed/private";
@@ -26,15 +26,14 @@ impl Hub {
     /// as in an unprivileged container.
     pub fn enter() -> Result<Hub, LabError> {
         require_root()?;
-        fs::create_dir_all(PRIVATE_DIRECTORY)
-            .map_err(|error| LabError::path("create", PRIVATE_DIRECTORY, error))?;
+        fs::create_dir_all(PRIVATE_DIRECTORY).context_at("create", PRIVATE_DIRECTORY)?;
         isolate(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
         // Slave, not private: what the host mounts later is still seen here, but not the other way round.
         mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>)
-            .map_err(|error| LabError::io("make mounts private", error))?;
+            .context("make mounts private")?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("deposed"), PRIVATE_DIRECTORY, Some("tmpfs"), flags, Some("mode=0700,size=64m"))
-            .map_err(|error| LabError::path("mount a tmpfs at", PRIVATE_DIRECTORY, error))?;
+            .context_at("mount a tmpfs at", PRIVATE_DIRECTORY)?;
         Ok(Hub(()))
     }
 

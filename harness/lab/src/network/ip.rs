@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::packages::program;
 
 /// Runs the lines as `ip -batch` in this thread's network namespace. Stops at the first that fails.
@@ -14,12 +14,12 @@ pub(crate) fn batch(lines: &[String]) -> Result<(), LabError> {
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
-        .map_err(|error| LabError::io("run ip", error))?;
+        .context("run ip")?;
     if let Some(mut stdin) = child.stdin.take() {
         // If ip has exited, its status is more informative than the broken pipe.
         let _ = stdin.write_all((lines.join("\n") + "\n").as_bytes());
     }
-    let output = child.wait_with_output().map_err(|error| LabError::io("wait for ip", error))?;
+    let output = child.wait_with_output().context("wait for ip")?;
     if output.status.success() {
         return Ok(());
     }

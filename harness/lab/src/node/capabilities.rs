@@ -4,38 +4,29 @@
 //! them from its bounding set before starting anything. Network administration, mounts, signals and
 //! ptrace remain, because faults need them.
 
-use std::io;
+use nix::errno::Errno;
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 
-/// A Linux capability: its number and its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Capability {
-    /// The bit in `CapEff` of `/proc/PID/status`.
-    pub bit: u8,
-    /// The name in capabilities(7).
-    pub name: &'static str,
-}
-
-/// The capabilities that no process on a node has.
-pub const DROPPED: &[Capability] = &[
-    Capability { bit: 16, name: "CAP_SYS_MODULE" },
-    Capability { bit: 17, name: "CAP_SYS_RAWIO" },
-    Capability { bit: 20, name: "CAP_SYS_PACCT" },
-    Capability { bit: 22, name: "CAP_SYS_BOOT" },
-    Capability { bit: 25, name: "CAP_SYS_TIME" },
-    Capability { bit: 26, name: "CAP_SYS_TTY_CONFIG" },
-    Capability { bit: 27, name: "CAP_MKNOD" },
-    Capability { bit: 32, name: "CAP_MAC_OVERRIDE" },
-    Capability { bit: 33, name: "CAP_MAC_ADMIN" },
-    Capability { bit: 34, name: "CAP_SYSLOG" },
-    Capability { bit: 35, name: "CAP_WAKE_ALARM" },
-    Capability { bit: 36, name: "CAP_BLOCK_SUSPEND" },
+/// The capabilities that no process on a node has: the bit in `CapEff` of `/proc/PID/status`, and the name.
+pub const DROPPED: &[(u8, &str)] = &[
+    (16, "CAP_SYS_MODULE"),
+    (17, "CAP_SYS_RAWIO"),
+    (20, "CAP_SYS_PACCT"),
+    (22, "CAP_SYS_BOOT"),
+    (25, "CAP_SYS_TIME"),
+    (26, "CAP_SYS_TTY_CONFIG"),
+    (27, "CAP_MKNOD"),
+    (32, "CAP_MAC_OVERRIDE"),
+    (33, "CAP_MAC_ADMIN"),
+    (34, "CAP_SYSLOG"),
+    (35, "CAP_WAKE_ALARM"),
+    (36, "CAP_BLOCK_SUSPEND"),
 ];
 
 /// The bits of [`DROPPED`], to be tested against `CapEff`.
 pub fn dropped_mask() -> u64 {
-    DROPPED.iter().map(|capability| 1 << capability.bit).sum()
+    DROPPED.iter().map(|(bit, _)| 1 << bit).sum()
 }
 
 /// Header of capset(2), version 3.
@@ -58,18 +49,14 @@ const VERSION_3: u32 = 0x2008_0522;
 
 /// Irreversibly drops [`DROPPED`] for this process and its descendants.
 pub(crate) fn drop_dangerous() -> Result<(), LabError> {
-    for capability in DROPPED {
+    for &(bit, name) in DROPPED {
         // SAFETY: PR_CAPBSET_DROP takes one integer and touches no memory.
         #[expect(unsafe_code, reason = "prctl has no safe wrapper for the bounding set")]
-        let result = unsafe {
-            libc::prctl(libc::PR_CAPBSET_DROP, libc::c_ulong::from(capability.bit), 0, 0, 0)
-        };
+        let result =
+            unsafe { libc::prctl(libc::PR_CAPBSET_DROP, libc::c_ulong::from(bit), 0, 0, 0) };
         // EINVAL: a kernel that does not know this capability cannot grant it either.
-        if result != 0 && io::Error::last_os_error().raw_os_error() != Some(libc::EINVAL) {
-            return Err(LabError::io(
-                format!("drop {}", capability.name),
-                io::Error::last_os_error(),
-            ));
+        if Errno::result(result) != Err(Errno::EINVAL) {
+            Errno::result(result).context(format!("drop {name}"))?;
         }
     }
     let header = Header { version: VERSION_3, pid: 0 };
@@ -77,9 +64,7 @@ pub(crate) fn drop_dangerous() -> Result<(), LabError> {
     // SAFETY: both pointers are to live values of the layout which version 3 of the call defines.
     #[expect(unsafe_code, reason = "capget and capset have no safe wrapper")]
     let result = unsafe { libc::syscall(libc::SYS_capget, &raw const header, halves.as_mut_ptr()) };
-    if result != 0 {
-        return Err(LabError::io("read init's capabilities", io::Error::last_os_error()));
-    }
+    Errno::result(result).context("read init's capabilities")?;
     let mask = dropped_mask();
     for (half, bits) in halves.iter_mut().zip([mask as u32, (mask >> 32) as u32]) {
         half.effective &= !bits;
@@ -89,8 +74,6 @@ pub(crate) fn drop_dangerous() -> Result<(), LabError> {
     // SAFETY: as above.
     #[expect(unsafe_code, reason = "capget and capset have no safe wrapper")]
     let result = unsafe { libc::syscall(libc::SYS_capset, &raw const header, halves.as_ptr()) };
-    if result != 0 {
-        return Err(LabError::io("drop init's capabilities", io::Error::last_os_error()));
-    }
+    Errno::result(result).context("drop init's capabilities")?;
     Ok(())
 }

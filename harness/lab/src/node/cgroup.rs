@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use nix::mount::{MsFlags, mount};
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::network::hub::PRIVATE_DIRECTORY;
 
 /// A node's cgroup. The sweeper removes it when the lab ends.
@@ -28,15 +28,14 @@ impl Cgroup {
     pub(crate) fn reset(&self) -> Result<PathBuf, LabError> {
         remove_tree(&self.path)
             .and_then(|()| fs::create_dir(&self.path))
-            .map_err(|error| LabError::path("create", &self.path, error))?;
+            .context_at("create", &self.path)?;
         Ok(self.path.clone())
     }
 
     /// Starts freezing or thawing, without waiting for system calls in progress.
     pub(crate) fn request_freeze(&self, frozen: bool) -> Result<(), LabError> {
         let file = self.path.join("cgroup.freeze");
-        fs::write(&file, if frozen { "1" } else { "0" })
-            .map_err(|error| LabError::path("write", &file, error))
+        fs::write(&file, if frozen { "1" } else { "0" }).context_at("write", &file)
     }
 }
 
@@ -52,7 +51,7 @@ pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
 /// Moves a process into the cgroup at `path`.
 pub(crate) fn join(path: &Path, pid: i32) -> Result<(), LabError> {
     let file = path.join("cgroup.procs");
-    fs::write(&file, pid.to_string()).map_err(|error| LabError::path("write", &file, error))
+    fs::write(&file, pid.to_string()).context_at("write", &file)
 }
 
 /// Mounts the node's cgroup at `/sys/fs/cgroup` and moves init into a leaf, because a cgroup with
@@ -90,7 +89,7 @@ pub(crate) fn choose_path(name: &str) -> Result<PathBuf, LabError> {
 }
 
 fn mount_v2(path: &Path) -> Result<(), LabError> {
-    fs::create_dir_all(path).map_err(|error| LabError::path("create", path, error))?;
+    fs::create_dir_all(path).context_at("create", path)?;
     mount(Some("none"), path, Some("cgroup2"), MsFlags::empty(), None::<&str>)
-        .map_err(|error| LabError::path("mount cgroup2 at", path, error))
+        .context_at("mount cgroup2 at", path)
 }

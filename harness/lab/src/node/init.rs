@@ -22,7 +22,7 @@ use nix::unistd::{Pid, sethostname, setsid};
 use serde::{Deserialize, Serialize};
 
 use crate::NODE_INTERFACE;
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::network::address::{CONTROLLER_V4, GATEWAY_V4, PREFIX_V4, node_name, node_v4};
 use crate::network::hub;
 use crate::network::ip;
@@ -44,7 +44,7 @@ pub(crate) struct Boot {
     pub(crate) index: u8,
     /// The number of nodes in the lab.
     pub(crate) nodes: u8,
-    /// An existing directory to use as a mount point.
+    /// The lab's directory, which init uses as a mount point.
     pub(crate) base: PathBuf,
     /// The block device for the root overlay's upper layer.
     pub(crate) root_device: PathBuf,
@@ -83,14 +83,12 @@ pub(crate) fn main() -> ! {
 }
 
 fn boot() -> Result<u32, LabError> {
-    prctl::set_pdeathsig(Signal::SIGKILL)
-        .map_err(|error| LabError::io("tie init to its parent", error))?;
+    prctl::set_pdeathsig(Signal::SIGKILL).context("tie init to its parent")?;
     // Leave the controller's session, so that Ctrl-C does not reach the nodes.
-    setsid().map_err(|error| LabError::io("start a session", error))?;
+    setsid().context("start a session")?;
     umask(Mode::from_bits_truncate(0o022));
     raise_file_limit();
-    let boot: Boot = serde_json::from_str(&read_line()?)
-        .map_err(|error| LabError::io("read the boot parameters", io::Error::from(error)))?;
+    let boot: Boot = serde_json::from_str(&read_line()?).context("read the boot parameters")?;
     hub::isolate(
         CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWUTS
@@ -118,7 +116,7 @@ fn boot() -> Result<u32, LabError> {
             .stdin(Stdio::null())
             .stdout(io::stderr())
             .spawn();
-        start.map_err(|error| LabError::path("run the start script with", "/bin/sh", error))?;
+        start.context_at("run the start script with", "/bin/sh")?;
     }
     Ok(sshd)
 }
@@ -149,7 +147,7 @@ fn start_sshd() -> Result<u32, LabError> {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .spawn()
-        .map_err(|error| LabError::path("start", &sshd, error))?;
+        .context_at("start", &sshd)?;
     Ok(child.id())
 }
 
@@ -169,8 +167,7 @@ fn write_etc(etc: &Path, boot: &Boot) -> Result<(), LabError> {
         write(&etc.join("hostname"), 0o644, &format!("{name}\n"))?;
         write(&etc.join("hosts"), 0o644, &hosts)?;
     }
-    sethostname(read("hostname").trim())
-        .map_err(|error| LabError::io("set the host name", error))?;
+    sethostname(read("hostname").trim()).context("set the host name")?;
     write(&etc.join("resolv.conf"), 0o644, "# a node of a lab: no name server can be reached\n")?;
     write(
         &etc.join("machine-id"),

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::packages::program;
 
 /// A key pair in OpenSSH's text format.
@@ -19,19 +19,13 @@ pub(crate) struct KeyPair {
 pub(crate) fn make(path: &Path, comment: &str) -> Result<KeyPair, LabError> {
     // ssh-keygen would prompt before replacing the key of an earlier lab.
     let _ = std::fs::remove_file(path);
-    let output = Command::new(program("ssh-keygen")?)
-        .args(["-q", "-t", "ed25519", "-N", "", "-C", comment, "-f"])
-        .arg(path)
-        .output()
-        .map_err(|error| LabError::io("run ssh-keygen", error))?;
+    let mut keygen = Command::new(program("ssh-keygen")?);
+    keygen.args(["-q", "-t", "ed25519", "-N", "", "-C", comment, "-f"]).arg(path);
+    let output = keygen.output().context("run ssh-keygen")?;
     if !output.status.success() {
-        return Err(LabError::command(
-            &format!("ssh-keygen -f {}", path.display()),
-            &output.stderr,
-        ));
+        let command = format!("ssh-keygen -f {}", path.display());
+        return Err(LabError::command(&command, &output.stderr));
     }
-    let read = |path: &Path| {
-        std::fs::read_to_string(path).map_err(|error| LabError::path("read", path, error))
-    };
+    let read = |path: &Path| std::fs::read_to_string(path).context_at("read", path);
     Ok(KeyPair { private: read(path)?, public: read(&path.with_extension("pub"))? })
 }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use nix::sched::CloneFlags;
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::process::Process;
 
 use crate::network::address::{node_name, node_v4};
@@ -62,7 +62,7 @@ impl Node {
         log: PathBuf,
     ) -> Result<Node, LabError> {
         let stderr = File::options().create(true).append(true).open(&log);
-        let stderr = stderr.map_err(|error| LabError::path("open", &log, error))?;
+        let stderr = stderr.context_at("open", &log)?;
         let mut command = Command::new(program);
         command
             .args([init::ARGUMENT, &node_name(boot.index)])
@@ -77,7 +77,7 @@ impl Node {
         let parent = thread::Builder::new()
             .name(format!("parent-{}", node_name(boot.index)))
             .spawn(move || run_parent(command, &spawned, &reported))
-            .map_err(|error| LabError::io("start a thread", error))?;
+            .context("start a thread")?;
         let init = init.recv().expect("the parent thread sends its result")?;
         let mut node = Node { index: boot.index, log, init, reports, parent: Some(parent) };
 
@@ -89,8 +89,7 @@ impl Node {
                 joined?;
             }
         }
-        let line =
-            serde_json::to_string(boot).map_err(|error| LabError::io("describe a node", error))?;
+        let line = serde_json::to_string(boot).context("describe a node")?;
         let _ = node.send(&line);
         Ok(node)
     }
@@ -178,7 +177,7 @@ fn run_parent(
 ) {
     let mut init = isolate(CloneFlags::CLONE_NEWPID).and_then(|()| {
         let init = command.spawn();
-        init.map_err(|error| LabError::path("start init from", command.get_program(), error))
+        init.context_at("start init from", command.get_program())
     });
     let stdout = init.as_mut().ok().and_then(|init| init.stdout.take());
     // Sending fails only while the lab is being torn down.

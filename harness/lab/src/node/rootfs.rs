@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::pivot_root;
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::spec::{DATA_DEVICE, DATA_DIR};
 
 /// Top-level directories of the host that nodes see.
@@ -59,7 +59,7 @@ pub(crate) fn build(
     data_device: &Path,
 ) -> Result<PathBuf, LabError> {
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
-        .map_err(|error| LabError::io("make mounts private", error))?;
+        .context("make mounts private")?;
     mount_fs("tmpfs", "tmpfs", base, MsFlags::empty(), "mode=0700,size=1m")?;
     let disk = base.join("disk");
     let root = base.join("root");
@@ -82,7 +82,7 @@ pub(crate) fn build(
         let _ = fs::remove_dir_all(root.join("var/lib/deposed-agent"));
     }
     let data = root.join(&DATA_DIR[1..]);
-    fs::create_dir_all(&data).map_err(|error| LabError::path("create", &data, error))?;
+    fs::create_dir_all(&data).context_at("create", &data)?;
     // By default ext4 flushes a file that replaces another, which would hide a missing fsync.
     mount_fs(data_device, "ext4", &data, MsFlags::MS_NOATIME, "noinit_itable,noauto_da_alloc")?;
     for name in FRESH {
@@ -103,22 +103,21 @@ pub(crate) fn build(
 /// Pivots to `root` and detaches the old root.
 pub(crate) fn enter(root: &Path) -> Result<(), LabError> {
     let failed = |error: Errno| LabError::path("enter", root, error);
-    std::env::set_current_dir(root).map_err(|error| LabError::path("enter", root, error))?;
+    std::env::set_current_dir(root).context_at("enter", root)?;
     // The old root is stacked under the new one, then taken away from below it.
     pivot_root(".", ".").map_err(failed)?;
     umount2(".", MntFlags::MNT_DETACH).map_err(failed)?;
-    std::env::set_current_dir("/").map_err(|error| LabError::path("enter", "/", error))
+    std::env::set_current_dir("/").context_at("enter", "/")
 }
 
 /// Hides everything outside [`SHOWN`], and the directories in [`HIDDEN`].
 fn hide_private(root: &Path, blank: &Path) -> Result<(), LabError> {
-    let entries = fs::read_dir(root).map_err(|error| LabError::path("list", root, error))?;
+    let entries = fs::read_dir(root).context_at("list", root)?;
     for entry in entries {
-        let entry = entry.map_err(|error| LabError::path("list", root, error))?;
+        let entry = entry.context_at("list", root)?;
         let name = entry.file_name();
         let known = |names: &[&str]| names.iter().any(|known| name == *known);
-        let kind =
-            entry.file_type().map_err(|error| LabError::path("stat", entry.path(), error))?;
+        let kind = entry.file_type().context_at("stat", entry.path())?;
         if known(SHOWN) || known(FRESH) || kind.is_symlink() {
             continue;
         }
@@ -126,8 +125,7 @@ fn hide_private(root: &Path, blank: &Path) -> Result<(), LabError> {
             hide(root, blank, Path::new(&name), Keep::Nothing)?;
         } else {
             // Swap files and the like; this removes the node's view of it only.
-            fs::remove_file(entry.path())
-                .map_err(|error| LabError::path("hide", entry.path(), error))?;
+            fs::remove_file(entry.path()).context_at("hide", entry.path())?;
         }
     }
     for &(path, keep) in HIDDEN {
@@ -148,8 +146,7 @@ fn hide(root: &Path, blank: &Path, path: &Path, keep: Keep) -> Result<(), LabErr
         let mut pending = vec![(original.clone(), cover.clone())];
         let mut made = 0;
         while let Some((from, to)) = pending.pop() {
-            let entries =
-                fs::read_dir(&from).map_err(|error| LabError::path("list", &from, error))?;
+            let entries = fs::read_dir(&from).context_at("list", &from)?;
             for entry in entries.flatten() {
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) && made < DIRECTORIES_MAX {
                     made += 1;
@@ -165,10 +162,9 @@ fn hide(root: &Path, blank: &Path, path: &Path, keep: Keep) -> Result<(), LabErr
 
 /// Makes an empty directory with the owner and mode of another.
 fn copy_directory(from: &Path, to: &Path) -> Result<(), LabError> {
-    let found = fs::metadata(from).map_err(|error| LabError::path("stat", from, error))?;
+    let found = fs::metadata(from).context_at("stat", from)?;
     directory(to)?;
-    chown(to, Some(found.uid()), Some(found.gid()))
-        .map_err(|error| LabError::path("set the owner of", to, error))?;
+    chown(to, Some(found.uid()), Some(found.gid())).context_at("set the owner of", to)?;
     set_mode(to, found.mode() & 0o7777)
 }
 
@@ -187,7 +183,7 @@ fn mount_proc_and_sys(root: &Path) -> Result<(), LabError> {
         bind(&path, &path)?;
         let read_only = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY | strict;
         mount(None::<&str>, &path, None::<&str>, read_only, None::<&str>)
-            .map_err(|error| LabError::path("make read-only", &path, error))?;
+            .context_at("make read-only", &path)?;
     }
     Ok(())
 }
@@ -204,7 +200,7 @@ fn mount_dev(dev: &Path, data_device: &Path) -> Result<(), LabError> {
         dev.join(Path::new(DATA_DEVICE).file_name().unwrap_or_default()),
     );
     for (from, to) in shared.chain([disk]).filter(|(from, _)| from.exists()) {
-        fs::write(&to, "").map_err(|error| LabError::path("create", &to, error))?;
+        fs::write(&to, "").context_at("create", &to)?;
         bind(&from, &to)?;
     }
     let pts = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
@@ -224,8 +220,7 @@ fn mount_dev(dev: &Path, data_device: &Path) -> Result<(), LabError> {
         ("/proc/self/fd/1", "stdout"),
         ("/proc/self/fd/2", "stderr"),
     ] {
-        symlink(target, dev.join(name))
-            .map_err(|error| LabError::path("create", dev.join(name), error))?;
+        symlink(target, dev.join(name)).context_at("create", dev.join(name))?;
     }
     Ok(())
 }
@@ -250,7 +245,7 @@ fn mount_fs(
 /// Bind-mounts `from` recursively at `to`.
 fn bind(from: &Path, to: &Path) -> Result<(), LabError> {
     mount(Some(from), to, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)
-        .map_err(|error| LabError::path(&format!("bind-mount {} at", from.display()), to, error))
+        .context_at(&format!("bind-mount {} at", from.display()), to)
 }
 
 fn directory(path: &Path) -> Result<(), LabError> {
@@ -263,6 +258,5 @@ fn directory(path: &Path) -> Result<(), LabError> {
 }
 
 fn set_mode(path: &Path, mode: u32) -> Result<(), LabError> {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode))
-        .map_err(|error| LabError::path("set the mode of", path, error))
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).context_at("set the mode of", path)
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 use crate::packages::program;
 
 /// The first OpenSSH version with `PerSourcePenalties`.
@@ -41,10 +41,7 @@ pub(crate) fn config() -> Result<String, LabError> {
 fn version() -> Result<(u32, u32), LabError> {
     let sshd = program("sshd")?;
     // Older versions reject -V, but print their version in the usage message.
-    let output = Command::new(&sshd)
-        .arg("-V")
-        .output()
-        .map_err(|error| LabError::path("run", &sshd, error))?;
+    let output = Command::new(&sshd).arg("-V").output().context_at("run", &sshd)?;
     let text = String::from_utf8_lossy(&output.stderr);
     parse_version(&text).ok_or_else(|| LabError::command("sshd -V", &output.stderr))
 }

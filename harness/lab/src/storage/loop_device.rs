@@ -23,30 +23,22 @@ const LO_FLAGS_AUTOCLEAR: u32 = 4;
 /// nothing is left behind however a lab ends.
 #[derive(Debug)]
 pub(crate) struct LoopDevice {
-    path: PathBuf,
+    /// `/dev/loopN`.
+    pub(crate) path: PathBuf,
     /// Keeps the device attached until someone has mounted it.
     _open: File,
 }
 
-/// `struct loop_config` of `linux/loop.h`, with `struct loop_info64` written out.
+/// `struct loop_config` of `linux/loop.h`, which has 304 bytes. The fields that stay zero are merged.
 #[repr(C)]
 struct LoopConfig {
     fd: u32,
     block_size: u32,
-    device: u64,
-    inode: u64,
-    rdevice: u64,
-    offset: u64,
-    size_limit: u64,
-    number: u32,
-    encrypt_type: u32,
-    encrypt_key_size: u32,
+    /// From `lo_device` to `lo_encrypt_key_size`.
+    before_flags: [u8; 52],
     flags: u32,
-    file_name: [u8; 64],
-    crypt_name: [u8; 64],
-    encrypt_key: [u8; 32],
-    init: [u64; 2],
-    reserved: [u64; 8],
+    /// From `lo_file_name` to `__reserved`.
+    after_flags: [u64; 30],
 }
 
 impl LoopDevice {
@@ -65,11 +57,6 @@ impl LoopDevice {
             }
         }
         Err(LabError::path("find a free", "/dev/loop*", io::Error::from_raw_os_error(libc::EBUSY)))
-    }
-
-    /// `/dev/loopN`.
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
     }
 }
 
@@ -99,20 +86,9 @@ fn configure(device: &File, image: &File) -> io::Result<()> {
     let config = LoopConfig {
         fd: image.as_raw_fd() as u32,
         block_size: 0,
-        device: 0,
-        inode: 0,
-        rdevice: 0,
-        offset: 0,
-        size_limit: 0,
-        number: 0,
-        encrypt_type: 0,
-        encrypt_key_size: 0,
+        before_flags: [0; 52],
         flags: LO_FLAGS_AUTOCLEAR,
-        file_name: [0; 64],
-        crypt_name: [0; 64],
-        encrypt_key: [0; 32],
-        init: [0; 2],
-        reserved: [0; 8],
+        after_flags: [0; 30],
     };
     ioctl(device.as_raw_fd(), LOOP_CONFIGURE, &raw const config as libc::c_ulong).map(drop)
 }

@@ -9,10 +9,11 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use deposed_core::Loss;
+use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, fstatfs};
 
-use crate::error::LabError;
+use crate::error::{Context, LabError};
 
 const SYNCED: &str = ".deposed-synced";
 const UNSYNCED: &str = ".deposed-unsynced";
@@ -54,10 +55,7 @@ impl PowerLoss {
         #[expect(unsafe_code, reason = "a file system is shut down by ioctl only")]
         let result =
             unsafe { libc::ioctl(self.dir.as_raw_fd(), SHUTDOWN as _, &raw const NO_LOG_FLUSH) };
-        if result < 0 {
-            return Err(LabError::io("cut a disk off", io::Error::last_os_error()));
-        }
-        Ok(())
+        Errno::result(result).map(drop).context("cut a disk off")
     }
 
     /// Returns a path to the file system that works from any mount namespace.
@@ -69,8 +67,8 @@ impl PowerLoss {
 /// Mounts the disk briefly at `point`, which replays its journal, and inspects the canary files. The
 /// disk may be busy for a moment afterwards.
 pub(crate) fn measure(device: &Path, point: &Path) -> Result<Loss, LabError> {
-    let failed = |error: nix::errno::Errno| LabError::path("inspect the disk", device, error);
-    fs::create_dir_all(point).map_err(|error| LabError::path("create", point, error))?;
+    let failed = |error: Errno| LabError::path("inspect the disk", device, error);
+    fs::create_dir_all(point).context_at("create", point)?;
     mount(Some(device), point, Some("ext4"), MsFlags::MS_NOATIME, Some("noinit_itable"))
         .map_err(failed)?;
     let left = fs::metadata(point.join(UNSYNCED)).map_or(0, |found| found.len());

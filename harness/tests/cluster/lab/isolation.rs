@@ -62,8 +62,8 @@ fn host_wide_capabilities_are_dropped() {
     for set in ["CapPrm", "CapEff", "CapBnd"] {
         let line = status.lines().find(|line| line.starts_with(set)).unwrap();
         let held = u64::from_str_radix(line.split_whitespace().nth(1).unwrap(), 16).unwrap();
-        for dropped in capabilities::DROPPED {
-            assert_eq!(held & 1 << dropped.bit, 0, "{set} has {}", dropped.name);
+        for &(bit, name) in capabilities::DROPPED {
+            assert_eq!(held & 1 << bit, 0, "{set} has {name}");
         }
         let net_admin = 1 << 12;
         assert_ne!(held & net_admin, 0, "faults need CAP_NET_ADMIN, but {set} lacks it");

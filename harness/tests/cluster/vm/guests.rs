@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use deposed_lab::Hub;
-use deposed_lab::packages::{self, Install, Requirement};
+use deposed_lab::packages::{self, Install, Package};
 
 use crate::support::succeeded;
 
@@ -97,7 +97,7 @@ impl Drop for Guests {
 /// Builds the image unless the cached one came from the same script. Returns its directory.
 fn build_image() -> PathBuf {
     let needed = [("qemu-system-x86_64", "qemu-system-x86"), ("mmdebstrap", "mmdebstrap")];
-    let needed = needed.map(|(program, package)| Requirement::new(program, package));
+    let needed = needed.map(|(program, package)| Package::providing(program, package));
     let needed = [&needed[..], &packages::lab_requirements()].concat();
     packages::ensure(&needed, Install::Yes, &mut |line| println!("{line}")).unwrap();
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("vm-image");

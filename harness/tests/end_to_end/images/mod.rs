@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use deposed_lab::packages::{self, Install, Requirement};
+use deposed_lab::packages::{self, Install, Package};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -75,7 +75,7 @@ fn logged_in(mut command: Command) -> Command {
 fn install_programs() {
     let wanted = [("etcd", "etcd-server"), ("etcdctl", "etcd-client")].into_iter();
     let wanted = wanted.chain(["skopeo", "docker-registry"].map(|name| (name, name)));
-    let wanted = Vec::from_iter(wanted.map(|(program, name)| Requirement::new(program, name)));
+    let wanted = Vec::from_iter(wanted.map(|(program, name)| Package::providing(program, name)));
     packages::ensure(&wanted, Install::Yes, &mut |_| {}).unwrap();
 }
 

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-use deposed_lab::packages::{self, Install, Requirement};
+use deposed_lab::packages::{self, Install, Package};
 use serde_json::{Deserializer, Value};
 
 use crate::sandbox::Sandbox;
@@ -78,7 +78,7 @@ fn webhook() -> (String, Receiver<String>) {
 fn install(programs_and_packages: &[(&str, &str)]) {
     let requirements: Vec<_> = programs_and_packages
         .iter()
-        .map(|&(program, package)| Requirement::new(program, package))
+        .map(|&(program, package)| Package::providing(program, package))
         .collect();
     packages::ensure(&requirements, Install::Yes, &mut |_| {}).unwrap();
 }

@@ -13,7 +13,7 @@ use deposed_history::Value;
 use serde_json::json;
 
 use super::connection::Connection;
-use super::kv::Keyspace;
+use super::kv::{Keyspace, delivered_name};
 use super::lock::{LockConfig, Locks};
 use super::messages::{GrantLease, Status};
 use super::watch::Watcher;
@@ -197,7 +197,7 @@ impl EtcdClient {
             ClientOperation::CounterRead => kv.get("counter/0").await.map(or_zero),
             ClientOperation::Enqueue(n) => kv.put(&format!("queue/{n:020}"), n.into(), 0).await,
             ClientOperation::Dequeue => kv.deliver("queue").await,
-            ClientOperation::Ack(n) => kv.acknowledge("queue", n).await,
+            ClientOperation::Ack(n) => kv.delete(&delivered_name("queue", &n.into())).await,
             ClientOperation::Watch { key, after } => watcher.poll(kv, key, after).await,
             _ => Err(ClientOperation::unsupported(op)),
         }

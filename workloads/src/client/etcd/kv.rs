@@ -80,7 +80,7 @@ impl Keyspace {
     }
 
     /// Returns the element with the smallest key, and moves it behind all others until it is
-    /// [acknowledged](Self::acknowledge). So an element whose delivery was lost comes again.
+    /// acknowledged by a delete. So an element whose delivery was lost comes again.
     pub(super) async fn deliver(&mut self, name: &str) -> Result<Value, ClientError> {
         let Some(first) = self.children(name, 1).await?.pop() else { return Ok(Value::Nil) };
         let element = decode(&first);
@@ -94,15 +94,6 @@ impl Keyspace {
             .push(RequestOp { delete: Some(Delete { key: first.key }), ..RequestOp::default() });
         let is_moved = self.connection.mutate(txn).await?.succeeded;
         if is_moved { Ok(element) } else { Err(definite(CONFLICT)) }
-    }
-
-    /// Removes an element that has been delivered.
-    pub(super) async fn acknowledge(
-        &mut self,
-        name: &str,
-        element: i64,
-    ) -> Result<Value, ClientError> {
-        self.delete(&delivered_name(name, &element.into())).await
     }
 
     /// Runs a transaction over the keys `{table}/{row}`. The body gets their values, nil for absent
@@ -143,6 +134,6 @@ pub(super) fn decode(stored: &KeyValue) -> Value {
 }
 
 /// The key of a delivered element. Those of the others begin with a digit, and so come first.
-fn delivered_name(queue: &str, element: &Value) -> String {
+pub(super) fn delivered_name(queue: &str, element: &Value) -> String {
     format!("{queue}/delivered-{element}")
 }

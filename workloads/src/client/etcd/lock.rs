@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use deposed_core::ClientError;
+use deposed_core::{ClientError, LOCKED};
 use deposed_history::Value;
 use deposed_history::fencing::STALE_TOKEN;
 use serde_json::json;
@@ -92,26 +92,21 @@ impl Locks {
             let put = Put { key: name.clone(), value: String::new(), lease: lease.id };
             let done =
                 connection.mutate(Txn::when(Compare::revision_is(&name, 0), put.into())).await?;
-            (
-                name,
-                done.succeeded
-                    .then_some(done.header.revision)
-                    .ok_or_else(|| definite(deposed_core::LOCKED))?,
-            )
+            (name, done.succeeded.then_some(done.header.revision).ok_or_else(|| definite(LOCKED))?)
         } else {
             let mut waiting = connection.clone();
             let request = Lock { name, lease: lease.id };
             let Ok(granted) = timeout(LOCK_WAIT, waiting.mutate(request)).await else {
                 // Without its lease, the request can no longer obtain the lock.
                 connection.mutate(RevokeLease { id: lease.id }).await?;
-                return Err(definite(deposed_core::LOCKED));
+                return Err(definite(LOCKED));
             };
             let key = granted?.key;
             // etcd 3.4 also grants the lock to a waiter whose lease has expired
             // (https://github.com/etcd-io/etcd/issues/11456), so check that the key still exists.
             let found = connection.mutate(Range { key: key.clone(), ..Range::default() }).await?;
             // If it does not, others held the lock for as long as this client could wait.
-            (key, found.kvs.first().ok_or_else(|| definite(deposed_core::LOCKED))?.mod_revision)
+            (key, found.kvs.first().ok_or_else(|| definite(LOCKED))?.mod_revision)
         };
         self.held().insert(token, (key, lease.id));
         Ok(grant(token, &lease))

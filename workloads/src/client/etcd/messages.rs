@@ -29,7 +29,7 @@ macro_rules! methods {
 methods! {
     "/etcdserverpb.KV/Range": Range => RangeResponse,
     "/etcdserverpb.KV/Put": Put => (),
-    "/etcdserverpb.KV/DeleteRange": Delete => DeleteResponse,
+    "/etcdserverpb.KV/DeleteRange": Delete => (),
     "/etcdserverpb.KV/Txn": Txn => TxnResponse,
     "/etcdserverpb.Watch/Watch": Watch => WatchResponse,
     "/etcdserverpb.Lease/LeaseGrant": GrantLease => Lease,
@@ -63,7 +63,6 @@ messages! {
         #[prost(int64, tag = "3")] lease: i64,
     }
     Delete { #[prost(string, tag = "1")] key: String, }
-    DeleteResponse { #[prost(int64, tag = "2")] deleted: i64, }
     Compare {
         #[prost(int32, tag = "1")] result: i32,
         #[prost(int32, tag = "2")] target: i32,

@@ -131,17 +131,12 @@ impl Endpoint for Cluster {
 #[async_trait]
 impl StatusQuery for Cluster {
     async fn ready(&self) -> Result<(), StatusError> {
-        let reply = self.login.query::<(String,)>(self.home, &[&["PING"]]).await;
-        reply.map(drop).map_err(StatusError::Failed)
+        self.login.ping(self.home).await
     }
 
     /// The node's own line has its epoch and, if it leads a shard, the slots that name the shard.
     async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
-        let (table,): (String,) = self
-            .login
-            .query(self.home, &[&["CLUSTER", "NODES"]])
-            .await
-            .map_err(StatusError::Failed)?;
+        let (table,): (String,) = self.login.query(self.home, &[&["CLUSTER", "NODES"]]).await?;
         let own = table.lines().find(|line| line.contains("myself")).unwrap_or_default();
         let fields = Vec::from_iter(own.split_whitespace());
         let report = fields.get(8).map(|slots| PrimaryReport {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_core::{ClientError, EndpointConfig, SettingError};
+use deposed_core::{ClientError, EndpointConfig, SettingError, StatusError};
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
     AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError,
@@ -98,21 +98,23 @@ impl Login {
         Ok(Connection { commands, driver: tokio::spawn(driver), certain_errors })
     }
 
+    pub(super) async fn ping(&self, addr: SocketAddr) -> Result<(), StatusError> {
+        self.query::<(String,)>(addr, &[&["PING"]]).await.map(drop)
+    }
+
     /// Sends status commands in one batch over a new connection, and returns a tuple of their replies.
     pub(super) async fn query<T: FromRedisValue>(
         &self,
         addr: SocketAddr,
         commands: &[&[&str]],
-    ) -> Result<T, String> {
+    ) -> Result<T, StatusError> {
         let mut pipeline = Pipeline::new();
         for command in commands {
             pipeline.cmd(command[0]).arg(&command[1..]);
         }
-        let mut connection = self.connect(addr).await?;
-        pipeline
-            .query_async(&mut connection.commands)
-            .await
-            .map_err(|error| format!("{addr}: {error}"))
+        let mut connection = self.connect(addr).await.map_err(StatusError::Failed)?;
+        let replies = pipeline.query_async(&mut connection.commands).await;
+        replies.map_err(|error| StatusError::Failed(format!("{addr}: {error}")))
     }
 }
 

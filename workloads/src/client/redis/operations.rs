@@ -82,7 +82,7 @@ pub(super) struct RedisClient<R> {
 }
 
 #[async_trait]
-impl<R: Route> Client for RedisClient<R> {
+impl<R: Route + 'static> Client for RedisClient<R> {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         self.timeout = op.patience.unwrap_or(self.usual_timeout);
         self.has_one_server = true;
@@ -120,9 +120,7 @@ impl<R: Route + 'static> RedisClient<R> {
             has_one_server: true,
         })
     }
-}
 
-impl<R: Route> RedisClient<R> {
     async fn perform(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         Ok(match ClientOperation::parse(op)? {
             ClientOperation::Read { key } => self.get(key).await?.map(decode).into(),
@@ -297,15 +295,6 @@ impl<R: Route> RedisClient<R> {
         parse(self.send(key, vec![command], false).await?.swap_remove(0))
     }
 
-    async fn deliver(&mut self, request: Request<'_>) -> Result<Vec<redis::Value>, ClientError> {
-        if let Some(reader) = &mut self.reader
-            && let Some(replies) = reader.send(&request).await?
-        {
-            return Ok(replies);
-        }
-        self.route.send(request).await
-    }
-
     /// Returns exactly one reply for each command.
     async fn send(
         &mut self,
@@ -315,10 +304,16 @@ impl<R: Route> RedisClient<R> {
     ) -> Result<Vec<redis::Value>, ClientError> {
         let count = commands.len();
         let Self { is_single_read, is_read_back, timeout, .. } = *self;
-        match self
-            .deliver(Request { key, commands, writes, is_single_read, is_read_back, timeout })
-            .await
-        {
+        let request = Request { key, commands, writes, is_single_read, is_read_back, timeout };
+        let deliver = async {
+            if let Some(reader) = &mut self.reader
+                && let Some(replies) = reader.send(&request).await?
+            {
+                return Ok(replies);
+            }
+            self.route.send(request).await
+        };
+        match deliver.await {
             Ok(replies) if replies.len() == count => Ok(replies),
             Ok(replies) => Err(ClientError::Indefinite(format!("unexpected replies: {replies:?}"))),
             Err(error) if writes => Err(error),

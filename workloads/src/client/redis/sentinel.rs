@@ -97,26 +97,21 @@ impl StatusQuery for SentinelEndpoint {
             )));
         }
         let master = views[0].addr;
-        let (role,) = self.login.query(master, &[&["ROLE"]]).await.map_err(StatusError::Failed)?;
+        let (role,) = self.login.query(master, &[&["ROLE"]]).await?;
         let replicas = replica_count(role)
             .ok_or_else(|| StatusError::NotReady(format!("{master} is not a master")))?;
-        let promotable = self.sentinels.promotable_replicas().await.map_err(StatusError::Failed)?;
+        let promotable = self.sentinels.promotable_replicas().await?;
         let joined = master == self.server || promotable.contains(&self.server.ip().to_string());
         if !joined || promotable.len() < replicas.max(majority - 1) {
             return Err(StatusError::NotReady(format!(
                 "the Sentinel knows only these healthy replicas: {promotable:?}"
             )));
         }
-        self.login
-            .query::<(String,)>(self.server, &[&["PING"]])
-            .await
-            .map(drop)
-            .map_err(StatusError::Failed)
+        self.login.ping(self.server).await
     }
 
     async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
-        let (role,) =
-            self.login.query(self.server, &[&["ROLE"]]).await.map_err(StatusError::Failed)?;
+        let (role,) = self.login.query(self.server, &[&["ROLE"]]).await?;
         Ok(PrimaryReport::own(replica_count(role).is_some(), None))
     }
 }
@@ -213,7 +208,7 @@ impl Sentinels {
         let commands: [&[&str]; 2] =
             [&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name], &["SENTINEL", "MASTER", name]];
         let ((ip, port), fields): ((String, u16), Fields) =
-            self.login.query(sentinel, &commands).await?;
+            self.login.query(sentinel, &commands).await.map_err(|error| error.to_string())?;
         let master = || {
             let epoch = fields.get("config-epoch")?.parse().ok()?;
             Some(Master { addr: SocketAddr::new(ip.parse().ok()?, port), epoch })
@@ -241,7 +236,7 @@ impl Sentinels {
     }
 
     /// Lists the IP addresses of the replicas that this node's Sentinel could promote right now.
-    async fn promotable_replicas(&self) -> Result<Vec<String>, String> {
+    async fn promotable_replicas(&self) -> Result<Vec<String>, StatusError> {
         let name = &*self.master_name;
         let commands: [&[&str]; 2] =
             [&["SENTINEL", "CKQUORUM", name], &["SENTINEL", "REPLICAS", name]];

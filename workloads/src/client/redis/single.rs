@@ -50,13 +50,11 @@ impl Endpoint for Single {
 #[async_trait]
 impl StatusQuery for Single {
     async fn ready(&self) -> Result<(), StatusError> {
-        let reply = self.login.query::<(String,)>(self.addr, &[&["PING"]]).await;
-        reply.map(drop).map_err(StatusError::Failed)
+        self.login.ping(self.addr).await
     }
 
     async fn primaries(&self) -> Result<Vec<PrimaryReport>, StatusError> {
-        let (role,) =
-            self.login.query(self.addr, &[&["ROLE"]]).await.map_err(StatusError::Failed)?;
+        let (role,) = self.login.query(self.addr, &[&["ROLE"]]).await?;
         Ok(PrimaryReport::own(replica_count(role).is_some(), None))
     }
 }

@@ -203,12 +203,7 @@ impl<P: Protocol> Servers<P> {
 #[async_trait]
 impl<P: Protocol> Driver for Servers<P> {
     async fn open(&self) -> Result<Box<dyn Connection>, DriverError> {
-        let mut session = match self.primary_query {
-            Some(_) => self.find_primary().await?,
-            None => self.connect(self.own).await?,
-        };
-        self.tables.create_missing(&mut session).await?;
-        Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), session)))
+        self.open_to(Destination::Primary).await
     }
 
     fn destination(&self, op: &ClientOperation<'_>) -> Destination {
@@ -221,12 +216,15 @@ impl<P: Protocol> Driver for Servers<P> {
 
     async fn open_to(&self, destination: Destination) -> Result<Box<dyn Connection>, DriverError> {
         let mut session = match destination {
-            Destination::Primary => return self.open().await,
-            Destination::OwnNode => self.connect(self.own).await?,
+            Destination::Primary if self.primary_query.is_some() => self.find_primary().await?,
+            Destination::Primary | Destination::OwnNode => self.connect(self.own).await?,
             Destination::Replica => self.find_standby().await?,
         };
-        self.tables.await_creation(&mut session).await;
-        Ok(Box::new(TableConnection::new(Arc::clone(&self.tables), session)))
+        match destination {
+            Destination::Primary => self.tables.create_missing(&mut session).await?,
+            _ => self.tables.await_creation(&mut session).await,
+        }
+        Ok(Box::new(TableConnection { tables: self.tables.clone(), session, used_index: false }))
     }
 }
 

@@ -100,16 +100,10 @@ impl Tables {
 }
 
 pub(super) struct TableConnection {
-    tables: Arc<Tables>,
-    session: Session,
+    pub(super) tables: Arc<Tables>,
+    pub(super) session: Session,
     /// Whether the last list was read through the secondary index.
-    used_index: bool,
-}
-
-impl TableConnection {
-    pub(super) fn new(tables: Arc<Tables>, session: Session) -> Self {
-        Self { tables, session, used_index: false }
-    }
+    pub(super) used_index: bool,
 }
 
 #[async_trait]

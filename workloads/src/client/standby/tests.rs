@@ -59,7 +59,7 @@ fn roles_are_spread() {
 #[test]
 fn guarantees_follow_the_options() {
     let promises = |set: &[(&str, &str)]| {
-        load_source(&standby(), &nodes(5), &options(set)).unwrap().guarantees().clone()
+        load_source(&standby(), &nodes(5), &options(set)).unwrap().guarantees
     };
     let quorum = promises(&[]);
     assert!(quorum.mutex && quorum.fencing && quorum.durability && quorum.linearizable_reads);
@@ -72,6 +72,6 @@ fn guarantees_follow_the_options() {
     let set: BTreeMap<_, _> = [("external".to_owned(), "plain".to_owned())].into();
     let plain = SystemOptions { set, ..SystemOptions::default() };
     let plain = load_source(&standby(), &nodes(5), &plain).unwrap();
-    assert_eq!(plain.guarantees().writes_once, Some(false));
+    assert_eq!(plain.guarantees.writes_once, Some(false));
     assert!(plain.records().is_some());
 }

@@ -24,7 +24,7 @@ use super::pipes::{Pipes, StderrTail};
 use super::process_tree::{list_leader, new_marker, signal_marked};
 use super::protocol::{NoReply, Program, client_of, greet, prepare, shown_command};
 use super::sessions::{OPEN_SESSION, SessionServer, SessionServers};
-use super::spec::{ClientSource, ClientSpec};
+use super::spec::{ClientSource, ClientSpec, own_timeout};
 use super::status::{PRIMARIES, ProgramStatus, READY};
 
 /// The time a program gets to exit once its input or output is closed.
@@ -43,7 +43,7 @@ impl ClientSpec {
         match self.source.clone() {
             ClientSource::BuiltIn { kind, addr } => {
                 let settings = self.settings.clone();
-                let timeout = self.built_in_timeout();
+                let timeout = own_timeout(self.op_timeout);
                 (kind.endpoint)(EndpointConfig { addr, settings, timeout })
             }
             ClientSource::Program { argv, dir, .. } => {

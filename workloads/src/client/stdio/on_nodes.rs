@@ -18,7 +18,7 @@ use futures_util::future::try_join_all;
 
 use super::process_tree::new_marker;
 use super::protocol::{self, NoReply, Program, client_of, shown_command};
-use super::spec::{ClientSource, ClientSpec};
+use super::spec::{ClientSource, ClientSpec, own_timeout};
 use super::status::ProgramStatus;
 
 /// The path of this executable's copy on a node.
@@ -70,7 +70,7 @@ struct NodeEndpoint {
 fn command_and_log(spec: &ClientSpec) -> (Vec<String>, String) {
     match &spec.source {
         ClientSource::BuiltIn { kind, addr } => {
-            let timeout_ms = spec.built_in_timeout().as_millis().to_string();
+            let timeout_ms = own_timeout(spec.op_timeout).as_millis().to_string();
             let command = [EXECUTABLE, "client", kind.name, &addr.to_string(), &timeout_ms];
             (command.map(Into::into).into(), "/dev/null".into())
         }

@@ -69,13 +69,6 @@ pub(super) struct Hello {
     pub(super) settings: BTreeMap<String, String>,
 }
 
-impl Hello {
-    fn line(spec: &ClientSpec, process: u32) -> String {
-        let ClientSpec { node, nodes, settings, .. } = spec.clone();
-        json!(Self { hello: VERSION, node, nodes, process, settings }).to_string()
-    }
-}
-
 #[derive(Deserialize)]
 pub(super) struct HelloReply {
     hello: u32,
@@ -200,17 +193,14 @@ pub(super) async fn greet(
     spec: &ClientSpec,
     process: u32,
 ) -> Result<HelloReply, ClientError> {
-    let supports = &spec.supports;
-    let line = match program.exchange(&Hello::line(spec, process), HELLO_TIMEOUT).await {
+    let ClientSpec { node, nodes, settings, supports, .. } = spec.clone();
+    let hello = json!(Hello { hello: VERSION, node, nodes, process, settings });
+    let line = match program.exchange(&hello.to_string(), HELLO_TIMEOUT).await {
         Ok(line) => line,
         // Not a protocol error: a program may exit because its node is down.
         Err(why) => {
-            let why = with_stderr(
-                format!("`{command}` did not get as far as `hello`: {why}"),
-                &mut *program,
-            )
-            .await;
-            return Err(ClientError::Definite(why));
+            let why = format!("`{command}` did not get as far as `hello`: {why}");
+            return Err(ClientError::Definite(with_stderr(why, program).await));
         }
     };
     let problem = match serde_json::from_str::<HelloReply>(&line) {

@@ -48,12 +48,6 @@ pub enum ClientSource {
     },
 }
 
-impl ClientSpec {
-    pub(super) fn built_in_timeout(&self) -> Duration {
-        own_timeout(self.op_timeout)
-    }
-}
-
 /// Returns the timeout of one of deposed's clients, which leaves it time to classify the failure itself.
 pub(crate) fn own_timeout(op_timeout: Duration) -> Duration {
     op_timeout * 4 / 5

@@ -49,12 +49,7 @@ impl ProgramStatus {
                 }
             };
             let result = client.invoke(&Invocation::new(name, Value::Nil)).await;
-            if !matches!(
-                result,
-                Err(ClientError::Indefinite(_)
-                    | ClientError::Protocol(_)
-                    | ClientError::WrongShape { .. })
-            ) {
+            if let Ok(_) | Err(ClientError::Definite(_) | ClientError::Precondition) = result {
                 *slot = Some(client);
             }
             result

@@ -32,7 +32,7 @@ impl Kind {
 
     /// Looks up the client that a description names.
     pub(super) fn of(file: &SystemFile, extra: &[ClientKind]) -> Option<Self> {
-        let name = file.client.get_ref().kind.as_ref()?.get_ref();
+        let name = file.client.kind.as_ref()?.get_ref();
         Self::all(extra).find(|kind| kind.name() == name)
     }
 
@@ -169,12 +169,11 @@ pub(super) fn render(
         let message =
             "`client = true` needs a client with a status query, which this one lacks; use `run`";
         for (_, field, service) in file.services() {
-            for (key, check) in service.get_ref().client_checks() {
+            for (key, check) in service.client_checks() {
                 r.error(&format!("{field}.{key}"), check, message);
             }
         }
-        if let Some(primaries) = file.primaries.as_ref().filter(|section| section.get_ref().client)
-        {
+        if let Some(primaries) = file.primaries.as_ref().filter(|section| section.client) {
             r.error("primaries", primaries, message);
         }
     }
@@ -184,9 +183,8 @@ pub(super) fn render(
 /// The status queries that the file leaves to the client.
 fn status_queries(file: &SystemFile) -> impl Iterator<Item = &'static str> {
     let services = file.services();
-    let ready =
-        services.iter().any(|(.., service)| service.get_ref().client_checks().next().is_some());
-    let primaries = file.primaries.as_ref().is_some_and(|section| section.get_ref().client);
+    let ready = services.iter().any(|(.., service)| service.client_checks().next().is_some());
+    let primaries = file.primaries.as_ref().is_some_and(|section| section.client);
     ready.then_some(READY).into_iter().chain(primaries.then_some(PRIMARIES))
 }
 
@@ -231,7 +229,7 @@ fn checked_kind(file: &SystemFile, extra: &[ClientKind], r: &mut Renderer<'_>) -
         }
     }
     if let Some(declared) = &file.supports {
-        for op in declared.get_ref().iter().filter(|op| !kind.supports().contains(&op.as_str())) {
+        for op in declared.iter().filter(|op| !kind.supports().contains(&op.as_str())) {
             r.error("supports", declared, format!("the client does not implement `{op}`"));
         }
     }
@@ -241,13 +239,12 @@ fn checked_kind(file: &SystemFile, extra: &[ClientKind], r: &mut Renderer<'_>) -
 /// Renders `client.endpoint`. The default is the node's port `client`.
 fn address(file: &SystemFile, r: &mut Renderer<'_>) -> Option<SocketAddr> {
     let services = file.services();
-    let has_port =
-        services.iter().any(|(.., service)| service.get_ref().ports.contains_key("client"));
+    let has_port = services.iter().any(|(.., service)| service.ports.contains_key("client"));
     let default = Spanned::new(
         file.client.span(),
         "{{ node.client_addr | host }}:{{ ports.client }}".to_owned(),
     );
-    let endpoint = file.client.get_ref().endpoint.as_ref().or(has_port.then_some(&default));
+    let endpoint = file.client.endpoint.as_ref().or(has_port.then_some(&default));
     let missing =
         "needs `endpoint`, the address to connect to, or a service with a port named `client`";
     let endpoint = r.check("client", &file.client, endpoint.ok_or(missing.into()))?;

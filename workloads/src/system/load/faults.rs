@@ -16,8 +16,7 @@ const DEFAULT_MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Lists the faults of a file, without scripts.
 pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
-    let faults = file.faults.iter().map(|(name, section)| (name, section.get_ref()));
-    let faults = faults.map(|(name, section)| CustomFault {
+    let faults = file.faults.iter().map(|(name, section)| CustomFault {
         name: name.clone(),
         about: section.about.clone(),
         target: section.target.as_deref().map(deposed_core::Target::parse),
@@ -59,25 +58,25 @@ pub(super) fn render(
     recovery: Option<&mut RecoveryProcedure>,
     r: &mut Renderer<'_>,
 ) -> Option<(String, String)> {
-    let state = NodeState::new(file.name.get_ref(), r.node);
+    let state = NodeState::new(&file.name, r.node);
     let path = state.path("faults/commands.sh");
     let mut cases = String::new();
     let mut add_case = |case: &str, command: String| {
         cases += &format!("{case}) eval {} ;;\n", quote(&command));
         format!("sh -e {} {case}", quote(&path))
     };
-    for (fault, (name, at)) in faults.iter_mut().zip(&file.faults) {
-        let section = at.get_ref();
+    for (fault, (name, section)) in faults.iter_mut().zip(&file.faults) {
+        let field = format!("faults.{name}");
         if !is_identifier(name) {
-            r.error(&format!("faults.{name}"), at, IDENTIFIER_RULE);
+            r.error(&field, section, IDENTIFIER_RULE);
         }
         if section.heal.is_some() != section.verify_healed.is_some() {
-            r.error(&format!("faults.{name}"), at, "`heal` and `verify_healed` require each other");
+            r.error(&field, section, "`heal` and `verify_healed` require each other");
         }
         if section.operation.is_some() && section.heal.is_some() {
             r.error(
-                &format!("faults.{name}"),
-                at,
+                &field,
+                section,
                 "an `operation` is over when `inject` ends, so it has no `heal`",
             );
         }

@@ -30,16 +30,16 @@ pub fn declared_images(source: &SystemSource) -> Result<DeclaredImages, LoadErro
     let file = SystemFile::parse(source)?;
     let mut declared = DeclaredImages::default();
     let mut sections = file.services();
-    sections.sort_by_key(|(.., section)| section.get_ref().auxiliary);
+    sections.sort_by_key(|(.., section)| section.auxiliary);
     let parse = |field: &str, image: &Spanned<String>| {
         let base = source.dir.as_deref().unwrap_or(".".as_ref());
-        ImageReference::parse(image.get_ref(), base).map_err(|error| {
+        ImageReference::parse(image, base).map_err(|error| {
             let message = format!("{field}.image: {error}");
             LoadError::Invalid(vec![locate(source, image.span().start, &message)])
         })
     };
     for (name, field, section) in sections {
-        let Some(image) = &section.get_ref().image else { continue };
+        let Some(image) = &section.image else { continue };
         let reference = parse(&field, image)?;
         if *declared.store.get_or_insert(reference.clone()) != reference {
             declared.others.insert(name.into(), reference);
@@ -107,7 +107,7 @@ pub(super) fn place(
     r: &mut Renderer<'_>,
 ) {
     let sections = file.services();
-    let is_declared = sections.iter().any(|(.., section)| section.get_ref().image.is_some());
+    let is_declared = sections.iter().any(|(.., section)| section.image.is_some());
     let directories: Vec<String> = (services.iter())
         .flat_map(|service| service.data.iter().chain([&service.log_dir]).cloned())
         .collect();

@@ -37,7 +37,7 @@ pub(super) fn render(
         if r.position_in(section.role.as_ref()) != Some(0) {
             continue;
         }
-        let mut job = Service::new(file.name.get_ref(), r.node, &name(position), "");
+        let mut job = Service::new(&file.name, r.node, &name(position), "");
         job.data = None;
         let mut script = services::exports("init", &section.env, section.image.is_some(), r);
         let build = options.build_of(&job.name);

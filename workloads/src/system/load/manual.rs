@@ -24,26 +24,25 @@ pub(super) fn statements(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<VendorS
 /// Validates that each protection has two states, and sets options to values that they accept.
 pub(super) fn protections(file: &SystemFile, r: &mut Renderer<'_>) -> Vec<Protection> {
     let mut protections = Vec::new();
-    for (name, at) in &file.protections {
-        let section = at.get_ref();
+    for (name, section) in &file.protections {
         let field = format!("protections.{name}");
         for (option, value) in section.on.iter().chain(&section.off) {
             let Some(declared) = file.options.get(option) else {
-                r.error(&field, at, format!("`{option}` is not under [options]"));
+                r.error(&field, section, format!("`{option}` is not under [options]"));
                 continue;
             };
             if !declared.values.is_empty() && !declared.values.contains(value) {
                 let permitted = declared.values.join(" or ");
-                r.error(&field, at, format!("`{option}` must be {permitted}, not `{value}`"));
+                r.error(&field, section, format!("`{option}` must be {permitted}, not `{value}`"));
             }
         }
         let is_switched =
             |(option, on): (&String, &String)| section.off.get(option).is_some_and(|off| off != on);
         if !section.on.iter().any(is_switched) {
-            r.error(&field, at, "`off` must give another value to one of the options of `on`");
+            r.error(&field, section, "`off` must give another value to one of the options of `on`");
         }
         if section.prevents.is_empty() {
-            r.error(&field, at, "`prevents` must name a guarantee or an anomaly");
+            r.error(&field, section, "`prevents` must name a guarantee or an anomaly");
         }
         protections.push(Protection {
             name: name.clone(),

@@ -10,13 +10,14 @@ mod services;
 mod shell;
 mod template;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use deposed_agent::deployment::HostNames;
 use deposed_checkers::Guarantees;
 use deposed_core::{Node, NodeState, RETRIES_SETTING, SystemInfo, SystemSource};
 
 use super::described::{DescribedSystem, SystemSummary};
-use super::node_config::{Contents, HostNames, NodeConfig, PrimaryQuery, StateCommands};
+use super::node_config::{Contents, NodeConfig, PrimaryQuery, StateCommands};
 use super::schema::{IDENTIFIER_RULE, SystemFile, Template, is_identifier, locate};
 use super::source::LoadError;
 use super::spanned::Spanned;
@@ -127,7 +128,7 @@ pub fn load_source(
         timers,
         starts_build: file.starts_build(),
         rewritten_logs: file.logs.rewritten.clone(),
-        audit_logs: file.logs.audit.iter().map(|path| file_name(path.get_ref()).into()).collect(),
+        audit_logs: file.logs.audit.iter().map(|path| file_name(path).into()).collect(),
         nodes: configs,
         may_install: options.install,
         store: options.store.clone(),
@@ -143,6 +144,7 @@ fn file_name(path: &str) -> &str {
 }
 
 fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
+    let texts = |all: &[Spanned<String>]| all.iter().map(|text| text.to_string()).collect();
     let info = SystemInfo {
         name: file.name.get_ref().clone(),
         about: file.about.clone(),
@@ -150,31 +152,21 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         packages: file.install.packages.clone(),
         client_package: client::Kind::of(file, &options.client_kinds)
             .and_then(client::Kind::package),
-        has_client_retries: false,
         declined_faults: file.declines.clone(),
-        uploads: BTreeSet::new(),
-        client_files: file.client.get_ref().files.clone(),
-        crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),
-        shutdown_patterns: file
-            .logs
-            .shutdown
-            .iter()
-            .map(|pattern| pattern.get_ref().clone())
-            .collect(),
-        uses_power_switch: false,
+        client_files: file.client.files.clone(),
+        crash_patterns: texts(&file.logs.crash),
+        shutdown_patterns: texts(&file.logs.shutdown),
         defaults: file.defaults.clone(),
         min_nodes: file.min_nodes,
         lab_disk_gib: file.lab_disk_gib,
-        op_timeout: file.client.get_ref().op_timeout,
+        op_timeout: file.client.op_timeout,
         stress: options::stress(file),
         alternatives: options::alternatives(file),
-        failover_time: None,
-        longest_timer: None,
-        snapshot_after: None,
         secrets: options::secrets(file, &options.set, &[]),
         unauthenticated: file.unauthenticated,
         attached: file.is_attached(),
         allow_data_loss: options.allow_data_loss,
+        ..SystemInfo::default()
     };
     let faults = faults::declare(file);
     let membership = faults::declare_membership(file);
@@ -193,22 +185,16 @@ fn render_shared(
         [("logs.crash", &file.logs.crash), ("logs.shutdown", &file.logs.shutdown)]
     {
         for pattern in patterns {
-            if let Err(error) = regex::Regex::new(pattern.get_ref()) {
+            if let Err(error) = regex::Regex::new(pattern) {
                 r.error(key, pattern, error.to_string().lines().last().unwrap_or_default());
             }
         }
     }
-    for path in file
-        .logs
-        .audit
-        .iter()
-        .filter(|path| file_name(path.get_ref()).contains(['{', '*', '?', '[']))
-    {
-        r.error(
-            "logs.audit",
-            path,
-            "the file's own name must be literal, without a template or a pattern",
-        );
+    for path in &file.logs.audit {
+        if file_name(path).contains(['{', '*', '?', '[']) {
+            let message = "the file's own name must be literal, without a template or a pattern";
+            r.error("logs.audit", path, message);
+        }
     }
     if let Some(template) = &file.failover_time {
         info.failover_time = r.duration("failover_time", template);
@@ -237,7 +223,7 @@ fn render_shared(
     }
     for (name, value) in &file.guarantees {
         let field = format!("guarantees.{name}");
-        let text = r.scalar(&field, &Spanned::new(value.span(), value.get_ref().to_scalar()));
+        let text = r.scalar(&field, &Spanned::new(value.span(), value.to_scalar()));
         // Jinja capitalizes booleans.
         let text = match text.trim() {
             "True" => "true",
@@ -250,8 +236,8 @@ fn render_shared(
 
 fn host_names(file: &SystemFile, nodes: &[Node], r: &mut Renderer<'_>) -> Option<HostNames> {
     let hosts = file.hosts.as_ref()?;
-    let count = hosts.get_ref().len();
-    let mut names = hosts.get_ref().iter().flat_map(|group| group.split(' '));
+    let count = hosts.len();
+    let mut names = hosts.iter().flat_map(|group| group.split(' '));
     if count != nodes.len() {
         r.error("hosts", hosts, format!("names {count} nodes, but there are {}", nodes.len()));
     } else if let Some(name) = names.find(|name| !is_identifier(name)) {
@@ -278,8 +264,8 @@ fn render_node(
     let install = file.install.run.iter().map(|run| r.command("install.run", run)).collect();
     let init = init::render(file, source, options, &mut files, r);
     let version = file.version.as_ref().map(|version| r.command("version", version));
-    let primaries = file.primaries.as_ref().filter(|at| r.has_role(at.get_ref().role.as_ref()));
-    let primaries = primaries.and_then(|at| match (&at.get_ref().run, at.get_ref().client) {
+    let primaries = file.primaries.as_ref().filter(|at| r.has_role(at.role.as_ref()));
+    let primaries = primaries.and_then(|at| match (&at.run, at.client) {
         (Some(run), false) => Some(PrimaryQuery::Command(r.command("primaries.run", run))),
         (None, true) => Some(PrimaryQuery::Client),
         _ => r.check("primaries", at, Err("needs exactly one of `run` and `client`".into())),
@@ -295,7 +281,7 @@ fn render_node(
     let membership = summary.membership.as_mut().filter(|_| is_replica);
     let recovery = summary.recovery_procedure.as_mut().filter(|_| is_replica);
     let fault_commands = faults::render(file, nodes, &mut summary.faults, membership, recovery, r);
-    let serves_clients = r.has_role(file.client.get_ref().role.as_ref());
+    let serves_clients = r.has_role(file.client.role.as_ref());
     let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
         let log = format!("{}/clients.log", service.log_dir);
         service.logs.push(log.clone());

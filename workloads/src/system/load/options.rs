@@ -126,7 +126,7 @@ pub(super) fn secrets(
     }
     for (name, value) in nodes.iter().flat_map(|node| &node.client.settings) {
         // For built-in clients, `token` selects the kind of fencing token.
-        let fencing = name == "token" && file.client.get_ref().kind.is_some();
+        let fencing = name == "token" && file.client.kind.is_some();
         if is_secret_name(name) && !fencing && !public.contains(value) {
             secret.insert(value);
         }
@@ -136,7 +136,7 @@ pub(super) fn secrets(
     let defaults = file.options.values().filter(|option| option.secret.is_none());
     let mut texts: Vec<&String> =
         values.values().chain(settings).chain(defaults.map(|option| &option.default)).collect();
-    let of_services = file.services().into_iter().map(|(.., service)| &service.get_ref().env);
+    let of_services = file.services().into_iter().map(|(.., service)| &service.env);
     for env in of_services.chain(file.init.iter().map(|step| &step.env)) {
         for (name, value) in env {
             // A template takes its secrets from options. A cluster token only names a cluster.

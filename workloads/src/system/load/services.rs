@@ -35,9 +35,8 @@ pub(super) fn render(
     let mut services = Vec::new();
     let mut variables = BTreeMap::new();
     for (stage, (name, field, section)) in sections.iter().enumerate() {
-        let section = section.get_ref();
         let subdirectory = if sections.len() > 1 { format!("/{name}") } else { String::new() };
-        let mut service = Service::new(file.name.get_ref(), r.node, name, "");
+        let mut service = Service::new(&file.name, r.node, name, "");
         service.data = match &section.data {
             Some(data) => Some(r.path(&format!("{field}.data"), data)),
             None => {
@@ -66,22 +65,21 @@ pub(super) fn render(
     for (mut service, (_, field, section)) in services.into_iter().zip(&sections) {
         r.define("data", data_value(&service));
         r.define("log", service.log_dir.clone());
-        if r.has_role(section.get_ref().role.as_ref()) {
+        if r.has_role(section.role.as_ref()) {
             r.use_build(options.build_of(&service.name));
             let exports = commands(&mut service, field, section, r);
             readiness(&mut service, field, section, &ports, r);
             // Like a container's health check, that in an image has the service's environment.
-            if section.get_ref().image.is_some() {
+            if section.image.is_some() {
                 service.check_commands().for_each(|check| check.insert_str(0, &exports));
             }
             r.use_build(options.store.as_ref());
-            let logs =
-                section.get_ref().logs.iter().chain(&file.logs.files).chain(&file.logs.audit);
+            let logs = section.logs.iter().chain(&file.logs.files).chain(&file.logs.audit);
             service.logs = logs.map(|pattern| r.path("logs", pattern)).collect();
-            for declared in &section.get_ref().files {
+            for declared in &section.files {
                 let Some(mut own) = node_file("files", declared, source, r) else { continue };
                 (own.owner, own.service) = (service.user.clone(), Some(service.name.clone()));
-                if section.get_ref().image.is_some() {
+                if section.image.is_some() {
                     image::stage(&mut own, &declared.to, &service, r);
                 }
                 files.push(own);
@@ -113,7 +111,7 @@ fn data_value(service: &Service) -> Value {
 fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, ServicePort> {
     let mut ports = BTreeMap::new();
     for (_, field, section) in file.services() {
-        for (name, port) in &section.get_ref().ports {
+        for (name, port) in &section.ports {
             let field = format!("{field}.ports.{name}");
             let text = r.scalar(&field, port);
             let parsed = r
@@ -245,7 +243,7 @@ fn readiness(
     ports: &BTreeMap<String, ServicePort>,
     r: &mut Renderer<'_>,
 ) {
-    let Some(at) = &section.get_ref().ready else {
+    let Some(at) = &section.ready else {
         return r.error(field, section, "needs `ready`, such as { port = \"NAME\" }");
     };
     let default = service.ready_timeout;
@@ -266,7 +264,7 @@ fn readiness(
     if let Some(ready) = load("ready", at) {
         (service.ready, service.ready_timeout) = ready;
     }
-    service.joined = section.get_ref().joined.as_ref().and_then(|at| load("joined", at));
+    service.joined = section.joined.as_ref().and_then(|at| load("joined", at));
 }
 
 /// Renders a file that is listed under `field`. `None` if this node does not get it.
@@ -279,7 +277,7 @@ pub(super) fn node_file(
     let path = r.path(&format!("{field}.to"), &section.to);
     let contents = match (&section.content, &section.from) {
         (Some(content), None) => {
-            let first_line = content.get_ref().lines().next().unwrap_or_default();
+            let first_line = content.lines().next().unwrap_or_default();
             let shebang = first_line.starts_with("#!")
                 && first_line.split(' ').any(|word| word.ends_with("sh"));
             let is_script = shebang || path.ends_with(".sh");

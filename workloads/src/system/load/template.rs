@@ -164,7 +164,7 @@ impl<'a> Renderer<'a> {
     }
 
     pub(super) fn text(&mut self, field: &str, template: &Template) -> String {
-        let result = self.render(&self.text, template.get_ref());
+        let result = self.render(&self.text, template);
         self.check(field, template, result).unwrap_or_default()
     }
 
@@ -201,8 +201,7 @@ impl<'a> Renderer<'a> {
 
     /// Renders shell code, in which values are data.
     pub(super) fn shell(&mut self, field: &str, template: &Template) -> String {
-        let result =
-            self.render(&self.shell, template.get_ref()).and_then(|text| bind_values(&text));
+        let result = self.render(&self.shell, template).and_then(|text| bind_values(&text));
         self.check(field, template, result).unwrap_or_default()
     }
 

@@ -36,7 +36,7 @@ impl CachedBuild {
             // A directory without its stamp is being fetched, or was deployed to this machine as a node.
             for entry in fs::read_dir(place).into_iter().flatten().flatten() {
                 let dir = entry.path();
-                let stamp = stamp_of(&entry.path(), ending);
+                let stamp = dir.with_added_extension(ending);
                 let used = fs::metadata(&stamp).and_then(|file| file.modified());
                 all.extend(used.ok().map(|used| Self { dir, used, stamp }));
             }
@@ -61,7 +61,7 @@ impl CachedBuild {
     /// If a file cannot be deleted.
     pub fn delete(&self) -> io::Result<()> {
         // Under its own name, a part of it would pass for the whole.
-        let doomed = stamp_of(&self.dir, "part");
+        let doomed = self.dir.with_added_extension("part");
         fs::rename(&self.dir, &doomed)?;
         fs::remove_file(&self.stamp)?;
         fs::remove_dir_all(doomed)
@@ -77,7 +77,7 @@ pub(super) fn add_copy(source: &Path, place: &Path) -> io::Result<()> {
         touch(place, BUILD_STAMP);
         return Ok(());
     }
-    let unfinished = stamp_of(place, "part");
+    let unfinished = place.with_added_extension("part");
     let _ = fs::remove_dir_all(&unfinished);
     // As on a node, the files belong to root, and any user can read them.
     let mut copy = Command::new("cp");
@@ -88,7 +88,7 @@ pub(super) fn add_copy(source: &Path, place: &Path) -> io::Result<()> {
         return fs::remove_dir_all(&unfinished);
     }
     fs::rename(unfinished, place)?;
-    fs::write(stamp_of(place, BUILD_STAMP), format!("a copy of {}\n", source.display()))
+    fs::write(place.with_added_extension(BUILD_STAMP), format!("a copy of {}\n", source.display()))
 }
 
 /// Returns the user's own part of the cache, if they have a home.
@@ -102,10 +102,6 @@ pub(super) fn user_cache() -> Option<PathBuf> {
 
 /// Notes that an entry is used now, if this user may.
 pub(super) fn touch(dir: &Path, ending: &str) {
-    let stamp = File::options().append(true).open(stamp_of(dir, ending));
+    let stamp = File::options().append(true).open(dir.with_added_extension(ending));
     let _ = stamp.and_then(|file| file.set_modified(SystemTime::now()));
-}
-
-fn stamp_of(dir: &Path, ending: &str) -> PathBuf {
-    dir.with_added_extension(ending)
 }

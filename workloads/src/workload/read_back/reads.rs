@@ -136,16 +136,12 @@ impl Rounds {
             reader.is_given_up = !threads.contains(&node);
         }
         let expected = self.notes.seen().expected.clone();
-        let answers = vec![None; self.readers.len()];
-        self.keys = (expected.into_iter().rev().enumerate())
-            .filter(|(age, (_, expected))| *age < RECENT_KEYS || !expected.is_empty())
-            .map(|(_, (key, expected))| Key {
-                key,
-                expected,
-                answers: answers.clone(),
-                given: BTreeSet::new(),
-            })
-            .collect();
+        for (age, (key, expected)) in expected.into_iter().rev().enumerate() {
+            if age < RECENT_KEYS || !expected.is_empty() {
+                let answers = vec![None; self.readers.len()];
+                self.keys.push(Key { key, expected, answers, given: BTreeSet::new() });
+            }
+        }
         (self.stage, self.changed_at) = (Stage::Rounds, time);
         self.begin_round(time);
     }

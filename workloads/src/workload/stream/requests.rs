@@ -40,12 +40,8 @@ impl Requests {
         self.values.peek()
     }
 
-    fn partition(&self, number: usize) -> Value {
-        format!("{}-{number}", self.stream).into()
-    }
-
     pub(super) fn any_partition(&self, rng: &mut ChaCha8Rng) -> Value {
-        self.partition(rng.random_range(0..STREAM_PARTITIONS))
+        format!("{}-{}", self.stream, rng.random_range(0..STREAM_PARTITIONS)).into()
     }
 
     /// Returns an identity that no producer has had.
@@ -74,7 +70,7 @@ impl Requests {
         } else if rng.random_bool(ABORT_CHANCE) {
             operation("stream-abort", "txn", steps)
         } else {
-            txn(steps)
+            operation("stream-txn", "txn", steps)
         }
     }
 }
@@ -89,10 +85,6 @@ pub(super) fn poll(step: Value) -> Invocation {
 
 pub(super) fn commit(steps: Vec<Value>) -> Invocation {
     operation("stream-commit", "commit", steps)
-}
-
-pub(super) fn txn(steps: Vec<Value>) -> Invocation {
-    operation("stream-txn", "txn", steps)
 }
 
 pub(super) fn begin(producer: Value, sends: Vec<Value>) -> Invocation {

@@ -10,7 +10,7 @@ use nix::fcntl::{Flock, FlockArg};
 use nix::unistd::{dup2_stdout, setsid};
 
 use super::{DIRECTORY, DetachedLab, Health, check_name, find};
-use crate::error::{LabError, require_root};
+use crate::error::{Context, LabError, require_root};
 use crate::lifecycle::lab::Lab;
 use crate::process::Process;
 
@@ -42,7 +42,7 @@ pub fn up(name: &str, spec: &LabSpec) -> Result<DetachedLab, LabError> {
         }
         remove(name)?;
     }
-    fs::create_dir(&directory).map_err(|error| LabError::path("create", &directory, error))?;
+    fs::create_dir(&directory).context_at("create", &directory)?;
     let result = launch(name, &directory, spec, lock);
     if result.is_err() {
         let _ = fs::remove_dir_all(&directory);
@@ -57,8 +57,7 @@ fn launch(
     lock: Flock<File>,
 ) -> Result<DetachedLab, LabError> {
     let log_path = directory.join("hub.log");
-    let log =
-        File::create(&log_path).map_err(|error| LabError::path("create", &log_path, error))?;
+    let log = File::create(&log_path).context_at("create", &log_path)?;
     let mut hub = Command::new(&spec.program)
         .args([ARGUMENT, name])
         .current_dir("/")
@@ -66,7 +65,7 @@ fn launch(
         .stdout(Stdio::piped())
         .stderr(log)
         .spawn()
-        .map_err(|error| LabError::path("start the lab daemon", &spec.program, error))?;
+        .context_at("start the lab daemon", &spec.program)?;
     // The daemon does nothing until it has read the spec, so saving its pid first ensures that
     // `down` can always find it.
     let (Some(mut input), Some(output), Some(process)) =
@@ -77,13 +76,12 @@ fn launch(
     DetachedLab { name: name.into(), nodes: spec.nodes, hub: process, sweeper: None }.save()?;
     drop(lock);
     let spec = LabSpec { directory: Some(directory.into()), ..spec.clone() };
-    let line = serde_json::to_string(&spec)
-        .map_err(|error| LabError::io("describe the lab", io::Error::from(error)))?;
+    let line = serde_json::to_string(&spec).context("describe the lab")?;
     let mut response = String::new();
     input
         .write_all((line + "\n").as_bytes())
         .and_then(|()| BufReader::new(output).read_line(&mut response))
-        .map_err(|error| LabError::io("talk to the hub", error))?;
+        .context("talk to the hub")?;
     match serde_json::from_str::<Result<DetachedLab, String>>(&response) {
         Ok(Ok(lab)) => Ok(lab),
         Ok(Err(message)) => {
@@ -126,14 +124,10 @@ pub(crate) fn main() -> ! {
 
 fn serve() -> Result<(Lab, DetachedLab), LabError> {
     // Detach from the terminal's signals.
-    setsid().map_err(|error| LabError::io("start a session", error))?;
+    setsid().context("start a session")?;
     let mut input = String::new();
-    io::stdin()
-        .lock()
-        .read_line(&mut input)
-        .map_err(|error| LabError::io("read the lab's specification", error))?;
-    let spec: LabSpec = serde_json::from_str(&input)
-        .map_err(|error| LabError::io("read the lab's specification", io::Error::from(error)))?;
+    io::stdin().lock().read_line(&mut input).context("read the lab's specification")?;
+    let spec: LabSpec = serde_json::from_str(&input).context("read the lab's specification")?;
     // The process that started this one has saved the state of a lab that is starting.
     let mut state = find(&std::env::args().nth(2).unwrap_or_default())?;
     let hub = Hub::enter()?;
@@ -176,14 +170,13 @@ fn remove(name: &str) -> Result<(), LabError> {
             )));
         }
     }
-    fs::remove_dir_all(&directory).map_err(|error| LabError::path("remove", &directory, error))
+    fs::remove_dir_all(&directory).context_at("remove", &directory)
 }
 
 /// Locks the set of labs until the guard is dropped.
 fn lock_labs() -> Result<Flock<File>, LabError> {
-    fs::create_dir_all(DIRECTORY).map_err(|error| LabError::path("create", DIRECTORY, error))?;
-    let directory =
-        File::open(DIRECTORY).map_err(|error| LabError::path("open", DIRECTORY, error))?;
+    fs::create_dir_all(DIRECTORY).context_at("create", DIRECTORY)?;
+    let directory = File::open(DIRECTORY).context_at("open", DIRECTORY)?;
     Flock::lock(directory, FlockArg::LockExclusive)
         .map_err(|(_, errno)| LabError::path("lock", DIRECTORY, errno))
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
 
-use crate::error::{LabError, require_root};
+use crate::error::{Context, LabError, require_root};
 use crate::process::Process;
 
 pub use commands::{exec, ssh};
@@ -90,18 +90,16 @@ impl DetachedLab {
             )));
         }
         let path = format!("/proc/{}/ns/net", self.hub.pid);
-        let network = File::open(&path).map_err(|error| LabError::path("open", &path, error))?;
-        setns(network, CloneFlags::CLONE_NEWNET)
-            .map_err(|error| LabError::path("enter", &path, error))
+        let network = File::open(&path).context_at("open", &path)?;
+        setns(network, CloneFlags::CLONE_NEWNET).context_at("enter", &path)
     }
 
     fn save(&self) -> Result<(), LabError> {
         let path = self.directory().join("lab.json");
         let partial = path.with_extension("partial");
-        let text = serde_json::to_string_pretty(self)
-            .map_err(|error| LabError::path("write", &path, io::Error::from(error)))?;
-        fs::write(&partial, text).map_err(|error| LabError::path("write", &partial, error))?;
-        fs::rename(&partial, &path).map_err(|error| LabError::path("write", &path, error))
+        let text = serde_json::to_string_pretty(self).context_at("write", &path)?;
+        fs::write(&partial, text).context_at("write", &partial)?;
+        fs::rename(&partial, &path).context_at("write", &path)
     }
 }
 
@@ -119,8 +117,7 @@ pub fn find(name: &str) -> Result<DetachedLab, LabError> {
         }
         _ => LabError::path("read", &path, error),
     })?;
-    serde_json::from_str(&text)
-        .map_err(|error| LabError::path("read", &path, io::Error::from(error)))
+    serde_json::from_str(&text).context_at("read", &path)
 }
 
 /// Lists all detached labs, sorted by name.

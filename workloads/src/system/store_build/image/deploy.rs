@@ -8,7 +8,7 @@ use std::path::Path;
 
 use deposed_agent::image::{Container, ContainerService, Mount, PrepareImage, UnpackLayer};
 use deposed_agent::store_build::{BUILDS_DIR, FindLayer};
-use deposed_core::{NodeState, Remote, Service, StoreBuild, SystemError};
+use deposed_core::{ImageMount, NodeState, Remote, Service, StoreBuild, SystemError};
 
 use super::manifest::{Image, ImageConfig};
 
@@ -45,18 +45,12 @@ pub(in crate::system) async fn deploy(
     for service in &services {
         for mount in service.image.iter().flat_map(|image| &image.mounts) {
             // Like all that is there before the first start, a volume returns after a wipe.
-            if service
-                .data
-                .as_ref()
-                .is_some_and(|data| mount.source == format!("{data}{}", mount.target))
-            {
+            let is_part_of = |data| mount.source == format!("{data}{}", mount.target);
+            if service.data.as_ref().is_some_and(is_part_of) {
                 volumes.push(mount.source.clone().into());
             }
             if mount.source == service.image_log_dir(&mount.target) {
-                log_directories.push(Mount {
-                    source: mount.source.clone().into(),
-                    target: mount.target.clone().into(),
-                });
+                log_directories.push(for_agent(mount));
             }
         }
     }
@@ -110,15 +104,12 @@ fn stop_signal(configured: &str) -> Option<&str> {
 fn container(config: ImageConfig, services: &[&Service]) -> Container {
     let describe = |service: &&Service| {
         let image = service.image.as_ref()?;
-        let mounts = image.mounts.iter().cloned();
         Some(ContainerService {
             marker: service.run_directory()?,
             user: image.user.clone(),
             data: service.data.as_ref().map(Into::into),
             variables: image.variables.clone(),
-            mounts: mounts
-                .map(|mount| Mount { source: mount.source.into(), target: mount.target.into() })
-                .collect(),
+            mounts: image.mounts.iter().map(for_agent).collect(),
         })
     };
     Container {
@@ -130,4 +121,8 @@ fn container(config: ImageConfig, services: &[&Service]) -> Container {
         volumes: config.volumes,
         services: services.iter().filter_map(describe).collect(),
     }
+}
+
+fn for_agent(ImageMount { source, target }: &ImageMount) -> Mount {
+    Mount { source: source.into(), target: target.into() }
 }
