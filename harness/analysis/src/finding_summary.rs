@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_core::FaultFamily;
 use serde::{Deserialize, Serialize};
 
+use crate::nightly::TestedConfig;
 use crate::{FindingRecord, Impact, RunSummary, Severity, Signature};
 
 /// The factor by which the count of an anomaly must grow to be news.
@@ -31,6 +32,9 @@ pub struct FindingSummary {
 /// The settings and faults under which a finding was seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Conditions {
+    /// The workload of the cell. `None` within a scorecard or a cell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload: Option<String>,
     /// The system options, beyond those that the scorecard or the cell which lists the finding sets for all its runs.
     pub settings: BTreeMap<String, String>,
     /// The names of the faults that can have caused it, each with its family, or `Other` if that was not recorded.
@@ -39,7 +43,7 @@ pub struct Conditions {
 
 impl Conditions {
     /// Returns whether they include a fault, or one of its family. Admin operations and other faults have no effect in common.
-    pub(crate) fn has_fault_like(&self, name: &str, family: FaultFamily) -> bool {
+    pub fn has_fault_like(&self, name: &str, family: FaultFamily) -> bool {
         let is_uniform = !matches!(family, FaultFamily::Operation | FaultFamily::Other);
         self.faults.contains_key(name)
             || is_uniform && self.faults.values().any(|own| *own == family)
@@ -65,7 +69,7 @@ impl FindingSummary {
             impact: record.impact,
             count: record.count,
             sightings: 1,
-            seen_under: [Conditions { settings: BTreeMap::new(), faults }].into(),
+            seen_under: [Conditions { faults, ..Conditions::default() }].into(),
         }
     }
 
@@ -74,10 +78,11 @@ impl FindingSummary {
         self.severity == Severity::Violation
     }
 
-    /// Adds the options that all its runs had in common.
-    pub(crate) fn with_settings(&self, common: &BTreeMap<String, String>) -> Self {
+    /// Adds the workload and the options that all its runs had in common.
+    pub(crate) fn with_settings(&self, common: &TestedConfig) -> Self {
         let complete = |own: &Conditions| Conditions {
-            settings: common.clone().into_iter().chain(own.settings.clone()).collect(),
+            workload: Some(common.workload.clone()),
+            settings: common.set.clone().into_iter().chain(own.settings.clone()).collect(),
             faults: own.faults.clone(),
         };
         Self { seen_under: self.seen_under.iter().map(complete).collect(), ..self.clone() }

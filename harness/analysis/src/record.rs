@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use deposed_core::scenario::{ReadBackOccasion, ReadBackRecord};
 use deposed_core::{CollectedLog, Death, MachineSample, Span};
+use deposed_history::fencing::final_phase;
 use deposed_history::{History, Position};
 use serde::{Deserialize, Serialize};
 
@@ -92,7 +94,17 @@ impl RunRecord {
         let judged = history
             .ops()
             .take_while(|op| op.time() < last_ns && self.had_claim_at(op.time() as i64));
-        history.prefix(Position::new(judged.count()))
+        let part = history.prefix(Position::new(judged.count()));
+        // Checkers take the last of the final reads for the outcome, but a lagging node would have been asked again.
+        let has_outcome = ReadBackRecord::all(&part).last().is_some_and(|last| {
+            last.occasion == ReadBackOccasion::Final
+                && last.is_complete()
+                && !last.attempt.needs_repair()
+        });
+        match final_phase(&part) {
+            Some(marker) if !has_outcome => history.prefix(marker),
+            _ => part,
+        }
     }
 
     /// Returns the fraction of an interval, up to 1, in which neither the store nor the clients waited

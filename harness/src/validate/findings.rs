@@ -71,7 +71,7 @@ fn columns_of(injections: &[&Injected]) -> BTreeSet<Column> {
 }
 
 /// Returns the injections of a trial that can have caused one of its violations.
-fn causes_in<'a>(record: &'a Record, violation: &FindingRecord) -> Vec<&'a Injected> {
+pub(super) fn causes_in<'a>(record: &'a Record, violation: &FindingRecord) -> Vec<&'a Injected> {
     let Some(run) = record.checked_run() else { return Vec::new() };
     run.injections.iter().filter(|injection| injection.precedes(violation)).collect()
 }

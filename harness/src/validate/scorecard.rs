@@ -21,7 +21,7 @@ use super::cluster::UsableFault;
 use super::controls::ControlResults;
 use super::coverage::Coverage;
 use super::crash_points::{self, Site};
-use super::findings::{FindingGroup, group};
+use super::findings::{FindingGroup, causes_in, group};
 use super::manifest::Manifest;
 use super::reduction::{Investigation, investigate};
 use super::store::Store;
@@ -165,22 +165,36 @@ impl Scoring<'_> {
         simplest: &Record,
         faults: &[FaultSpec],
     ) -> FindingSummary {
-        let names = faults.iter().map(|spec| spec.kind.as_str());
-        let faults =
-            BTreeMap::from_iter(names.map(|name| (name.into(), self.store.family_of(name))));
+        let with_family = |name: &str| (name.to_owned(), self.store.family_of(name));
+        let faults = BTreeMap::from_iter(faults.iter().map(|spec| with_family(&spec.kind)));
         let conditions = |record: &Record| {
             // Stress values are drawn anew for every trial, so no mark would ever hold for them again.
             let mut settings = record.trial.config.settings.clone();
             settings.retain(|name, value| {
                 self.store.has_alternatives(&[(name.clone(), value.clone())].into())
             });
-            Conditions { settings, faults: faults.clone() }
+            Conditions { workload: None, settings, faults: faults.clone() }
         };
-        let later = || finding.later_occurrences().map(|(record, _)| record);
+        let mut seen_under = BTreeSet::from([finding.first, simplest].map(conditions));
+        for (record, violation) in finding.later_occurrences() {
+            let mut own = conditions(record);
+            let causes = causes_in(record, violation);
+            // An occurrence that had none of those faults was merged on a guess, and may be another defect.
+            if !faults.is_empty()
+                && !causes.iter().any(|cause| own.has_fault_like(&cause.fault, cause.family))
+            {
+                let mut suspects =
+                    record.played().map_or(causes, |played| played.suspects(violation));
+                suspects.retain(|suspect| !self.store.is_bulk_load(&suspect.fault));
+                own.faults = suspects.iter().map(|suspect| with_family(&suspect.fault)).collect();
+            }
+            seen_under.insert(own);
+        }
         FindingSummary {
             impact: finding.impact(self.store),
-            sightings: 1 + distinct(later().map(|record| &record.number)).len(),
-            seen_under: later().chain([finding.first, simplest]).map(conditions).collect(),
+            sightings: 1 + distinct(finding.later_occurrences().map(|(record, _)| &record.number))
+                .len(),
+            seen_under,
             ..FindingSummary::new(finding.signature(), Severity::Violation)
         }
     }

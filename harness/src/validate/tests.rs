@@ -1188,6 +1188,23 @@ fn a_duplicate_under_any_absence_is_one_finding_and_a_loss_is_one_for_each_cause
 }
 
 #[test]
+fn a_finding_is_seen_under_a_family_of_each_occurrence() {
+    let records = simulate(0, |trial, outcome| {
+        violate_in((trial, outcome), "failover-log", "duplicate-apply", |injection| {
+            matches!(injection.family, FaultFamily::Partition | FaultFamily::Pause)
+        });
+    });
+    let card = scorecard(&records);
+    for (record, _) in findings_of(&records)[0].later_occurrences() {
+        let mut seen_under = card.findings[0].seen_under.iter();
+        assert!(
+            seen_under
+                .any(|seen| applied(record).any(|own| seen.has_fault_like(&own.fault, own.family)))
+        );
+    }
+}
+
+#[test]
 fn a_finding_takes_in_only_what_breaks_its_guarantee_or_follows_in_its_workload() {
     let assert_causes = |mut symptoms: [(&str, &str); 2], expected: &[&str]| {
         let walk = any_walk();

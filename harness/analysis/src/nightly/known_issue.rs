@@ -42,7 +42,7 @@ pub struct KnownIssue {
     /// System options that the cell must set.
     #[serde(default)]
     pub set: BTreeMap<String, String>,
-    /// Whether it also holds for settings that are not in its scope.
+    /// Whether it also holds for settings and workloads that are not in its scope.
     #[serde(default)]
     pub any_settings: bool,
     /// The affected versions. `3.4` covers `3.4.23`, but not `3.40`.
@@ -120,11 +120,14 @@ impl KnownIssue {
         Self { link: String::new(), reason: String::new(), scope: Vec::new(), ..self.clone() }
     }
 
-    /// Returns whether two entries name the same finding, whatever limits they set.
-    pub(super) fn has_subject_of(&self, other: &Self) -> bool {
+    /// Returns whether the entry names a finding in the scope of another, whatever limits it sets.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
         let share_anomaly = self.anomalies.iter().any(|name| other.anomalies.contains(name));
-        (&self.id, &self.system, &self.message) == (&other.id, &other.system, &other.message)
+        let mut seen_under = other.scope.iter().flat_map(|found| &found.seen_under);
+        (&self.id, &self.system) == (&other.id, &other.system)
             && (self.id.is_some() || share_anomaly)
+            && other.scope.iter().any(|found| self.matches_message(found))
+            && seen_under.any(|then| self.matches_cell(then.workload.as_ref(), &then.settings))
     }
 
     /// Returns whether one of `issues` marks a finding as fixed, and so overrules this entry, which may be older
@@ -141,15 +144,22 @@ impl KnownIssue {
                 .any(|issue| issue.mark == Mark::Fixed && issue.describes(found, subject))
     }
 
+    fn matches_cell(&self, workload: Option<&String>, set: &BTreeMap<String, String>) -> bool {
+        (self.workload.is_none() || self.workload.as_ref() == workload)
+            && self.set.iter().all(|(name, value)| set.get(name) == Some(value))
+    }
+
+    fn matches_message(&self, found: &FindingSummary) -> bool {
+        let Some(part) = &self.message else { return true };
+        let normalized = Signature::default().with_message(part, &[]).message;
+        let forms = [part.as_str()].into_iter().chain(normalized.as_deref());
+        let message = found.signature.message.as_deref().unwrap_or_default();
+        forms.filter(|form| !form.is_empty()).any(|form| message.contains(form))
+            || found.signature.frames.iter().any(|frame| frame.contains(part))
+    }
+
     /// Returns whether the entry is about this finding, whatever limits it sets.
     pub(super) fn describes(&self, found: &FindingSummary, subject: &TestedConfig) -> bool {
-        let is_in_message = |part: &String| {
-            let normalized = Signature::default().with_message(part, &[]).message;
-            let forms = [part.as_str()].into_iter().chain(normalized.as_deref());
-            let message = found.signature.message.as_deref().unwrap_or_default();
-            forms.filter(|form| !form.is_empty()).any(|form| message.contains(form))
-                || found.signature.frames.iter().any(|frame| frame.contains(part))
-        };
         let is_named = match &self.id {
             Some(id) => *id == found.signature.id(),
             None => {
@@ -157,9 +167,8 @@ impl KnownIssue {
             }
         };
         is_named
-            && self.message.as_ref().is_none_or(is_in_message)
-            && self.workload.as_ref().is_none_or(|name| *name == subject.workload)
-            && self.set.iter().all(|(name, value)| subject.set.get(name) == Some(value))
+            && self.matches_message(found)
+            && self.matches_cell(Some(&subject.workload), &subject.set)
     }
 
     /// Names the limit of the entry that a finding exceeds, if any.

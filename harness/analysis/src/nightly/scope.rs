@@ -3,6 +3,8 @@
 //! An entry is taken to be written for the findings that it would have covered before it was added, or else for
 //! those of the first night on which it covered any. These are its scope, which each night stores and hands on.
 
+use std::collections::BTreeSet;
+
 use super::cell::{CellStatus, TestedConfig};
 use super::known_issue::{KnownIssue, Mark};
 use super::night::Night;
@@ -27,17 +29,27 @@ fn inherited_scope<'a>(
     current: &[KnownIssue],
     earlier: &'a [Night],
 ) -> &'a [FindingSummary] {
-    let all = earlier.iter().rev().flat_map(|night| &night.known_issues);
-    let mut related = all.filter(|old| !old.scope.is_empty() && old.has_subject_of(issue));
-    let unchanged = related.clone().find(|old| old.terms() == issue.terms());
-    let is_replaced = |old: &KnownIssue| current.iter().all(|new| new.terms() != old.terms());
-    // An entry whose `set` leaves nothing of an old scope is a new mark.
-    let is_in_set = |then: &Conditions| {
-        issue.set.iter().all(|(name, value)| then.settings.get(name) == Some(value))
-    };
-    let overlaps =
-        |old: &KnownIssue| old.scope.iter().flat_map(|found| &found.seen_under).any(is_in_set);
-    let edited = related.find(|old| is_replaced(old) && overlaps(old));
+    let mut all = earlier.iter().rev().flat_map(|night| &night.known_issues);
+    let unchanged = all.find(|old| !old.scope.is_empty() && old.terms() == issue.terms());
+    // The entries of a suite's older nights already have their successors.
+    let mut suites = BTreeSet::new();
+    let latest = earlier.iter().rev().filter(|night| {
+        night.known_issues.iter().any(|old| issue.overlaps(old)) && suites.insert(&night.suite)
+    });
+    let replaced = latest
+        .flat_map(|night| &night.known_issues)
+        .filter(|old| issue.overlaps(old) && current.iter().all(|new| new.terms() != old.terms()));
+    // Of several entries that were edited at once, it continues the most similar.
+    let edited = replaced.min_by_key(|old| {
+        [
+            old.workload != issue.workload,
+            old.set != issue.set,
+            old.message != issue.message,
+            old.versions != issue.versions,
+            !old.versions.iter().any(|version| issue.versions.contains(version)),
+            old.faults != issue.faults,
+        ]
+    });
     unchanged.or(edited).map_or(&[], |old| &old.scope)
 }
 
@@ -48,17 +60,20 @@ pub fn reopen_known_issues(nights: &mut [Night]) {
         let mut issues = nights[index].known_issues.clone();
         assign_scopes(&mut issues, &nights[..index]);
         let night = &mut nights[index];
+        let unscoped =
+            Vec::from_iter(issues.iter().filter(|issue| issue.scope.is_empty()).cloned());
         for issue in &mut issues {
             issue.complete_scope(std::slice::from_ref(night));
         }
         night.known_issues = issues;
         for cell in 0..night.cells.len() {
-            reopen_cell(night, cell);
+            reopen_cell(night, cell, &unscoped);
         }
     }
 }
 
-fn reopen_cell(night: &mut Night, position: usize) {
+/// `unscoped` are the entries that had no scope when the night began.
+fn reopen_cell(night: &mut Night, position: usize, unscoped: &[KnownIssue]) {
     let cell = &night.cells[position];
     let mut status = cell.status;
     let mut remarks = String::new();
@@ -69,6 +84,11 @@ fn reopen_cell(night: &mut Night, position: usize) {
             let fails = night.fail_on.includes(seen.found.impact);
             status = status.max(if fails { CellStatus::Failed } else { CellStatus::Tolerated });
         }
+    }
+    let tolerated = Vec::from_iter(night.sightings_in(cell).filter(|seen| seen.is_tolerated()));
+    if tolerated.iter().any(|seen| unscoped.iter().any(|issue| seen.is_named_by(issue))) {
+        remarks += "; a mark had no scope from earlier nights, so it covered all that it names \
+                    (keep the results directory, or give it `workload`, `set` and `faults`)";
     }
     night.cells[position].status = status;
     night.cells[position].detail += &remarks;
@@ -111,7 +131,7 @@ impl KnownIssue {
         let most = self.precedents(found).map(|own| own.count).max();
         let growth =
             most.filter(|_| self.max_count.is_none()).and_then(|most| found.growth_from(most));
-        let conditions = found.with_settings(&subject.set).seen_under;
+        let conditions = found.with_settings(subject).seen_under;
         let elsewhere = conditions.iter().find_map(|now| self.other_conditions(found, now));
         self.other_crash(found).or(elsewhere).or(growth)
     }
@@ -147,14 +167,23 @@ impl KnownIssue {
                 "it was marked with {then}, and now occurs with {now} (`any-settings` widens a mark)"
             ));
         }
-        if !self.faults.is_empty() {
+        known.retain(|then| self.any_settings || then.workload == now.workload);
+        if known.is_empty() {
+            return Some("it now occurs in another workload (`any-settings` widens a mark)".into());
+        }
+        let lists = |name: &str| self.faults.iter().any(|own| own == name);
+        if lists("any") {
             return None;
         }
-        if now.faults.is_empty() && known.iter().all(|then| !then.faults.is_empty()) {
+        if now.faults.is_empty()
+            && !lists("none")
+            && known.iter().all(|then| !then.faults.is_empty())
+        {
             return Some("it now occurs without faults (`faults` widens a mark)".into());
         }
-        let is_known =
-            |name: &str, family| known.iter().any(|then| then.has_fault_like(name, family));
+        let is_known = |name: &str, family| {
+            lists(name) || known.iter().any(|then| then.has_fault_like(name, family))
+        };
         let (name, _) = now.faults.iter().find(|(name, family)| !is_known(name, **family))?;
         Some(format!("it now occurs after the fault {name} (`faults` widens a mark)"))
     }

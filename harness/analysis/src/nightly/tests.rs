@@ -30,7 +30,8 @@ fn issue(anomaly: &str) -> KnownIssue {
     KnownIssue { system: "toy".into(), anomalies, link: "BUG-7".into(), ..KnownIssue::default() }
 }
 
-/// Builds one night per day, each with one cell, which tests the version `1.DAY`. A name like `a=1` is its setting too.
+/// Builds one night per day, each with one cell, which tests the version `1.DAY`. A name like `a=1` is its setting too,
+/// and one like `/lock` its workload.
 fn play(nights: &[(&str, &[FindingSummary], &[KnownIssue])]) -> Vec<Night> {
     let night =
         |(day, &(name, findings, issues)): (i64, &(&str, &[FindingSummary], &[KnownIssue]))| {
@@ -51,9 +52,10 @@ fn play(nights: &[(&str, &[FindingSummary], &[KnownIssue])]) -> Vec<Night> {
                 .iter()
                 .map(|&(name, value)| (name.into(), value.into()))
                 .collect();
+            let workload = name.strip_prefix('/').unwrap_or_default().into();
             let mut cell = CellResult {
                 name: name.into(),
-                subject: TestedConfig { system: "toy".into(), set, ..TestedConfig::default() },
+                subject: TestedConfig { system: "toy".into(), set, workload },
                 unexpected: findings.into(),
                 link: Some(format!("{day}/report.html")),
                 runs: vec![run],
@@ -337,4 +339,44 @@ fn a_stored_scope_outlives_the_nights_that_made_it_and_no_other_anomaly_widens_i
         ("a=2", &lost, &[written[0].clone(), second_entry]),
     ]);
     assert_eq!(statuses(&later), [Failed, Failed, Known, Known]);
+}
+
+#[test]
+fn a_mark_holds_for_its_workload_and_a_listed_fault_brings_no_others() {
+    let lost = |faults| [found("lost", 1, faults)];
+    let entry = [KnownIssue { faults: vec!["kill".into(), "compact".into()], ..issue("lost") }];
+    let nights = play(&[
+        ("/set", &lost(&["kill"]), &entry),
+        ("/set", &lost(&["stop", "compact"]), &entry),
+        ("/set", &lost(&["kill", "pause"]), &entry),
+        ("/lock", &lost(&["kill"]), &entry),
+    ]);
+    for (night, remark) in nights.iter().zip(["no scope", "", "fault pause", "another workload"]) {
+        let detail = &night.cells[0].detail;
+        assert!(detail.contains(remark) && detail.is_empty() == remark.is_empty(), "{detail}");
+    }
+}
+
+#[test]
+fn a_mark_keeps_its_scope_when_it_gets_a_message() {
+    let hit = [crash("data corrupt")];
+    let broad = [issue("crash")];
+    let narrow = [KnownIssue { message: Some("corrupt".into()), ..issue("crash") }];
+    let nights = play(&[("a=1", &hit, &broad), ("b", &hit, &broad), ("b", &hit, &narrow)]);
+    assert_eq!(statuses(&nights), [CellStatus::Known, CellStatus::Failed, CellStatus::Failed]);
+}
+
+#[test]
+fn entries_that_are_edited_together_keep_their_own_scopes() {
+    for entries in [
+        ["1.0", "1.1"].map(|name| KnownIssue { versions: vec![name.into()], ..issue("lost") }),
+        ["set", "lock"].map(|name| KnownIssue { workload: Some(name.into()), ..issue("lost") }),
+    ] {
+        let hit = [found("lost", 1, &["kill"])];
+        let nights = play(&[("/set", &hit, &entries), ("/lock", &hit, &entries)]);
+        let mut edited = entries.map(|entry| KnownIssue { max_count: Some(9), ..entry });
+        assign_scopes(&mut edited, &nights);
+        assert_ne!(edited[0].scope, edited[1].scope);
+        assert_eq!(edited[1].scope, nights[1].known_issues[1].scope);
+    }
 }

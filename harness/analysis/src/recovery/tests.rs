@@ -350,3 +350,20 @@ fn a_wrong_clock_excuses_no_outage_that_lasts_longer_or_comes_in_a_later_experim
         assert_eq!(doubt == Some(Doubt::Fault), is_excused, "{later} {seconds}");
     }
 }
+
+#[test]
+fn after_a_lost_claim_the_final_reads_count_only_if_they_had_ended() {
+    let attempt = Attempt { has_served: true, ..Attempt::default() };
+    let mut ops = [
+        deposed_history::LogEvent::FinalPhase.to_op(),
+        ExperimentEvent::ReadBackBegan { occasion: ReadBackOccasion::Final }.to_op(),
+        ExperimentEvent::ReadBackEnded { attempt: attempt.clone() }.to_op(),
+        ExperimentEvent::CheckedLast { attempt }.to_op(),
+    ];
+    (0..).zip(&mut ops).for_each(|(time, op)| op.time = time);
+    for (confirmed_ns, judged) in [(Some(2), 0), (Some(3), 3)] {
+        let record = RunRecord { has_lost_claim: true, confirmed_ns, ..RunRecord::default() };
+        let part = record.judged_part(History::from_ops(Header::default(), &ops));
+        assert_eq!(part.ops().count(), judged);
+    }
+}

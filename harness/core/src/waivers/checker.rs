@@ -139,7 +139,7 @@ impl WithWaivers<'_> {
             Vec::from_iter(history.prefix(read_back.ended.position).ops().map(|op| op.to_op()));
         let began = &mut ops[read_back.began.position.index()];
         *began = Op { index: began.index, time: began.time, ..LogEvent::FinalPhase.to_op() };
-        let part = History::from_ops(history.header().clone(), &ops);
+        let part = History::from_ops(Header { is_prefix: false, ..history.header().clone() }, &ops);
         let waived = self.waivers.at(read_back.ended.time);
         let mut analysis = self.checker.check_without(waived, &part, budget);
 

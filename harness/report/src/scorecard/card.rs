@@ -159,9 +159,11 @@ impl ScorecardFinding {
         if summary.seen_under.is_empty() {
             let faults =
                 self.faults.iter().map(|spec| (spec.kind.as_str().into(), FaultFamily::Other));
-            summary
-                .seen_under
-                .insert(Conditions { faults: faults.collect(), ..Conditions::default() });
+            summary.seen_under.insert(Conditions {
+                workload: None,
+                settings: self.settings.clone(),
+                faults: faults.collect(),
+            });
             summary.count = 1;
         }
         summary

@@ -1,4 +1,4 @@
-//! A trial of the client: its start, each of its operations, and its replacement.
+//! A check of the client: its start, each of its operations, and its replacement.
 
 use std::sync::Arc;
 use std::time::Duration;

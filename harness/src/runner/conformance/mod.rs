@@ -1,4 +1,4 @@
-//! A trial of a system's description and client, for `deposed doctor SYSTEM`.
+//! A check of a system's description and client, for `deposed doctor SYSTEM`.
 
 mod client;
 mod controls;
@@ -96,7 +96,7 @@ const CONTROLS: [(ConformanceStep, Instrument); 4] = [
     (ConformanceStep::DataEmptied, Instrument::Data),
 ];
 
-/// The range of the first marker's number. An attached store may still hold those of an earlier trial.
+/// The range of the first marker's number. An attached store may still hold those of an earlier check.
 const MARKERS: u32 = 90_000_000;
 /// The time that a service gets to stop.
 const STOP_TIME: Duration = Duration::from_secs(5);
@@ -115,7 +115,7 @@ struct Subject {
     op_timeout: Duration,
     guarantees: Guarantees,
     declined_faults: BTreeMap<String, String>,
-    /// The number of the next marker. The trial of the client has 0.
+    /// The number of the next marker. The check of the client has 0.
     next_marker: AtomicU32,
 }
 
@@ -204,9 +204,9 @@ pub async fn check_conformance(
         let deployment = subject.deployment.clone();
         deployment.preflight(events).await?;
         let mut list = Checklist::new(test, scope, show);
-        let trial = try_steps(test, &subject, &mut list, events);
-        if interrupt.unless(InterruptLevel::Stop, trial).await.is_none() {
-            list.add("trial", Err("interrupted".into()));
+        let check = try_steps(test, &subject, &mut list, events);
+        if interrupt.unless(InterruptLevel::Stop, check).await.is_none() {
+            list.add("check", Err("interrupted".into()));
         }
         let mut conformance = Conformance::of(list.take(), test, &deployment).await;
         list.add("teardown", tear_down(&deployment, events).await.map(|()| String::new()));

@@ -1,4 +1,4 @@
-//! A trial of the ways in which a node returns: after a kill, after a wipe, and after its removal.
+//! A check of the ways in which a node returns: after a kill, after a wipe, and after its removal.
 //!
 //! A validation blames the store for whatever goes wrong then, so a mistake in `start`, `rejoin` or
 //! `[membership]` has to show here, where nothing else disturbs the cluster.
@@ -39,7 +39,7 @@ pub(super) async fn try_all(subject: &Subject, list: &mut Checklist<'_>, events:
     }
     let cx = context(deployment);
     for (step, way) in WAYS {
-        let trial = async {
+        let check = async {
             // Without a failover, the result depends on the description alone.
             let node = super::leaders_first(subject.replicas(), &subject.leaders().await).pop()?;
             let remote = &**deployment.cluster.remote(&node.name)?;
@@ -49,7 +49,7 @@ pub(super) async fn try_all(subject: &Subject, list: &mut Checklist<'_>, events:
             events.working(format!("trying the step `{step}` on {}", node.name));
             Some(try_return(way, remote, subject, &cx).await.map_err(|error| error.to_string()))
         };
-        if !list.attempt(step, trial).await {
+        if !list.attempt(step, check).await {
             return false;
         }
     }

@@ -113,9 +113,9 @@ impl<'a> Checklist<'a> {
     pub(super) async fn attempt(
         &mut self,
         step: ConformanceStep,
-        trial: impl Future<Output = Outcome>,
+        check: impl Future<Output = Outcome>,
     ) -> bool {
-        !self.wants(step) || trial.await.is_none_or(|result| self.add(step, result))
+        !self.wants(step) || check.await.is_none_or(|result| self.add(step, result))
     }
 
     /// Keeps a step that the user has named from passing without having been tried.

@@ -63,7 +63,8 @@ fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
     let FaultPlan { interval: None, duration: None, scenario: None, .. } = &plan.faults else {
         return None;
     };
-    (plan.required.failovers != Some(0)).then(|| {
+    let has_none_to_show = plan.workload.tests_failover && plan.system.is_leaderless;
+    plan.required.failovers.map_or(!has_none_to_show, |count| count > 0).then(|| {
         too_little(format!("no fault lasted as long as the system's failover time of {time:?}"))
             .advice("raise --time")
     })
@@ -89,6 +90,8 @@ mod tests {
             plan.system.failover_time = Some(Duration::from_secs(failover_s));
             plan.faults.duration = duration;
             assert_gap_in(&plan, &RunRecord::default(), "ok:n1 ok:n2 kill:n1 heal:n1", expected);
+            (plan.workload.tests_failover, plan.system.is_leaderless) = (true, true);
+            assert_gap_in(&plan, &RunRecord::default(), "ok:n1 ok:n2 kill:n1 heal:n1", "");
         }
     }
 
