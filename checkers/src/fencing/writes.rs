@@ -181,7 +181,9 @@ impl<'a> Sweep<'a> {
             let later = &lists[lists.partition_point(|read| read.span.begin_ns <= from)..];
             let is_later =
                 |write: WriteId| writes[write].first_attempt > Some(attempt.span.completion);
-            let miss = later.iter().find(|read| read.observed.last().is_some_and(is_later));
+            let miss = later
+                .iter()
+                .find(|read| read.observed.listed().last().copied().is_some_and(is_later));
             Some((from, miss.or(later.last())?.span.end_ns))
         };
         let mut windows = Vec::from_iter(

@@ -1,25 +1,12 @@
 //! The families into which reports, validations and waivers group faults.
 
 use serde::{Deserialize, Serialize};
-use strum::VariantArray;
 
 use crate::disturbance::{Clock, Disk, Links, Processes};
 use crate::{Disturbance, Injection};
 
 /// A group of faults that look alike to a store. It follows from a fault's [`Disturbance`].
-#[derive(
-    Debug,
-    Clone,
-    Copy,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    VariantArray,
-)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultFamily {
     /// Links that are cut.
@@ -57,7 +44,23 @@ pub enum FaultFamily {
 
 impl FaultFamily {
     /// All families, in the order in which tables list them.
-    pub const ALL: [Self; 15] = *Self::VARIANTS.as_array().expect("one for each variant");
+    pub const ALL: [Self; 15] = [
+        Self::Partition,
+        Self::Crash,
+        Self::Pause,
+        Self::Suspend,
+        Self::PowerLoss,
+        Self::Clock,
+        Self::Packets,
+        Self::Clients,
+        Self::Storm,
+        Self::Disk,
+        Self::Membership,
+        Self::Damage,
+        Self::Operation,
+        Self::Upgrade,
+        Self::Other,
+    ];
 
     /// Returns the name that files use: `power-loss`.
     pub fn name(self) -> String {

@@ -55,8 +55,9 @@ pub(crate) fn drop_dangerous() -> Result<(), LabError> {
         let result =
             unsafe { libc::prctl(libc::PR_CAPBSET_DROP, libc::c_ulong::from(bit), 0, 0, 0) };
         // EINVAL: a kernel that does not know this capability cannot grant it either.
-        if Errno::result(result) != Err(Errno::EINVAL) {
-            Errno::result(result).context(format!("drop {name}"))?;
+        match Errno::result(result) {
+            Ok(_) | Err(Errno::EINVAL) => {}
+            Err(error) => return Err(error).context(format!("drop {name}")),
         }
     }
     let header = Header { version: VERSION_3, pid: 0 };

@@ -58,17 +58,22 @@ pub enum ProcessStatus {
     Running,
 }
 
+/// The name of a process is cut at 15 bytes, and so need not be UTF-8.
+fn read_lossily(path: &str) -> Option<String> {
+    Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
+}
+
 /// Returns the fields of a `stat` file after the command name, which may contain spaces and
 /// parentheses. The state has index 0 and the start time index 19.
 fn fields(path: &str) -> Option<Vec<String>> {
-    let text = fs::read_to_string(path).ok()?;
+    let text = read_lossily(path)?;
     let rest = &text[text.rfind(')')? + 2..];
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
 /// Returns a field of the `status` file of a process or thread.
 pub(crate) fn status_field(pid: u32, name: &str) -> Option<String> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let status = read_lossily(&format!("/proc/{pid}/status"))?;
     status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().into()))
 }
 

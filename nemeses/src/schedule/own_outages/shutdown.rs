@@ -61,6 +61,7 @@ impl OwnOutages {
         if down.is_empty() {
             return Ok(None);
         }
+        // The store has injected this fault itself, so only its healing, a restart, is ever used.
         let fault = self.run.unplanned_fault(repair::kind("shutdown", false))?;
         let summary = format!("{} exited on purpose", down.join(" and "));
         Ok(Some((Fault { is_partial: down.len() < services.len(), ..fault }, summary)))

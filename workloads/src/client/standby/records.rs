@@ -10,18 +10,27 @@ use serde::Deserialize;
 /// The name of the grant under which leaders write to the volume. All other grants are locks.
 const LEADER: &str = "leader";
 
-/// A line of `volume.jsonl`: a write that the volume accepted or rejected. Those of `external.jsonl`,
-/// which are requests to the external service, have no grant.
+/// A line of `volume.jsonl`: a write that the volume accepted or rejected.
 #[derive(Deserialize)]
-struct Write {
+struct VolumeWrite {
     seq: u64,
     wall_ns: i64,
-    grant: Option<String>,
+    grant: String,
     token: i64,
     id: String,
     value: serde_json::Value,
-    #[serde(alias = "performed")]
     accepted: bool,
+}
+
+/// A line of `external.jsonl`: a request to the external service.
+#[derive(Deserialize)]
+struct ExternalRequest {
+    seq: u64,
+    wall_ns: i64,
+    token: i64,
+    id: String,
+    value: serde_json::Value,
+    performed: bool,
 }
 
 /// A line of `grants.jsonl`: a node was promoted.
@@ -46,7 +55,8 @@ pub(crate) fn read(name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>,
     // The last line may have been incomplete when the file was collected.
     let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
     let event = match name {
-        "volume.jsonl" | "external.jsonl" => write,
+        "volume.jsonl" => volume_write,
+        "external.jsonl" => external_request,
         "grants.jsonl" => promotion,
         "led.jsonl" => led,
         "log.jsonl" => return snapshots(whole),
@@ -66,18 +76,29 @@ pub(crate) fn read(name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>,
     Ok(events)
 }
 
-fn write(line: &str, clock: &NodeClock) -> serde_json::Result<Op> {
-    let line: Write = serde_json::from_str(line)?;
+fn volume_write(line: &str, clock: &NodeClock) -> serde_json::Result<Op> {
+    let line: VolumeWrite = serde_json::from_str(line)?;
     let event = LogEvent::Write {
-        resource: match line.grant.as_deref() {
-            Some(LEADER) => "volume",
-            grant => grant.unwrap_or("external"),
-        },
+        resource: if line.grant == LEADER { "volume" } else { &line.grant },
         seq: line.seq,
         token: Some(line.token),
         id: Some(&line.id),
         value: line.value.into(),
         accepted: line.accepted,
+        at: clock.stamp(line.wall_ns),
+    };
+    Ok(event.to_op())
+}
+
+fn external_request(line: &str, clock: &NodeClock) -> serde_json::Result<Op> {
+    let line: ExternalRequest = serde_json::from_str(line)?;
+    let event = LogEvent::Write {
+        resource: "external",
+        seq: line.seq,
+        token: Some(line.token),
+        id: Some(&line.id),
+        value: line.value.into(),
+        accepted: line.performed,
         at: clock.stamp(line.wall_ns),
     };
     Ok(event.to_op())

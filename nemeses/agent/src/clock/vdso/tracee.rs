@@ -74,7 +74,8 @@ fn take_back(pid: u32, tid: Tid) -> io::Result<()> {
             Some(stop) => {
                 owes_stop |= stop == Wait::Signal(libc::SIGSTOP);
                 let pending = status_mask(tid.cast_unsigned(), "SigPnd").unwrap_or(0);
-                if pending & (1 << (libc::SIGTRAP - 1)) == 0 {
+                let has_pending_trap = pending & (1 << (libc::SIGTRAP - 1)) != 0;
+                if !has_pending_trap {
                     break;
                 }
                 // The signal is reported before the thread executes anything.
