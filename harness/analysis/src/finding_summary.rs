@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_core::FaultFamily;
 use serde::{Deserialize, Serialize};
 
-use crate::nightly::TestedConfig;
 use crate::{FindingRecord, Impact, RunSummary, Severity, Signature};
 
 /// The factor by which the count of an anomaly must grow to be news.
@@ -79,10 +78,10 @@ impl FindingSummary {
     }
 
     /// Adds the workload and the options that all its runs had in common.
-    pub(crate) fn with_settings(&self, common: &TestedConfig) -> Self {
+    pub(crate) fn with_settings(&self, workload: &str, set: &BTreeMap<String, String>) -> Self {
         let complete = |own: &Conditions| Conditions {
-            workload: Some(common.workload.clone()),
-            settings: common.set.clone().into_iter().chain(own.settings.clone()).collect(),
+            workload: Some(workload.into()),
+            settings: set.clone().into_iter().chain(own.settings.clone()).collect(),
             faults: own.faults.clone(),
         };
         Self { seen_under: self.seen_under.iter().map(complete).collect(), ..self.clone() }

@@ -33,10 +33,11 @@ fn place(guide: &str, key: &str) -> (File, &'static str) {
     match (guide, key) {
         ("real-hosts.md", _) => (File::Cluster, ""),
         ("nightly.md", "issues") => (File::KnownIssues, ""),
-        ("nightly.md", "faults") => (
+        ("nightly.md", "faults" | "any-settings") => (
             File::KnownIssues,
             "[[issues]]\nsystem = 'etcd'\nanomalies = ['stale-read']\nlink = 'https://example.com'\nreason = 'known'",
         ),
+        ("nightly.md", "vary") => (File::Suite, "[[cells]]\nsystem = 'etcd'\ncompare = '10m'"),
         ("nightly.md", _) => (File::Suite, ""),
         ("scenarios.md", "optional" | "within") => {
             (File::Scenario, "[[steps]]\nwait = 'writes:20'")
@@ -149,8 +150,8 @@ fn every_example_in_the_guides_loads() {
     for entry in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap() {
         let path = entry.unwrap().path();
         let guide = path.file_name().unwrap().to_str().unwrap();
-        // The changelog also quotes what is no longer accepted.
-        if !guide.ends_with(".md") || guide == "changelog.md" {
+        // The changelog also quotes what is no longer accepted, and the library's guide only Cargo.toml.
+        if !guide.ends_with(".md") || ["changelog.md", "library.md"].contains(&guide) {
             continue;
         }
         for example in examples(&fs::read_to_string(&path).unwrap()) {

@@ -4,9 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use serde::Deserialize;
+
 use crate::sys::files::read_json;
 use crate::sys::pid_file::PidFile;
-use crate::{AgentError, Process, Record, Result, StateDir};
+use crate::{AgentError, Process, Result, Spec, StateDir, Undo};
 
 /// The timeout for a holder to activate its fault.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,11 +30,16 @@ impl<'a> Holder<'a> {
     /// # Errors
     /// If the fault is not in the journal or cannot be sustained.
     pub fn run(&self) -> Result<()> {
+        #[derive(Deserialize)]
+        struct Record {
+            spec: Spec,
+            undo: Undo,
+        }
         // Register before reading the record. An undo removes the record before its last check
         // for a holder, so at least one side notices the other.
         self.pid_file().register()?;
         let file = format!("faults/{}.json", self.name);
-        let Record { spec, undo, .. } = read_json(&self.state.volatile().join(&file))
+        let Record { spec, undo } = read_json(&self.state.volatile().join(&file))
             .or_else(|| read_json(&self.state.persistent().join(&file)))
             .ok_or_else(|| self.error("it is not in the journal"))?;
         spec.hold(&undo, &self.file("ready")).inspect_err(|error| {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::sys::pid_file::PidFile;
 use crate::sys::process::status_field;
 use crate::sys::{files, process_tree};
-use crate::{AgentError, Process, Request, Result, StateDir};
+use crate::{AgentError, Process, Result, StateDir};
 
 /// The environment variable that marks every process of a client program.
 pub const CLIENT_MARKER: &str = "DEPOSED_CLIENT";
@@ -109,6 +109,20 @@ impl Session {
         markers.for_each(|marker| signal_client(&marker, Signal::SIGKILL));
     }
 
+    /// Ends the session that `server` serves.
+    pub(crate) fn end_other(&self, server: Process) -> Result<()> {
+        // After a reboot, the same pid and start time may be this very process.
+        if server == self.process {
+            return Ok(());
+        }
+        let directory = directory_of(&self.state, server);
+        // A session registers only with its first change, which may be a request that is still buffered.
+        if !directory.exists() && program(server.pid) == program(self.process.pid) {
+            server.signal_alone(Signal::SIGKILL)?;
+        }
+        end(&self.state, &directory)
+    }
+
     /// Ends all other sessions that have changed the node under a token before `token`.
     pub(crate) fn end_older_than(&self, token: u64) -> Result<()> {
         for directory in files::entries(&self.state.volatile().join("sessions")) {
@@ -119,32 +133,6 @@ impl Session {
             }
         }
         Ok(())
-    }
-}
-
-/// Ends the session of a connection that the controller has given up. A request may still be
-/// buffered there, for example after the node was frozen.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct EndSession {
-    /// The process from that session's greeting.
-    pub process: Process,
-}
-
-impl Request for EndSession {
-    type Reply = ();
-
-    fn execute(self, session: &Session, _: Vec<u8>) -> Result<()> {
-        let server = self.process;
-        // After a reboot, the same pid and start time may be this very process.
-        if server == session.process {
-            return Ok(());
-        }
-        let directory = directory_of(&session.state, server);
-        // A session registers only with its first change, which may be a request that is still buffered.
-        if !directory.exists() && program(server.pid) == program(session.process.pid) {
-            server.signal_alone(Signal::SIGKILL)?;
-        }
-        end(&session.state, &directory)
     }
 }
 

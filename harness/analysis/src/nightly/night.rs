@@ -112,7 +112,7 @@ impl<'a> Sighting<'a> {
 
     /// Returns the finding with the settings of its cell.
     pub(super) fn summary(self) -> FindingSummary {
-        self.found.with_settings(&self.cell.subject)
+        self.found.with_settings(&self.cell.subject.workload, &self.cell.subject.set)
     }
 
     pub(super) fn is_tolerated(self) -> bool {

@@ -131,7 +131,7 @@ impl KnownIssue {
         let most = self.precedents(found).map(|own| own.count).max();
         let growth =
             most.filter(|_| self.max_count.is_none()).and_then(|most| found.growth_from(most));
-        let conditions = found.with_settings(subject).seen_under;
+        let conditions = found.with_settings(&subject.workload, &subject.set).seen_under;
         let elsewhere = conditions.iter().find_map(|now| self.other_conditions(found, now));
         self.other_crash(found).or(elsewhere).or(growth)
     }
