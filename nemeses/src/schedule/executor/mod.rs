@@ -39,7 +39,7 @@ use self::checkpoint::{Checker, Demands};
 pub(crate) use self::checks::errors;
 pub use self::first_start::FirstStart;
 use self::injection::{Handle, Task};
-use self::pool::Inspection;
+use self::pool::NodeCheck;
 pub(crate) use self::pool::{Pool, injections};
 use self::sequencer::{Interruption, Sequencer};
 use super::coordinator::Coordinator;
@@ -69,7 +69,7 @@ impl Executor {
     pub(crate) async fn new(plan: &Plan, mut pool: Pool, run: Arc<Coordinator>) -> Result<Self> {
         let own_outages = Arc::new(OwnOutages::new(run.clone()).await?);
         let demanded = Vec::from_iter(plan.faults.demanded().into_iter().cloned());
-        pool.inspect(Inspection::Prepare, &run.cx, &demanded).await?;
+        pool.check_nodes(NodeCheck::Prepare, &run.cx, &demanded).await?;
         let demands = Demands::of(plan, WaiverForecast::new(plan, &*run.cx.system));
         Ok(Self {
             scenario: plan.faults.experiments().cloned().unwrap_or_default(),
@@ -106,7 +106,7 @@ impl Executor {
     /// If a measurement fails, or shows that a demanded fault cannot work on this cluster.
     pub async fn baseline(&mut self) -> Result<()> {
         self.run.apply_standing_delays().await?;
-        self.pool.inspect(Inspection::Baseline, &self.run.cx, &self.demanded).await
+        self.pool.check_nodes(NodeCheck::Baseline, &self.run.cx, &self.demanded).await
     }
 
     /// Plays the experiments until they are over or `stop` is set. The last one is healed even if events can

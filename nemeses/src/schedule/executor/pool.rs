@@ -1,4 +1,4 @@
-//! The nemeses of a run. Each serves one injection at a time, and inspects the nodes only once.
+//! The nemeses of a run. Each serves one injection at a time, and checks the nodes only once.
 
 use std::collections::BTreeMap;
 
@@ -62,12 +62,12 @@ struct Entry {
     copies: Vec<Mutex<Fault>>,
 }
 
-/// The two inspections of the nodes that precede a run's first fault.
+/// The two checks of the nodes that precede a run's first fault.
 #[derive(Clone, Copy)]
-pub(super) enum Inspection {
-    /// Before the system is set up.
+pub(super) enum NodeCheck {
+    /// The check before the system is set up.
     Prepare,
-    /// Of the running system.
+    /// The check of the running system.
     Baseline,
 }
 
@@ -125,31 +125,31 @@ impl Pool {
         })
     }
 
-    /// Lets the faults inspect the nodes. The run goes without one that cannot work there, unless it is `demanded`.
-    pub(super) async fn inspect(
+    /// Lets the faults check the nodes. The run goes without one that cannot work there, unless it is `demanded`.
+    pub(super) async fn check_nodes(
         &mut self,
-        inspection: Inspection,
+        check: NodeCheck,
         cx: &FaultContext,
         demanded: &[FaultSpec],
     ) -> Result<()> {
         let cx = &memoized(cx);
-        let mut inspecting = Vec::new();
+        let mut checking = Vec::new();
         for (spec, entry) in &mut self.entries {
             if self.unsupported.contains_key(&entry.need) {
                 continue;
             }
             for fault in entry.copies.iter_mut().map(Mutex::get_mut) {
-                inspecting.push(async move {
-                    let result = match inspection {
-                        Inspection::Prepare => fault.nemesis.prepare(cx).await,
-                        Inspection::Baseline => fault.nemesis.baseline(cx).await,
+                checking.push(async move {
+                    let result = match check {
+                        NodeCheck::Prepare => fault.nemesis.prepare(cx).await,
+                        NodeCheck::Baseline => fault.nemesis.baseline(cx).await,
                     };
                     let result = result.map_err(|error| fault.qualify(error));
                     (demanded.contains(spec), fault.need(), result)
                 });
             }
         }
-        for (is_demanded, need, result) in join_all(inspecting).await {
+        for (is_demanded, need, result) in join_all(checking).await {
             match result {
                 Err(error @ (FaultError::Unsupported(_) | FaultError::TracingForbidden { .. }))
                     if !is_demanded =>
