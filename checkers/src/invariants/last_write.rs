@@ -28,8 +28,8 @@ use crate::{
 };
 
 /// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil. A
-/// `cas` of `[key, [old, new]]` counts as a write of `new`. If only one change has left `old`, it replaces that
-/// one, even if they overlap.
+/// `cas` of `[key, [old, new]]` counts as a write of `new`. [`Registers`](crate::Registers) also uses
+/// the order that it proves.
 ///
 /// A key that ends outdated has a `lost-acked-write`, or a `resurrected-value` if the change that it
 /// lacks is a delete. An outdated read of any other key is a `stale-read`, and a value that nobody
@@ -61,32 +61,29 @@ struct Change<'h> {
 }
 
 /// A change that did not fail, and so may have left its value.
-struct Source<'h> {
+struct Source {
     invocation: Position,
     /// The acknowledgement, or [`Position::NEVER`].
     end: Position,
     /// The last `end` of this and the earlier sources of the value.
     last_end: Position,
-    /// The value that a `cas` expects.
-    old: Option<ValueRef<'h>>,
 }
 
 /// The sources of each key and value, in order of invocation.
 #[derive(Default)]
-struct Sources<'h>(FxHashMap<(ValueRef<'h>, ValueRef<'h>), Vec<Source<'h>>>);
+struct Sources<'h>(FxHashMap<(ValueRef<'h>, ValueRef<'h>), Vec<Source>>);
 
 impl<'h> Sources<'h> {
     /// Returns the sources of a read's value that began before it returned.
-    fn of(&self, read: &Read<'h>) -> &[Source<'h>] {
+    fn of(&self, read: &Read<'h>) -> &[Source] {
         let all = self.0.get(&(read.key, read.value)).map_or(&[][..], Vec::as_slice);
         &all[..all.partition_point(|source| source.invocation < read.completion)]
     }
 
     /// Returns whether a read has found a state that a change to another value replaces if it takes effect.
-    fn is_older(&self, read: &Read<'h>, change: &Source<'h>) -> bool {
+    fn is_older(&self, read: &Read<'h>, change: &Source) -> bool {
         match self.of(read) {
             [] => read.value.is_nil(),
-            [_] if change.old == Some(read.value) && !read.value.is_nil() => true,
             [.., last] => last.last_end < change.invocation,
         }
     }
@@ -124,7 +121,7 @@ struct Read<'h> {
     completion: Position,
     key: ValueRef<'h>,
     value: ValueRef<'h>,
-    /// The change that began last, among those acknowledged before the read began, or else a `cas` that it lacks.
+    /// The change that began last, among those acknowledged before the read began.
     latest: Option<Change<'h>>,
     state: State,
 }
@@ -140,8 +137,6 @@ enum State {
 /// acknowledged changes.
 fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, Sources<'h>, u64) {
     let mut sources = Sources::default();
-    // For each key and value, the first `cas` that was acknowledged to have changed it, and when.
-    let mut swaps = FxHashMap::<_, (Position, Change<'_>)>::default();
     let mut unacknowledged = BTreeMap::new();
     let mut latest = FxHashMap::<_, Change<'_>>::default();
     let mut reads = Vec::new();
@@ -163,23 +158,18 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, Sources<'h>, u64) {
             (f @ ("write" | "cas" | "delete"), Some((key, argument)), _)
                 if call.outcome() != Outcome::Fail =>
             {
-                let (old, value) = match (f, argument.as_pair()) {
-                    ("write", _) => (None, argument),
-                    ("cas", Some((old, new))) => (Some(old), new),
-                    _ => (None, ValueRef::Nil),
+                let value = match (f, argument.as_pair()) {
+                    ("write", _) => argument,
+                    ("cas", Some((_, new))) => new,
+                    _ => ValueRef::Nil,
                 };
                 let earlier = sources.0.entry((key, value)).or_default();
                 let end = acknowledged.unwrap_or(Position::NEVER);
                 let last_end = earlier.last().map_or(end, |last| last.last_end.max(end));
-                earlier.push(Source { invocation, end, last_end, old });
+                earlier.push(Source { invocation, end, last_end });
                 if let Some(at) = acknowledged {
                     let change = Change { invocation, value };
                     unacknowledged.insert(at, (key, change));
-                    if let Some(old) = old
-                        && swaps.get(&(key, old)).is_none_or(|first| at < first.0)
-                    {
-                        swaps.insert((key, old), (at, change));
-                    }
                     changes += 1;
                 }
             }
@@ -198,16 +188,6 @@ fn judge_reads<'h>(history: &'h History) -> (Vec<Read<'h>>, Sources<'h>, u64) {
         let begun = sources.of(&read);
         // `None` is the key's initial absence, which ends before everything.
         let end = begun.last().map(|source| source.last_end);
-        if let Some(&(at, swap)) = swaps.get(&(read.key, read.value))
-            && at < read.invocation
-            && begun.len() == 1
-            && begun[0].invocation < at
-            && !read.value.is_nil()
-            && swap.value != read.value
-        {
-            judged.push(Read { state: State::Outdated, latest: Some(swap), ..read });
-            continue;
-        }
         let state = if end.is_none() && !read.value.is_nil() {
             State::Unwritten
         } else if end < read.latest.map(|change| change.invocation) {
@@ -241,7 +221,13 @@ fn flapping_keys<'h>(
 }
 
 impl LastWrite {
-    fn analyze(self, history: &History, may_be_stale: bool, budget: &Budget) -> Analysis {
+    /// Checks a history, and waives nothing.
+    pub(crate) fn analyze(
+        self,
+        history: &History,
+        may_be_stale: bool,
+        budget: &Budget,
+    ) -> Analysis {
         let (reads, sources, changes) = judge_reads(history);
         let start = final_phase(history).unwrap_or(Position::NEVER);
         let mut answered = FxHashSet::default();
@@ -560,67 +546,78 @@ mod tests {
         assert_eq!(kinds.len(), 5, "{kinds:?}");
     }
 
-    #[test]
-    fn regular_reads_of_a_register_agree_with_the_oracle() {
-        let waived =
-            crate::Guarantees { regular_reads: true, ..Default::default() }.waived_always();
-        let budget = &Budget::unlimited();
-        let mut only_regular = 0;
-        for seed in 0..rounds(4000) {
-            let mut random = Random::new(seed);
-            let mut below = |bound: u64| random.next() % bound;
-            let writes = [1, 2, 3].map(|value| {
-                let start = below(12);
-                let outcome = if below(5) == 0 { OpType::Info } else { OpType::Ok };
-                let old = (value > 1 && below(4) == 0).then(|| 1 + below(value as u64 - 1) as i64);
-                Timed { start, end: start + 1 + below(12), outcome, value: Some(value), old }
-            });
-            let reads = [below(20), below(20), below(20), FINAL_PHASE + 1].map(|start| {
-                let value = writes.get(below(4) as usize).and_then(|write| write.value);
-                Timed { start, end: start + 1, outcome: OpType::Ok, value, old: None }
-            });
-            let history = history(&writes, &reads);
-            let is_legal = reads
-                .iter()
-                .all(|read| is_committed(&writes, &oracle(&writes, None, read), &reads[3..]));
-            let analysis = crate::Registers.check_without(&waived, &history, budget);
-            assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
-            if is_legal {
-                assert_ne!(analysis.verdict, Verdict::Invalid, "{seed}: {analysis:?}");
-                refuses_forgeries(&history);
-            } else if writes.iter().all(|write| write.old.is_none()) {
-                // A `cas` also orders other changes than the one that it replaces, which only the oracle follows.
-                assert_eq!(analysis.verdict, Verdict::Invalid, "{seed}: {analysis:?}");
-            }
-            let is_linearizable =
-                crate::Registers.check(&history, budget).verdict == Verdict::Valid;
-            only_regular += usize::from(is_legal && !is_linearizable);
+    /// Tries every order of the `pending` operations on a register that holds `value`.
+    fn is_linearizable(pending: &[Timed], value: Option<i64>, read: Option<Timed>) -> bool {
+        let due = || pending.iter().filter(|op| op.outcome == OpType::Ok).chain(&read);
+        let may_be_next = |op: &Timed| due().all(|other| other.end >= op.start);
+        let leads_on = |(at, op): (usize, &Timed)| {
+            may_be_next(op)
+                && (op.old.is_none() || op.old == value)
+                && is_linearizable(&[&pending[..at], &pending[at + 1..]].concat(), op.value, read)
+        };
+        if read.is_some_and(|read| read.value == value && may_be_next(&read)) {
+            return is_linearizable(pending, value, None);
         }
-        assert!(only_regular > 0);
+        due().next().is_none() || pending.iter().enumerate().any(leads_on)
     }
 
     #[test]
-    fn a_cas_replaces_the_write_that_it_has_seen_although_they_overlap() {
-        for (found, expected) in [(1, Verdict::Invalid), (2, Verdict::Valid)] {
-            let op = |kind, client, f, value: Value| {
-                Op::new(kind, Process::Client(client), f, Value::pair("k", value))
+    fn weak_reads_of_a_register_agree_with_the_oracle() {
+        let regular =
+            crate::Guarantees { regular_reads: true, ..Default::default() }.waived_always();
+        let budget = &Budget::unlimited();
+        let mut uncommitted = regular.clone();
+        uncommitted.lift("committed_reads", "committed_reads");
+        let mut only_regular = 0;
+        for seed in 0..rounds(8000) {
+            let mut random = Random::new(seed);
+            let mut below = |bound: u64| random.next() % bound;
+            let writes = [1, 2, 3, 4].map(|value| {
+                let start = 2 * value as u64 + below(8);
+                let outcome = if below(2) == 0 { OpType::Info } else { OpType::Ok };
+                let old = (value > 1 && below(2) == 0).then(|| 1 + below(value as u64 - 1) as i64);
+                Timed { start, end: start + 1 + below(8), outcome, value: Some(value), old }
+            });
+            let reads = [6 + below(16), 6 + below(16), FINAL_PHASE + 1].map(|start| {
+                let value = writes.get(below(5) as usize).and_then(|write| write.value);
+                Timed { start, end: start + 1, outcome: OpType::Ok, value, old: None }
+            });
+            let committed = writes.map(|write| match write.outcome {
+                OpType::Info if reads.iter().any(|read| read.value == write.value) => {
+                    Timed { outcome: OpType::Ok, end: FINAL_PHASE, ..write }
+                }
+                _ => write,
+            });
+            let was_sent = |read: &Timed| {
+                writes.iter().all(|write| write.value != read.value || write.start <= read.end)
             };
-            let mut ops = Vec::new();
-            for kind in [OpType::Invoke, OpType::Ok] {
-                ops.extend([
-                    op(kind, 0, "write", Value::Int(1)),
-                    op(kind, 1, "cas", Value::pair(1_i64, 2_i64)),
-                ]);
+            let is_intact =
+                reads.iter().all(was_sent) && is_linearizable(&committed, None, Some(reads[2]));
+            let is_durable = is_linearizable(&writes, None, Some(reads[2]));
+            let are_regular = reads.iter().all(|read| {
+                let so_far = writes.map(|write| match write.end < read.start {
+                    true => write,
+                    false => Timed { outcome: OpType::Info, ..write },
+                });
+                is_regular(&so_far, read)
+            });
+            let is_legal = is_intact && are_regular;
+            let history = history(&writes, &reads);
+            for (waived, expected) in [
+                (&regular, is_legal),
+                (&uncommitted, is_durable && are_regular),
+                (&stale_reads(), is_intact),
+            ] {
+                let analysis = crate::Registers.check_without(waived, &history, budget);
+                assert_eq!(analysis.verdict != Verdict::Invalid, expected, "{seed}: {analysis:?}");
+                assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
             }
-            ops.push(LogEvent::FinalPhase.to_op());
-            ops.extend([
-                op(OpType::Invoke, 0, "read", Value::Nil),
-                op(OpType::Ok, 0, "read", Value::Int(found)),
-            ]);
-            (0..).zip(&mut ops).for_each(|(time, op)| op.time = time);
-            let history = History::from_ops(Header::default(), &ops);
-            assert_eq!(LastWrite.check(&history, &Budget::unlimited()).verdict, expected);
+            if is_legal && crate::Registers.check(&history, budget).verdict != Verdict::Valid {
+                refuses_forgeries(&history);
+                only_regular += 1;
+            }
         }
+        assert!(only_regular > 0);
     }
 
     #[test]

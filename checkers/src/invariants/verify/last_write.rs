@@ -40,14 +40,7 @@ pub(in crate::invariants) fn last_write<'h>(
     };
     // Whether a read found a state that a change has replaced, if that took effect.
     let is_older = |read: &Operation<'h>, change: &Operation<'h>| {
-        let sources = sources(read);
-        let swap = of_key(change.argument).and_then(ValueRef::as_pair);
-        let has_swapped_it = history.op(change.invocation).f() == "cas"
-            && swap.is_some_and(|(old, new)| {
-                Some(old) == of_key(read.result) && old != new && !old.is_nil()
-            })
-            && matches!(sources[..], [only] if !change.precedes(only.invocation));
-        has_swapped_it || sources.iter().all(|source| source.precedes(change.invocation))
+        sources(read).iter().all(|source| source.precedes(change.invocation))
     };
     let lacks = |read: &Operation<'h>, change: &Operation<'h>| {
         change.precedes(read.invocation) && is_older(read, change)

@@ -15,10 +15,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, OpType, Outcome, Position, Process, ValueRef};
-use indexmap::IndexMap;
+use deposed_history::{History, OpType, Outcome, Position, Process, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::access::Access;
+use super::weak_reads;
 use crate::analysis::{counted, introduction};
 use crate::linearizable::writes::check_writes;
 use crate::{
@@ -46,11 +47,7 @@ impl Checker for Registers {
         if analysis.verdict != Verdict::Invalid || !analysis.undecided.is_empty() {
             return analysis;
         }
-        let mut keys: IndexMap<ValueRef<'_>, Vec<Access<'_>>> = IndexMap::new();
-        for (key, access) in history.calls().iter().filter_map(|call| Access::parse(history, call))
-        {
-            keys.entry(key).or_default().push(access);
-        }
+        let keys = Access::by_key(history);
         let context = Context::new(history);
         let mut listed = [Vec::new(), Vec::new()];
         for (key, accesses) in keys.iter().take_while(|_| budget.check().is_ok()) {
@@ -75,7 +72,6 @@ impl Checker for Registers {
     }
 
     /// Reads that may be stale must still return what was written, and the final ones show a loss or a rollback.
-    /// [`LastWrite`] checks that, and regular reads.
     fn check_without(&self, waived: &Waived, history: &History, budget: &Budget) -> Analysis {
         if !waived.spares_writes() {
             let mut analysis = self.check(history, budget).waive(waived);
@@ -95,7 +91,7 @@ impl Checker for Registers {
         if writes.verdict == Verdict::Invalid {
             return writes;
         }
-        let mut reads = LastWrite.check_without(waived, history, budget);
+        let mut reads = weak_reads::check(waived, history, budget);
         reads.undecided.extend(writes.undecided);
         let summary = format!("{}; {}", writes.summary, reads.summary);
         Analysis { checker: writes.checker, summary, ..reads }.settled()
@@ -125,35 +121,6 @@ impl<'h> Context<'h> {
             faults: faults.map(|op| op.position()).collect(),
             nodes: ok.map(|call| history.op(call.invocation()).node()).collect(),
         }
-    }
-}
-
-/// An operation on one register that did not fail.
-#[derive(Debug, Clone, Copy)]
-struct Access<'h> {
-    invocation: Position,
-    /// The completion, if the operation succeeded.
-    acknowledged: Option<Position>,
-    /// The value that a successful read returned, or that a successful compare-and-set replaced.
-    saw: Option<ValueRef<'h>>,
-    wrote: Option<ValueRef<'h>>,
-}
-
-impl<'h> Access<'h> {
-    fn parse(history: &'h History, call: &Call) -> Option<(ValueRef<'h>, Self)> {
-        let request = history.op(call.invocation());
-        let (key, argument) = request.pair().filter(|_| call.outcome() != Outcome::Fail)?;
-        let acknowledged = call.acknowledgement();
-        let (saw, wrote) = match request.f() {
-            "read" => (Some(history.op(acknowledged?).pair()?.1), None),
-            "write" => (None, Some(argument)),
-            "cas" => {
-                let pair = argument.as_list()?;
-                (acknowledged.and(pair.get(0)), Some(pair.get(1)?))
-            }
-            _ => return None,
-        };
-        Some((key, Self { invocation: call.invocation(), acknowledged, saw, wrote }))
     }
 }
 
@@ -498,6 +465,12 @@ mod tests {
             ("w1 w2? r2 | r1 R1", "rolled-back-read"),
             ("w1? r1 | r0", "rolled-back-read"),
             ("w1? c12? r2 | r1", "rolled-back-read"),
+            ("w1? c12? c23? r3 | r1", "rolled-back-read"),
+            ("w1 c12? c13? r2 r3 w4 | r4", "rolled-back-read"),
+            ("w1 c12? r2 c13 | r3", "rolled-back-read"),
+            ("w1 w2? r2 c13 | r3", "rolled-back-read"),
+            ("w1 w2? r2 c13 | r2", ""),
+            ("w1? c12? c23? r3 r1 | r3", ""),
             ("w1? w2? r2 | r1", ""),
             ("w1 w2? r2 r1", ""),
             ("w1 w2? r2 | r1 R2", ""),
@@ -517,6 +490,30 @@ mod tests {
                     assert_eq!(kinds(&weaker), "", "{script} without {setting}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn weak_reads_are_held_to_the_order_that_compare_and_set_proves() {
+        let regular = crate::Guarantees { regular_reads: true, ..Default::default() };
+        let stale = crate::Guarantees { linearizable_reads: false, ..Default::default() };
+        for (script, expected) in [
+            ("w1? c12 | r1", ["lost-acked-write"; 2]),
+            ("w1? c12? c23 | r1 R2", ["lost-acked-write"; 2]),
+            ("w1? c12? c23 | r3 r1", ["lost-acked-write"; 2]),
+            ("w1 c12? w3 | r2", ["lost-acked-write"; 2]),
+            ("c23? | r3", ["not-linearizable"; 2]),
+            ("w1? c12? c23 r1 | r3", ["stale-read", ""]),
+            ("w1? c12? c23 | r1 R3", ["stale-read", ""]),
+            ("w1? c12? c23 | r1 r3 r1", ["stale-read", ""]),
+            ("w2 w3 w1? c12? r2 | r1", ["rolled-back-read", ""]),
+            ("w1? c12? w3 | r2", [""; 2]),
+        ] {
+            let kinds = [regular.waived_always(), stale.waived_always()].map(|weak| {
+                let found = Registers.check_without(&weak, &history(script), &Budget::unlimited());
+                String::from_iter(found.anomalies.iter().map(|anomaly| anomaly.kind.as_str()))
+            });
+            assert_eq!(kinds, expected, "{script}");
         }
     }
 

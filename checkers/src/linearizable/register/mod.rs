@@ -3,8 +3,9 @@
 //! Values are interned (`operation`). If each is written once, a graph (`precedence`) decides the
 //! history, and a cycle becomes a short argument (`proof`, `shorten`, `explain`). Otherwise
 //! the general search runs (`automaton`). On top of that, `diagnosis` tells lost writes from stale
-//! reads, and `read_lag` measures how stale reads are.
+//! reads, `weak_reads` checks those that need not be linearizable, and `read_lag` measures how stale reads are.
 
+mod access;
 pub(super) mod automaton;
 pub(super) mod checker;
 mod clusters;
@@ -17,3 +18,4 @@ mod proof;
 pub(super) mod read_lag;
 mod shorten;
 pub(super) mod versions;
+mod weak_reads;
